@@ -52,7 +52,10 @@ describe("a line that is busy for seconds with one message", () => {
     sender.publish("a", Buffer.alloc(BYTES))
     await sleep(1000)
     const sinceMs = performance.now()
-    while (heard.length === 0) {
+    // a server that has the message may answer its sender before its receiver has all of it
+    const isUnderway = () => (direction === "to" ? relay.sentBytes < BYTES : heard.length === 0)
+    expect(isUnderway()).toBe(true)
+    while (isUnderway()) {
       expect(slow.heardMs).toBeLessThan(sinceMs)
       await sleep(20)
     }

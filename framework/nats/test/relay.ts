@@ -8,6 +8,8 @@ export interface Relay extends AsyncDisposable {
   readonly connections: number
   /** That it took from the server. */
   readonly receivedBytes: number
+  /** That it gave to the server. */
+  readonly sentBytes: number
   /** As a firewall does: nothing comes through the connections that are open, and nobody says so. New ones are well. */
   forget(): void
 }
@@ -37,6 +39,9 @@ export async function relayTo(target: string, bytesPerSecond = Infinity): Promis
     },
     get receivedBytes() {
       return far.reduce((sum, { bytesRead }) => sum + bytesRead, 0)
+    },
+    get sentBytes() {
+      return far.reduce((sum, { bytesWritten }) => sum + bytesWritten, 0)
     },
     forget() {
       for (const socket of open) socket.unpipe().pause()
