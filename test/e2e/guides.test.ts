@@ -19,6 +19,12 @@ function read(page: string): { readonly program: string; readonly output: string
   return { program: blocks("ts"), output: blocks("text").replaceAll("\n\n", "\n").trim() }
 }
 
+it("the guide to Effect has a program, with a layer that is configured and one for tests", () => {
+  const { program } = read("docs/guides/effect.md")
+  expect(program).toContain("Lockstep.layerConfig(")
+  expect(program).toContain("Lockstep.layerTest(")
+})
+
 describe("the program in", () => {
   it.each(PAGES)("%s does what the page says", (page) => {
     const { program, output } = read(page)

@@ -86,18 +86,19 @@ describe.each([
   ["there is a primary", once, "ask.main.0"],
 ])("a call where %s", (_, mode, destination) => {
   it.each([
-    ["names no actor", false],
-    ["names its actor where that is allowed", true],
-  ])("%s", async (_name, traceKeys) => {
+    ["names no actor by default", {}, false],
+    ["names no actor where that is forbidden", { traceKeys: false }, false],
+    ["names its actor where that is allowed", { traceKeys: true }, true],
+  ])("%s", async (_name, options, isNamed) => {
     const actor = walletIn(mode)
-    await using group = await HostGroup.start([actor], { hosting: { traceKeys } })
-    await using client = await group.connect({ traceKeys })
+    await using group = await HostGroup.start([actor], { hosting: options })
+    await using client = await group.connect(options)
     await client.actor(actor, "ada@example.org").deposit(5n)
     const told = ["conformance/Wallet/deposit", `process ${destination}`].flatMap(named)
     expect(told.length).toBeGreaterThan(1)
-    const key = traceKeys ? "ada@example.org" : undefined
+    const key = isNamed ? "ada@example.org" : undefined
     expect(new Set(told.map(({ attributes }) => attributes["lockstep.actor.key"]))).toEqual(new Set([key]))
-    expect(JSON.stringify(spans().map(({ attributes }) => attributes)).includes("ada@")).toBe(traceKeys)
+    expect(JSON.stringify(spans().map(({ attributes }) => attributes)).includes("ada@")).toBe(isNamed)
   })
 
   it("has the name of each operation on the log, with which the span's name begins", async () => {

@@ -145,6 +145,22 @@ describe("the public door", () => {
     expect(found.toSorted()).toEqual(types.toSorted())
   })
 
+  it.each(["lockstep/develop", "lockstep/testing"])(
+    "guards a clock that is saved after %s was imported",
+    (path) => {
+      const program = `
+      import "${path}"
+      import { guard } from "@lockstep/actor"
+      const { now } = Date
+      guard.install() // as a host does, when the classes are loaded already
+      guard.enter(() => "a command")
+      try { now() } catch {}
+      console.log(guard.leave()?.call)`
+      const printed = execFileSync(process.execPath, ["--input-type=module", "-e", program], { cwd: root })
+      expect(printed.toString().trim()).toBe("Date.now")
+    },
+  )
+
   it("has the sub paths that package.json says, and each can be imported as it is built", () => {
     const { exports }: { readonly exports: object } = JSON.parse(
       readFileSync(new URL("package.json", root), "utf8"),

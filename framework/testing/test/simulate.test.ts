@@ -132,35 +132,39 @@ describe("simulate", () => {
     expect(String(failure)).toMatch(
       /entry \d+: put\(3n\) → 3n\n +entry \d+: put\(3n\) → 6n\n +entry \d+: put\(3n\) → 9n\n +then "ann" is Purse \{ coins: 9n \}/,
     )
+    expect(String(failure)).toContain("smallest scenario: 1 clients with 1 callers each, no faults")
   })
 
-  it("lets as much time pass as the author says, and else so much in some worlds that what expires does so", () => {
-    @Replicated({ name: "test/Reservation", version: 1, mode })
-    class Reservation {
-      untilMs = 0
-      expired = 0
+  it.each([mode, primaryBackup({ replication: "synchronous" })])(
+    "lets as much time pass as the author says, and else so much in some worlds that what expires does so: $kind",
+    (each) => {
+      @Replicated({ name: "test/Reservation", version: 1, mode: each })
+      class Reservation {
+        untilMs = 0
+        expired = 0
 
-      @Command()
-      renew(context: ActorContext): number {
-        if (this.untilMs > 0 && context.now > this.untilMs) this.expired++
-        this.untilMs = context.now + 600_000
-        return this.expired
+        @Command()
+        renew(context: ActorContext): number {
+          if (this.untilMs > 0 && context.now > this.untilMs) this.expired++
+          this.untilMs = context.now + 600_000
+          return this.expired
+        }
       }
-    }
-    const isFound = (options: Partial<SimulateOptions<Reservation>>): boolean =>
-      failureOf(() =>
-        simulate(Reservation, {
-          commands: [(reservation) => reservation.renew()],
-          invariants: { "none expires": ({ expired }) => expired === 0 },
-          keys: ["a"],
-          seeds: 3,
-          ...options,
-        }),
-      ) !== undefined
-    expect(isFound({ spanMs: 60_000 })).toBe(false)
-    expect(isFound({ spanMs: 86_400_000 * 30 })).toBe(true)
-    expect(isFound({ seeds: 10 })).toBe(true)
-  })
+      const isFound = (options: Partial<SimulateOptions<Reservation>>): boolean =>
+        failureOf(() =>
+          simulate(Reservation, {
+            commands: [(reservation) => reservation.renew()],
+            invariants: { "none expires": ({ expired }) => expired === 0 },
+            keys: ["a"],
+            seeds: 3,
+            ...options,
+          }),
+        ) !== undefined
+      expect(isFound({ spanMs: 60_000 })).toBe(false)
+      expect(isFound({ spanMs: 86_400_000 * 30 })).toBe(true)
+      expect(isFound({ seeds: 10 })).toBe(true)
+    },
+  )
 
   it("finds a class that depends on something outside of itself", () => {
     let calls = 0

@@ -2,9 +2,11 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { pathToFileURL } from "node:url"
+import { connect } from "lockstep"
 import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
 import { beside, get, type Program, run } from "./program.ts"
+import { Watch } from "./saved-clock.mjs"
 
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 
@@ -63,6 +65,13 @@ describe("the replica program", () => {
     replica.disconnect()
     expect(await replica.ended).toBe(0)
     expect(replica.lines.slice(-2)).toMatchObject([{ event: "draining" }, { event: "drained" }])
+  })
+
+  it("guards a clock that its actors' module has saved while it was loaded", async () => {
+    await using replica = start("saved", { MODULE: beside("saved-clock.mjs") })
+    await replica.saw("started")
+    await using client = await connect({ servers: server.url, group: "saved" })
+    await expect(client.actor(Watch, "w").isRunning()).rejects.toThrow(/called Date\.now/)
   })
 
   it("ends even where its actors' module has left something running", async () => {

@@ -1,0 +1,14 @@
+import { Command, Replicated, stateMachine } from "lockstep"
+
+const { now } = Date
+
+export class Watch {
+  /** The same in a second run: only the guard can find it. */
+  isRunning() {
+    return now() > 0
+  }
+}
+Command()(Watch.prototype, "isRunning", Object.getOwnPropertyDescriptor(Watch.prototype, "isRunning"))
+Replicated({ name: "Watch", version: 1, mode: stateMachine({ faults: 0, faultModel: "crash" }) })(Watch)
+
+export const actors = [Watch]
