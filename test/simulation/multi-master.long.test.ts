@@ -13,7 +13,7 @@ describe("the multi-master mode in many broken worlds", () => {
   it("breaks no rule, and does the same when a world is run again", () => {
     const { totals } = done
     expect(replays(done, slice)).toEqual([])
-    expect(totals.repeated).toBe(1)
+    expect(totals.repeated).toBe(2)
     expect(totals.answered).toBeGreaterThan(15_000)
   })
 

@@ -14,8 +14,8 @@ export const SLICES = {
     long: { from: 100, count: 400, limits: { mode: "primary-backup" } },
   },
   "multi-master": {
-    quick: { from: 0, count: 20, limits: { mode: "multi-master" } },
-    long: { from: 20, count: 180, limits: { mode: "multi-master" } },
+    quick: { from: 0, count: 40, limits: { mode: "multi-master" } },
+    long: { from: 40, count: 260, limits: { mode: "multi-master" } },
   },
 } as const satisfies Record<string, { readonly quick: Job; readonly long: Job }>
 

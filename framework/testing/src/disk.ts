@@ -91,7 +91,8 @@ export class SimulatedDisk implements Shelf, Library {
     this.#readAtMs.set(seq, this.#schedule.nowMs)
     const kept = this.#kept.find((checkpoint) => checkpoint.seq === seq)
     if (kept === undefined) return undefined
-    const buckets = Array.from({ length: BUCKETS }, (_, index) => kept.buckets.get(index) ?? EMPTY_BUCKET)
+    const buckets = [...EMPTY_BUCKETS]
+    for (const [index, digest] of kept.buckets) buckets[index] = digest
     return { header: kept.header, buckets }
   }
 
@@ -230,3 +231,4 @@ export class SimulatedDisk implements Shelf, Library {
 
 const LATELY_MS = 1000
 const EMPTY_BUCKET = bucketDigest(new Map())
+const EMPTY_BUCKETS: ReadonlyArray<Digest> = Array.from({ length: BUCKETS }, () => EMPTY_BUCKET)

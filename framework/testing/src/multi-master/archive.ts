@@ -13,6 +13,8 @@ export class Archive {
   /** What may have been on no disk but one that was robbed. */
   readonly robbed = new Set<string>()
   readonly #disks: ReadonlyArray<Disk>
+  /** The deeds in a record, by its bytes: every replica writes it down, and reads it again in each life. */
+  readonly #records = new Map<string, ReadonlyArray<string>>()
 
   constructor(replicas: number) {
     this.#disks = Array.from({ length: replicas }, () => new Disk())
@@ -49,6 +51,13 @@ export class Archive {
 
   #read(bytes: Uint8Array): ReadonlyArray<string> {
     if (decodeJoin(bytes) !== undefined) return [] // what others had
+    const text = Buffer.from(bytes).toString("latin1")
+    const deeds = this.#records.get(text) ?? this.#decode(bytes)
+    this.#records.set(text, deeds)
+    return deeds
+  }
+
+  #decode(bytes: Uint8Array): ReadonlyArray<string> {
     const { outcomes, count, stamp } = decodeOperationRecord(bytes)
     return decodeOutcomes(outcomes, count).flatMap((outcome, index) => {
       if (outcome._tag !== "Returned" || !isAccount(outcome.value)) return []

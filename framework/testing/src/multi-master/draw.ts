@@ -3,7 +3,7 @@ import { drawRates } from "../network.ts"
 import { NEVER, Random } from "../random.ts"
 import type { ScenarioLimits } from "../scenario.ts"
 import { drawSessionLimits } from "../session-limits.ts"
-import { drawOtherFaults, type Fault } from "../faults.ts"
+import { drawOtherFaults, type Fault, ROBS } from "../faults.ts"
 import { MULTI_MASTER_FAULTS, type MultiMasterScenario, type Setting } from "./scenario.ts"
 import { MULTI_MASTER_WORKLOADS } from "./workloads.ts"
 
@@ -12,11 +12,12 @@ export function drawMultiMaster(seed: number, limits: ScenarioLimits): MultiMast
   const random = new Random(`multi-master ${seed}`)
   const setting = drawSetting(random, limits.rules)
   const { replicas, conflicts } = setting
-  // sides that are apart for minutes have much to tell each other
-  const durationMs = random.chance(0.3) ? random.integer(60_000, 300_000) : random.integer(8000, 30_000)
-  const clients = random.integer(2, 5)
+  const isLong = random.chance(0.1)
+  const durationMs = isLong ? random.integer(150_000, 300_000) : random.integer(6000, 20_000)
+  const clients = random.pick([2, 3, 3, 5])
   const events = [
-    ...drawReplicaFaults(random, { replicas, durationMs }),
+    ...(isLong ? [drawLongSplit(random, durationMs)] : []),
+    ...drawReplicaFaults(random, { replicas, durationMs }).flatMap((fault) => aggravated(random, fault)),
     ...drawOtherFaults(random, { clients, durationMs }),
   ]
   return {
@@ -28,10 +29,10 @@ export function drawMultiMaster(seed: number, limits: ScenarioLimits): MultiMast
     workload: limits.workload ?? MULTI_MASTER_WORKLOADS[conflicts.kind].name,
     clients,
     callersPerClient: random.integer(1, 3),
-    operations: limits.operations ?? random.integer(40, 120),
+    operations: limits.operations ?? random.integer(30, 90),
     durationMs,
     network: drawRates(random),
-    events: events.toSorted((a, b) => a.atMs - b.atMs),
+    events: events.filter(({ atMs }) => atMs < durationMs).toSorted((a, b) => a.atMs - b.atMs),
     brokenLog: undefined,
     deadlineMs: random.pick([2000, 10_000]),
     windowMax: random.pick([1, 4, 64]),
@@ -51,9 +52,27 @@ function drawSetting(random: Random, rules: ScenarioLimits["rules"]): Setting {
   const kind = rules?.["conflicts"] ?? random.pick(["crdt", "last-write-wins"] as const)
   return {
     conflicts: kind === "crdt" ? crdt({ clockErrorMs }) : lastWriteWins({ clockErrorMs }),
-    replicas: random.integer(3, 5),
+    replicas: random.pick([3, 3, 4, 5]),
     lingering: random.pick([0, 0.02, 0.1]),
   }
+}
+
+/** Sides that are apart for two minutes or more have much to tell each other. */
+function drawLongSplit(random: Random, worldMs: number): Fault {
+  const durationMs = random.integer(120_000, worldMs)
+  const atMs = random.integer(0, worldMs - durationMs)
+  return { kind: "split", atMs, durationMs, target: 0, amount: random.real() }
+}
+
+/** Now and then a replica comes back where it is hardest: with a robbed disk and no peer to tell it so, or with a clock that went back. */
+function aggravated(random: Random, fault: Fault): ReadonlyArray<Fault> {
+  const isRobbed = ROBS.has(fault.kind)
+  if (!(isRobbed || fault.kind === "crash") || random.chance(0.5)) return [fault]
+  const then = { ...fault, atMs: fault.atMs + fault.durationMs, durationMs: random.integer(1000, 8000) }
+  return [
+    fault,
+    isRobbed ? { ...then, kind: "aside" } : { ...then, kind: "clock", amount: random.real() / 2 },
+  ]
 }
 
 /** All replicas may be struck at a time: none needs another. */

@@ -1,5 +1,6 @@
 import { define } from "@lockstep/actor"
 import { encode, encodeShared, Overloaded } from "@lockstep/core"
+import { compareStamps } from "@lockstep/replication"
 import type { CallRecord } from "../caller.ts"
 import { brokenInvariants, countCalls, finalCalls, Findings, refused } from "../findings.ts"
 import type { Judgement } from "../judgement.ts"
@@ -83,6 +84,7 @@ function judgeDeeds(
   findings.found("what was acknowledged is kept", forgotten(run, last))
   findings.found("no command is applied twice", doubled(run, last))
   findings.found("what a client has seen it sees again", forgetful(world))
+  findings.found("a command is stamped later than all that it saw", backdated(archive.deeds))
 }
 
 function wrongView(
@@ -160,7 +162,8 @@ function forgetful({ records, scenario }: MultiMasterRun["world"]): ReadonlyArra
   const refusals = records.filter(({ errors }) => errors.some((error) => error instanceof Overloaded))
   const answered = records.flatMap((record) => {
     const value = returned(record.output)
-    return isAccount(value) || isView(value) ? [{ ...record, value }] : []
+    if (!isAccount(value) && !isView(value)) return []
+    return [{ ...record, value, told: isAccount(value) ? [...value.saw, value.deed] : value.saw }]
   })
   return answered.flatMap(({ id, client, call, calledAtMs, returnedAtMs = Infinity, value }) => {
     const sinceMs = refusals
@@ -169,12 +172,20 @@ function forgetful({ records, scenario }: MultiMasterRun["world"]): ReadonlyArra
     const known = answered
       .filter((earlier) => earlier.client === client && earlier.call.key === call.key)
       .filter(({ returnedAtMs: toldAtMs = Infinity }) => toldAtMs < calledAtMs && toldAtMs >= sinceMs)
-      .flatMap((earlier) =>
-        isAccount(earlier.value) ? earlier.value.saw.concat(earlier.value.deed) : earlier.value.saw,
-      )
     const saw = new Set(value.saw)
-    const missing = known.find((deed) => !saw.has(deed))
+    const [missing] = known.flatMap(({ told }) => told.find((deed) => !saw.has(deed)) ?? [])
     return missing === undefined ? [] : [`${id} did not see ${missing}, which its client knew of`]
+  })
+}
+
+/** Lamport's clock condition. Commands of one record share its stamp. */
+function backdated(deeds: ReadonlyMap<string, Deed>): ReadonlyArray<string> {
+  return [...deeds.values()].flatMap(({ deed, saw, stamp, index }) => {
+    const later = [...saw].find((name) => {
+      const cause = deeds.get(name)
+      return cause !== undefined && (compareStamps(cause.stamp, stamp) || cause.index - index) >= 0
+    })
+    return later === undefined ? [] : [`${deed} saw ${later}, and is not stamped later`]
   })
 }
 
