@@ -89,6 +89,8 @@ interface Undecided {
   /** Equal votes that a decision takes. */
   readonly needed: number
   readonly testimonies: ReadonlyArray<Testimony>
+  /** Where a quorum of disks decides, and no votes: those that are known to have the command. */
+  readonly holders?: ReadonlyArray<ReplicaId>
   /** Replicas that were not heard in time. */
   readonly missing: ReadonlyArray<ReplicaId>
   /** Undefined where the command was never sent. */
@@ -98,6 +100,8 @@ interface Undecided {
 abstract class UndecidedError extends LockstepError {
   readonly needed: number
   readonly testimonies: ReadonlyArray<Testimony>
+  /** Where a quorum of disks decides: the replicas that are known to have the command. */
+  declare readonly holders?: ReadonlyArray<ReplicaId>
   readonly missing: ReadonlyArray<ReplicaId>
   readonly command: CommandId | undefined
 
@@ -105,6 +109,7 @@ abstract class UndecidedError extends LockstepError {
     super(`${undecided.detail} ${told(undecided)} ${advice}`)
     this.needed = undecided.needed
     this.testimonies = undecided.testimonies
+    if (undecided.holders !== undefined) this.holders = undecided.holders
     this.missing = undecided.missing
     this.command = undecided.command
   }
@@ -267,6 +272,10 @@ function told(undecided: Undecided): string {
       `${replica} answered ${outcome === undefined ? "" : `${describe(outcome)} `}(digest ${digest.slice(0, 12)}) at ${seq}`,
   )
   const silent = undecided.missing.map((replica) => `${replica} was not heard`)
+  if (undecided.holders !== undefined) {
+    const all = [...undecided.holders.map((replica) => `${replica} has it`), ...silent]
+    return `The quorum is ${undecided.needed}${all.length === 0 ? "" : `: ${all.join(", ")}`}.`
+  }
   return `${undecided.needed} equal votes are needed: ${[...said, ...silent].join(", ") || "no replica was heard"}.`
 }
 

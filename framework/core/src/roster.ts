@@ -12,6 +12,8 @@ export interface Roster {
   readonly voters: ReadonlyArray<ReplicaId>
   /** They execute everything, and say nothing: a voter is replaced by one of them without a wait. */
   readonly standbys: ReadonlyArray<ReplicaId>
+  /** Who voted in the epoch before, for modes in which actors move with the roster. It stands in the copy beside the log, and not in the log. */
+  readonly previous?: ReadonlyArray<ReplicaId>
 }
 
 /** The end of the subject that an operator's entries are published on: permissions let nobody else write there. */

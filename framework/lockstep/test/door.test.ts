@@ -55,6 +55,7 @@ const VALUES = {
     "handOver",
     "host",
     "lastWriteWins",
+    "leaderless",
     "multiMaster",
     "primaryBackup",
     "stateMachine",

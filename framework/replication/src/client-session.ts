@@ -8,7 +8,7 @@ import {
 } from "@lockstep/core"
 import type { Batch, Sealed } from "./batch.ts"
 import type { ClientCounts, ClientOptions, ClientOutput, Reads, Submission } from "./mode.ts"
-import type { Draft, Outbox } from "./outbox.ts"
+import type { Draft, Outbox, RouteOf } from "./outbox.ts"
 import { Outboxes } from "./outboxes.ts"
 import { Undecided } from "./undecided.ts"
 import { executedOf, isExpired, Window } from "./window.ts"
@@ -59,10 +59,10 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
   #outputs: Array<ClientOutput<Call>> = []
 
   /** `sentAs` adds what the mode has to know of a batch. */
-  constructor(options: ClientOptions, sentAs: (batch: Sealed<Call>) => Sent) {
+  constructor(options: ClientOptions, sentAs: (batch: Sealed<Call>) => Sent, routeOf?: RouteOf<Call>) {
     this.#options = options
     this.#sentAs = sentAs
-    this.#outboxes = new Outboxes(options.limits)
+    this.#outboxes = new Outboxes(options.limits, routeOf)
     this.#window = new Window(options.limits.windowMax)
     this.undecided = new Undecided(options.limits.undecidedMax)
   }
@@ -192,6 +192,12 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
 
   #putBack(batch: Sent, from = 0): void {
     this.#outboxes.for(batch.reads).putBack(batch.payload, batch, from)
+  }
+
+  /** Nobody has executed it, or will, and its calls have different routes by now: they go out again in other batches. */
+  regroup(batch: Sent): void {
+    this.forget(batch)
+    this.#putBack(batch)
   }
 
   /** Nobody has executed it, or will. Without a session, nothing that waits for one can be sent. */

@@ -23,6 +23,7 @@ import type { JournalInput, JournalOutput } from "./journal.ts"
 import type { ClientLimits } from "./limits.ts"
 import type { LogInput, LogOutput } from "./log.ts"
 import type { Probation, ReplicaStatus } from "./status.ts"
+import type { QuorumObserver } from "./quorum.ts"
 import type { ShipmentObserver } from "./shipment.ts"
 
 /**
@@ -46,6 +47,10 @@ export interface ReplicationMode extends Mode {
   readonly state?: ConvergingState
   /** How often a replica is told the time, milliseconds. */
   readonly tickMs: number
+  /** What whoever chose its rules may not have meant. */
+  readonly warning?: string | undefined
+  /** Where a caller may say how many replicas a call reads. Throws RangeError for a number that cannot be met. */
+  checkReadQuorum?(r: number): void
   /** What replicas attest in a log, for whoever reads it from here on, with this roster. */
   certificates(log: { readonly from: number; readonly roster: Roster }): Certificates
   replica(options: ReplicaOptions): ReplicaProtocol
@@ -129,6 +134,8 @@ export interface ReplicaOptions extends Membership {
   readonly stopwatch?: Stopwatch
   /** Watches where what traced commands came to goes, where one replica executes. */
   readonly shipments?: ShipmentObserver
+  /** Watches who is asked for traced calls, where quorums answer. */
+  readonly quorums?: QuorumObserver
 }
 
 /** A replica of one partition. It never reads a clock, draws a random number, opens a socket or awaits. */
@@ -156,6 +163,8 @@ export type ReplicaInput =
   | { readonly _tag: "Message"; readonly bytes: Uint8Array }
   /** A message on the subject of this peer, which the server authenticated as far as it is configured to. */
   | { readonly _tag: "Peer"; readonly from: string; readonly bytes: Uint8Array }
+  /** For a replica that reads no log: what stands beside the log. Perhaps no news. */
+  | { readonly _tag: "Roster"; readonly roster: Roster }
   /** What a `Continue` asked for. */
   | { readonly _tag: "Continue" }
   /** The process is to end: the others are to go on without it. Say it until `status` says that it may leave. */
@@ -251,6 +260,8 @@ export interface Submission {
   readonly trace: string | undefined
   /** What a query may miss. Default: nothing. A command has none. */
   readonly reads?: Reads | undefined
+  /** How many replicas it reads, where quorums answer. Default: as its class says. */
+  readonly r?: number | undefined
   /** It may take long, and shares its batch with no other call: they would have to wait for it. */
   readonly isLong?: boolean
 }

@@ -26,6 +26,9 @@ export interface Draft<Call> {
   readonly isLong: boolean
 }
 
+/** Where not all calls go to the same replicas: only those with the same route share a batch. */
+export type RouteOf<Call> = (call: Call) => string
+
 /** What a sealed draft is sent as. */
 interface Header {
   readonly client: ClientId
@@ -40,13 +43,15 @@ interface Header {
  */
 export class Outbox<Call extends Submission> {
   readonly #limits: ClientLimits
-  /** The last one is still open. */
+  readonly #routeOf: RouteOf<Call> | undefined
+  /** The last one of each route is still open. */
   #drafts: Array<OpenDraft<Call>> = []
   readonly #spareWriters: Array<BatchWriter> = []
   #commands = 0
   #bytes = 0
 
-  constructor(limits: ClientLimits) {
+  constructor(limits: ClientLimits, routeOf?: RouteOf<Call>) {
+    this.#routeOf = routeOf
     this.#limits = limits
   }
 
@@ -93,14 +98,16 @@ export class Outbox<Call extends Submission> {
     const withTrace = size + lengthBeyond(TRACE_BYTES_SHORT, call.trace)
     // a trace is never the reason why a command cannot be sent
     const isTraced = withTrace + HEADER_BYTES_MAX <= batchBytesMax
-    const draft = this.#draftFor(isTraced ? withTrace : size, nowMs, call.isLong === true)
+    const draft = this.#draftFor(isTraced ? withTrace : size, nowMs, call)
     draft.writer.add(call.type, call.member, call.key, call.args, isTraced ? call.trace : undefined)
     return draft
   }
 
-  #draftFor(size: number, nowMs: number, isLong: boolean): OpenDraft<Call> {
+  #draftFor(size: number, nowMs: number, call: Call): OpenDraft<Call> {
     const { batchBytesMax, batchCommandsMax, deadlineMs } = this.#limits
-    let draft = this.#drafts.at(-1)
+    const isLong = call.isLong === true
+    const route = this.#routeOf?.(call)
+    let draft = route === undefined ? this.#drafts.at(-1) : this.#lastOf(route)
     if (
       draft === undefined ||
       isLong ||
@@ -110,11 +117,27 @@ export class Outbox<Call extends Submission> {
       nowMs + deadlineMs - draft.deadlineMs > deadlineMs / 10 ||
       draft.writer.sizeBytes + size > batchBytesMax
     ) {
-      const writer = this.#spareWriters.pop() ?? new BatchWriter()
-      draft = { writer, calls: [], bytes: 0, deadlineMs: nowMs + deadlineMs, isLong }
+      draft = this.#open(nowMs + deadlineMs, call)
       this.#drafts.push(draft)
     }
     return draft
+  }
+
+  #lastOf(route: string): OpenDraft<Call> | undefined {
+    return this.#drafts.findLast((draft) => draft.route === route)
+  }
+
+  /** An empty draft, for this call and others like it. */
+  #open(deadlineMs: number, call: Call): OpenDraft<Call> {
+    const writer = this.#spareWriters.pop() ?? new BatchWriter()
+    return {
+      writer,
+      calls: [],
+      bytes: 0,
+      deadlineMs,
+      isLong: call.isLong === true,
+      route: this.#routeOf?.(call),
+    }
   }
 
   /** The oldest draft, no longer open. */
@@ -133,20 +156,19 @@ export class Outbox<Call extends Submission> {
   putBack(payload: Buffer, of: Pick<Draft<Call>, "calls" | "deadlineMs">, from = 0): void {
     const batch = decodeEnvelope(payload)
     invariant(batch._tag === "Batch", "what has commands is a batch")
-    const [writer, calls] = [this.#spareWriters.pop() ?? new BatchWriter(), Array<Call>()]
-    let bytes = 0
+    const drafts = new Map<string | undefined, OpenDraft<Call>>()
     for (const [index, command] of batch.commands.entries()) {
       const [method, call] = [batch.methods[command.method], of.calls[index]]
       if (method === undefined || call === undefined || index < from) continue
+      const draft = drafts.get(this.#routeOf?.(call)) ?? this.#open(of.deadlineMs, call)
       const args = sliceOf(command.args)
-      writer.add(method.type, method.member, command.key, args, traceWithin(batch, command))
-      calls.push(call)
-      bytes += args.end
+      draft.writer.add(method.type, method.member, command.key, args, traceWithin(batch, command))
+      draft.calls.push(call)
+      draft.bytes += args.end
+      drafts.set(draft.route, draft)
+      this.hold(1, args.end)
     }
-    if (calls.length === 0) return void this.#spareWriters.push(writer)
-    const isLong = calls.some((call) => call.isLong === true)
-    this.#drafts.unshift({ writer, calls, bytes, deadlineMs: of.deadlineMs, isLong })
-    this.hold(calls.length, bytes)
+    this.#drafts.unshift(...drafts.values())
   }
 
   /** Takes out the drafts whose time is over: nothing of them was ever sent. */
@@ -187,5 +209,6 @@ function lengthBeyond(bytes: number, text: string | undefined): number {
 
 interface OpenDraft<Call> extends Draft<Call> {
   readonly calls: Array<Call | undefined>
+  readonly route: string | undefined
   bytes: number
 }

@@ -1,6 +1,6 @@
 import type { ClientLimits } from "./limits.ts"
 import type { Reads, Submission } from "./mode.ts"
-import { type Draft, Outbox } from "./outbox.ts"
+import { type Draft, Outbox, type RouteOf } from "./outbox.ts"
 
 /** Bounds of queries that are remembered although nothing waits, about. */
 const IDLE_MAX = 16
@@ -9,11 +9,13 @@ const IDLE_MAX = 16
 export class Outboxes<Call extends Submission> {
   readonly commands: Outbox<Call>
   readonly #limits: ClientLimits
+  readonly #routeOf: RouteOf<Call> | undefined
   readonly #queries = new Map<string, { readonly reads: Reads; readonly outbox: Outbox<Call> }>()
 
-  constructor(limits: ClientLimits) {
+  constructor(limits: ClientLimits, routeOf?: RouteOf<Call>) {
+    this.#routeOf = routeOf
     this.#limits = limits
-    this.commands = new Outbox(limits)
+    this.commands = new Outbox(limits, routeOf)
   }
 
   get queries(): Iterable<{ readonly reads: Reads; readonly outbox: Outbox<Call> }> {
@@ -42,7 +44,7 @@ export class Outboxes<Call extends Submission> {
     if (queries === undefined) {
       // bounds may be computed, and never come again
       if (this.#queries.size >= IDLE_MAX) this.#forgetIdle()
-      this.#queries.set(id, (queries = { reads, outbox: new Outbox(this.#limits) }))
+      this.#queries.set(id, (queries = { reads, outbox: new Outbox(this.#limits, this.#routeOf) }))
     }
     return queries.outbox
   }

@@ -1,6 +1,7 @@
 import { type Digest, digest, genesis, type ReplicaId, type Roster, type Schema } from "@lockstep/core"
 import type { HaltReport } from "./halt.ts"
 import type { TermStatus } from "./primary-backup/term.ts"
+import type { QuorumStatus } from "./quorum.ts"
 
 /**
  * A replica that was wrong, or read a log that was, begins anew, and says nothing until f+1 others attest what it computes. One that
@@ -66,6 +67,8 @@ export interface ReplicaStatus extends CommonStatus, LogStatus, CheckpointStatus
   readonly term?: TermStatus
   /** Where replicas write without asking each other: how far they are apart. Costs time in proportion to that. */
   readonly spread?: () => Spread
+  /** Where quorums read and write. */
+  readonly quorums?: () => QuorumStatus
 }
 
 /** How far the other replicas are behind one that has written by itself, as they said last. */

@@ -137,6 +137,8 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   #take(input: ReplicaInput): void {
     const role = this.#role
     switch (input._tag) {
+      case "Roster": // it reads them in the log
+        return
       case "Attached":
         return this.#attach(input)
       case "Entries":

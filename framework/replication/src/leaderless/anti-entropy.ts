@@ -1,0 +1,133 @@
+import type { ReplicaId } from "@lockstep/core"
+import type { Message } from "./message.ts"
+import type { Answered } from "./placement.ts"
+import type { ReplicaState } from "./replica-state.ts"
+import { bucketOf } from "./ring.ts"
+import { encodeVersion } from "./update.ts"
+
+/** Between two passes in the background, milliseconds. */
+const PAUSE_MS = 2000
+/** A question is asked again after so long, half as often each time, and so many times. */
+const AGAIN_MS = 200
+const TRIES = 4
+/** Ranges, and actors, that one question is about. Of large actors fewer are asked for, so that an answer has about so many bytes. */
+const RANGES_MAX = 32
+const ACTORS_MAX = 512
+const BYTES_MAX = 512 * 1024
+
+/** One comparison with one peer: ranges, then the buckets of those that differ, then their actors. */
+interface Pass {
+  readonly peer: ReplicaId
+  /** Undefined before the peer has said which differ. */
+  ranges: Array<number> | undefined
+  ids: Array<string>
+  /** So many of these are asked for at a time. */
+  portion: number
+  isFilled: boolean
+  open:
+    | { readonly question: Message<"Compare" | "List" | "Read">; tries: number; againAtMs: number }
+    | undefined
+}
+
+/**
+ * Fetches what peers have of this replica's ranges, by comparing digest trees with one after the other. In the background it asks one question in a tick; a
+ * replica that begins, or is being filled, asks the next as soon as it has an answer.
+ */
+export class AntiEntropy {
+  readonly #state: ReplicaState
+  readonly #onPassed: () => void
+  readonly #compared = new Map<ReplicaId, { readonly isFilled: boolean }>()
+  #pass: Pass | undefined
+  #passes = 0
+  #nextAtMs = 0
+
+  constructor(state: ReplicaState, onPassed: () => void) {
+    this.#state = state
+    this.#onPassed = onPassed
+  }
+
+  /** All that these had, at a time in this epoch, is here. */
+  get compared(): Answered {
+    return this.#compared
+  }
+
+  /** Ranges have other owners. */
+  moved(): void {
+    this.#compared.clear()
+    this.#pass = undefined
+  }
+
+  answered(answer: Message<"Compared" | "Listed" | "Rows">): void {
+    const [state, pass] = [this.#state, this.#pass]
+    if (pass?.open?.question.token !== answer.token) return
+    const { ledger, counts } = state
+    if (answer._tag === "Compared") {
+      if (answer.epoch !== state.epoch) return
+      pass.isFilled = answer.isFilled
+      pass.ranges = answer.ranges.filter((range) => state.owns(range))
+    } else if (answer._tag === "Listed") {
+      pass.ranges?.splice(0, answer.ranges)
+      pass.ids = answer.actors.flatMap(([id, sum]) =>
+        ledger.tree.actors(bucketOf(id)).get(id) === sum ? [] : id,
+      )
+    } else {
+      counts.repaired["anti-entropy"] += ledger.join(answer.rows) ?? 0
+      const size = answer.rows.reduce((sum, [, row]) => sum + row.length, 0)
+      pass.portion = size > BYTES_MAX ? Math.ceil(pass.portion / 2) : Math.min(2 * pass.portion, ACTORS_MAX)
+    }
+    pass.open = undefined
+    if (this.#isUrgent) this.goOn()
+  }
+
+  /** Asks what is due. */
+  goOn(): void {
+    const { nowMs, peers } = this.#state
+    const pass = (this.#pass ??= this.#begin())
+    if (pass === undefined) return
+    const question = pass.open?.question ?? this.#next(pass)
+    if (question === undefined) {
+      this.#compared.set(pass.peer, { isFilled: pass.isFilled })
+      this.#onPassed()
+      return this.#end()
+    }
+    const open = (pass.open ??= { question, tries: 0, againAtMs: nowMs })
+    if (nowMs < open.againAtMs) return
+    if (open.tries >= TRIES || !peers.isPresent(pass.peer)) return this.#end()
+    open.againAtMs = nowMs + AGAIN_MS * 2 ** open.tries++
+    this.#state.tell(pass.peer, question)
+  }
+
+  get #isUrgent(): boolean {
+    return !this.#state.isReady || !this.#state.isFilled
+  }
+
+  #begin(): Pass | undefined {
+    const { peers, epoch, nowMs } = this.#state
+    const isDue = nowMs >= this.#nextAtMs
+    if (!isDue && !this.#isUrgent) return undefined
+    const all = peers.present.filter((peer) => peers.heartbeatOf(peer)?.roster.epoch === epoch)
+    const wanted = isDue ? all : all.filter((peer) => !this.#compared.has(peer))
+    const peer = wanted[this.#passes % wanted.length]
+    return peer && { peer, ranges: undefined, ids: [], portion: 8, isFilled: false, open: undefined }
+  }
+
+  #next(pass: Pass): Message<"Compare" | "List" | "Read"> | undefined {
+    const { ledger } = this.#state
+    const token = this.#state.nextToken()
+    if (pass.ranges === undefined) return { _tag: "Compare", token, digests: [...ledger.tree.ranges()] }
+    if (pass.ids.length > 0) {
+      const rows = ledger.rows(pass.ids.splice(0, pass.portion))
+      return { _tag: "Read", token, versions: rows.map(([id, row]) => [id, encodeVersion(row)]) }
+    }
+    const ranges = pass.ranges.slice(0, RANGES_MAX)
+    if (ranges.length === 0) return undefined
+    return { _tag: "List", token, ranges, digests: ranges.flatMap((range) => ledger.tree.buckets(range)) }
+  }
+
+  #end(): void {
+    this.#pass = undefined
+    this.#passes++
+    this.#nextAtMs = this.#state.nowMs + PAUSE_MS
+    if (this.#isUrgent) this.goOn()
+  }
+}

@@ -1,0 +1,282 @@
+import type { Executed } from "@lockstep/actor"
+import { BATCH_OUTCOME_BYTES, RecentMap, type ReplicaId } from "@lockstep/core"
+import type { Dot, Writer } from "../merging/version.ts"
+import { Turns } from "../turns.ts"
+import { envelopeOf, isQuery, type Work, workOf } from "../work.ts"
+import type { Reads } from "./reads.ts"
+import type { ReplicaState } from "./replica-state.ts"
+import type { AttemptId, Question } from "./request.ts"
+import type { Route } from "./ring.ts"
+import { commandReads } from "./rules.ts"
+import type { Attempt, Taken } from "./sessions.ts"
+import { applied, documentOf, encodeDelta, encodeVersion, type Update, versionOf } from "./update.ts"
+import type { Write, Writes } from "./writes.ts"
+
+/** Batches that are coordinated at a time, at most. */
+const JOBS_MAX = 4096
+/** From so many bytes on, a row travels as a delta, and its counters are folded. */
+const LARGE_BYTES = 512
+/** Of so many large actors it is remembered what is stable. */
+const STABLE_MAX = 65_536
+
+/** A batch that is coordinated here. */
+interface Job extends Work {
+  readonly question: Question<"Execute">
+  readonly kind: "command" | "query"
+  readonly ids: ReadonlyArray<string>
+  readonly route: Route
+  readonly epoch: number
+  /** Others may have its actors. */
+  release: () => void
+}
+
+/** What its commands ran on, and as who. */
+interface Run {
+  readonly job: Job
+  readonly rows: ReadonlyArray<Update>
+  readonly writer: Writer
+}
+
+/** Takes a batch through its rounds: read a quorum, execute on what that has, write to a quorum, answer. (Attiya, Bar-Noy and Dolev 1995.) */
+export class Coordinator {
+  readonly #state: ReplicaState
+  readonly #reads: Reads
+  readonly #writes: Writes
+  readonly #turns = new Turns()
+  readonly #running = new Map<number, Run>()
+  readonly #stable = new RecentMap<string, Dot>(STABLE_MAX, () => 1)
+
+  constructor(state: ReplicaState, reads: Reads, writes: Writes) {
+    this.#state = state
+    this.#reads = reads
+    this.#writes = writes
+  }
+
+  /** `objection`: why this replica begins nothing new on an actor. */
+  execute(question: Question<"Execute">, objection: (id: string) => string | undefined): void {
+    const state = this.#state
+    const { client, attempt, copy } = question
+    const known = state.sessions.find(question)
+    if (known === "stranger") return state.reply(client, { _tag: "Stranger", attempt, copy })
+    if (known === "over") return
+    if (known !== "new") return this.#repeat(question, known)
+    const batch = envelopeOf(client, question.envelope)
+    if (batch?._tag !== "Batch") return
+    const work = workOf(batch)
+    const ids = work.actors.map(({ id }) => id)
+    const [first = ""] = ids
+    const { ring } = state.placement
+    const route = ring.routeOf(first)
+    if (!route.preferred.includes(state.replica) || ids.some((id) => ring.routeOf(id).name !== route.name))
+      return this.#decline(question, "follows another roster than the caller")
+    const isBusy = state.inUse.size >= JOBS_MAX || state.ledger.isBacklogged
+    const detail = isBusy ? "has too much to do" : objection(first)
+    if (detail !== undefined) return this.#decline(question, detail)
+    const kind = isQuery(batch, state.options.definitions) ? "query" : "command"
+    this.#begin({ ...work, question, kind, ids, route, epoch: state.epoch, release: () => undefined })
+  }
+
+  fence(question: Question<"Fence">): void {
+    const known = this.#state.sessions.find(question)
+    if (known === "new") this.#decline(question, "has not taken it")
+    else if (typeof known === "object") this.#repeat(question, known)
+  }
+
+  executed(executed: Executed): void {
+    const run = this.#running.get(executed.token)
+    if (run === undefined) return
+    this.#running.delete(executed.token)
+    const { job } = run
+    this.#state.counts.executed += job.commands.length
+    if (executed.rows.some((row) => row !== undefined)) return this.#propose(run, executed)
+    job.release()
+    if (job.kind === "query" && job.question.writesBack) return this.#writeBack(run, executed.outcomes)
+    if (job.kind === "query") return this.#answerQuery(job, executed.outcomes)
+    const taken: Taken = {
+      _tag: "Taken",
+      ids: [],
+      outcomes: executed.outcomes,
+      holders: new Set(),
+      stage: "idle",
+    }
+    this.#state.sessions.set(job.question, taken)
+    this.#acknowledge(job.question, taken)
+  }
+
+  /** It takes its place behind others on its actors at once, so that they keep their order, and reads meanwhile. */
+  #begin(job: Job): void {
+    const { sessions, inUse, rules } = this.#state
+    const { question, route, ids, actors, batch } = job
+    let awaited = 2
+    const goOn = (): void => {
+      if (--awaited === 0) this.#run(job)
+    }
+    sessions.set(question, { _tag: "Begun" })
+    inUse.add(ids)
+    const turn = this.#turns.add({ actors, begin: goOn })
+    job.release = () => {
+      if (inUse.delete(ids)) turn.end()
+    }
+    const needed = job.kind === "query" ? question.r : commandReads(rules, question.r)
+    const onFailed = (missing: ReadonlyArray<ReplicaId>): void => {
+      job.release()
+      this.#decline(question, "could not read a quorum", missing)
+    }
+    this.#reads.begin({ route, ids, needed, traces: batch.traces, onQuorum: goOn, onFailed })
+  }
+
+  #run(job: Job): void {
+    const { ledger, writer } = this.#state
+    const { batch, commands, kind } = job
+    const { client, session, number } = batch
+    const token = this.#state.nextToken()
+    const rows: Array<Update> = []
+    const actors = job.actors.map(({ type, key, id }) => {
+      const row = ledger.row(id)
+      rows.push([id, row])
+      return { type, key, id, row: documentOf(row) }
+    })
+    this.#running.set(token, { job, rows, writer })
+    const execution = { token, client, session, number, actors, commands, room: BATCH_OUTCOME_BYTES, kind }
+    this.#state.say({
+      _tag: "Execute",
+      execution: { ...execution, writer: kind === "command" ? writer : undefined },
+    })
+  }
+
+  /** Its actors wait until the rows are taken: what ran on them before that would carry them past the witnesses. */
+  #propose(run: Run, executed: Executed): void {
+    const state = this.#state
+    const { question, route, epoch, release } = run.job
+    const { client, attempt, witnesses } = question
+    const { outcomes } = executed
+    const changes = this.#changesOf(run, executed)
+    const ids = changes.rows.map(([id]) => id)
+    const taken: Taken = { _tag: "Taken", ids, outcomes, holders: new Set(), stage: "idle" }
+    state.sessions.set(question, { _tag: "Proposed" })
+    this.#writes.begin({
+      ...changes,
+      route,
+      epoch,
+      needed: state.rules.w,
+      ...(witnesses.length > 0 && { proposal: { client, attempt, outcomes, witnesses: new Map(witnesses) } }),
+      observed: this.#observe("write", run.job),
+      onTaken: (holders) => {
+        state.sessions.set(question, Object.assign(taken, { holders, stage: "writing" }))
+        release()
+      },
+      onQuorum: () => this.#acknowledge(question, taken),
+      onFailed: () => {
+        if (taken.stage === "writing") return this.#complete(question, taken)
+        state.rename()
+        release()
+      },
+    })
+  }
+
+  #changesOf({ rows: before, writer }: Run, executed: Executed): Pick<Write, "rows" | "brief" | "onQuiet"> {
+    const { rules, wallMs } = this.#state
+    const [rows, brief, large] = [Array<Update>(), Array<Update>(), Array<Update>()]
+    for (const [index, [id, row]] of before.entries()) {
+      const operations = executed.rows[index]
+      if (operations === undefined) continue
+      const isLarge = row.length >= LARGE_BYTES
+      const stable = isLarge ? this.#stable.get(id) : undefined
+      const delta = { writer, wallMs, operations, stable: stable?.writer === writer ? stable.seq : 0 }
+      const update: Update = [id, applied(row, delta)]
+      rows.push(update)
+      brief.push(isLarge ? [id, encodeDelta(row, delta)] : update)
+      if (isLarge) large.push(update)
+    }
+    const onQuiet = (): void => {
+      for (const [id, row] of large) this.#stable.set(id, { writer, seq: versionOf(row).last(writer) })
+    }
+    return { rows, brief, onQuiet: large.length > 0 && rules.conflicts.kind === "crdt" ? onQuiet : undefined }
+  }
+
+  /** What a query has seen is on w disks before it is told: no later query sees less. */
+  #writeBack({ job, rows }: Run, outcomes: Uint8Array): void {
+    this.#writes.begin({
+      ...this.#confirming(job, rows),
+      observed: this.#observe("write-back", job),
+      onQuorum: () => this.#answerQuery(job, outcomes),
+      onFailed: () => this.#decline(job.question, "could not write back to a quorum"),
+    })
+  }
+
+  /** Brings what was taken to a quorum of those who own its actors now. Reading comes first: that ends the quorums of their former owners. */
+  #complete(id: AttemptId, taken: Taken): void {
+    const { placement, epoch, ledger } = this.#state
+    const groups = Map.groupBy(taken.ids, (actor) => placement.ring.routeOf(actor).name)
+    let [open, isShort] = [groups.size, false]
+    const onQuorum = (): void => {
+      if (--open > 0) return
+      if (isShort) taken.stage = "idle"
+      else this.#acknowledge(id, taken)
+    }
+    const onFailed = (): void => {
+      isShort = true
+      onQuorum()
+    }
+    const onTaken = (holders: ReadonlySet<ReplicaId>): void => void (taken.holders = holders)
+    taken.stage = "writing"
+    for (const ids of groups.values()) {
+      const route = placement.ring.routeOf(ids[0] ?? "")
+      const write = (): void =>
+        this.#writes.begin({
+          ...this.#confirming({ route, epoch }, ledger.rows(ids)),
+          onTaken,
+          onQuorum,
+          onFailed,
+        })
+      this.#reads.begin({ route, ids, needed: 1, traces: [], onQuorum: write, onFailed })
+    }
+  }
+
+  /** A write of rows that most owners are likely to have. */
+  #confirming(
+    { route, epoch }: Pick<Job, "route" | "epoch">,
+    rows: ReadonlyArray<Update>,
+  ): Omit<Write, "onQuorum" | "onFailed"> {
+    const brief = rows.map(([id, row]): Update => [id, encodeVersion(row)])
+    return { route, epoch, needed: this.#state.rules.w, rows, brief }
+  }
+
+  /** A caller asks about an attempt that is known here. */
+  #repeat(id: AttemptId, known: Attempt): void {
+    const { client, attempt } = id
+    switch (known._tag) {
+      case "Begun":
+        return
+      case "Fenced":
+        return this.#decline(id, "has not taken it")
+      case "Proposed":
+        return this.#state.reply(client, { _tag: "Held", attempt, holders: [] })
+      case "Taken":
+        if (known.stage === "acknowledged") return this.#acknowledge(id, known)
+        this.#state.reply(client, { _tag: "Held", attempt, holders: [...known.holders] })
+        if (known.stage === "idle") this.#complete(id, known)
+    }
+  }
+
+  #acknowledge({ client, attempt }: AttemptId, taken: Taken): void {
+    taken.stage = "acknowledged"
+    this.#state.reply(client, { _tag: "Answered", attempt }, taken.outcomes)
+  }
+
+  /** Its answer is not kept: whoever has missed it makes another attempt. */
+  #answerQuery({ question }: Job, outcomes: Uint8Array): void {
+    this.#state.sessions.set(question, { _tag: "Fenced" })
+    this.#state.reply(question.client, { _tag: "Answered", attempt: question.attempt }, outcomes)
+  }
+
+  #decline(id: AttemptId, detail: string, missing: ReadonlyArray<ReplicaId> = []): void {
+    this.#state.sessions.set(id, { _tag: "Fenced" })
+    this.#state.reply(id.client, { _tag: "Declined", attempt: id.attempt, detail, missing })
+  }
+
+  #observe(kind: "write" | "write-back", { batch: { traces } }: Job): Write["observed"] {
+    const { options, rules } = this.#state
+    return traces.length === 0 ? undefined : options.quorums?.begin({ kind, needed: rules.w, traces })
+  }
+}

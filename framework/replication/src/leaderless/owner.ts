@@ -1,0 +1,70 @@
+import type { ReplicaId } from "@lockstep/core"
+import type { Message } from "./message.ts"
+import type { ReplicaState } from "./replica-state.ts"
+import { isSameVersion, type Update, versionOf } from "./update.ts"
+
+// What a replica answers those who ask about its rows.
+
+/** No further range is listed in an answer that has so many actors. */
+const LISTED_MAX = 2048
+
+export function answerRead(state: ReplicaState, to: ReplicaId, { token, versions }: Message<"Read">): void {
+  const { ledger, epoch, isReady, isFilled } = state
+  const [rows, stale] = [Array<Update>(), Array<string>()]
+  for (const [id, version] of versions) {
+    const row = ledger.row(id)
+    if (isSameVersion(row, version)) continue
+    const [ours, theirs] = [versionOf(row), versionOf(version)]
+    if (!theirs.covers(ours)) rows.push([id, row])
+    if (!ours.covers(theirs)) stale.push(id)
+  }
+  state.tell(to, { _tag: "Rows", token, epoch, isReady, isFilled, rows, stale })
+}
+
+export function answerWrite(state: ReplicaState, to: ReplicaId, write: Message<"Write">): void {
+  const { ledger, sessions, epoch } = state
+  const { token, updates, proposal } = write
+  if (ledger.isBacklogged) return
+  const attempt = proposal && sessions.find(proposal)
+  const isOpen = typeof attempt === "object" ? attempt._tag === "Taken" : attempt === "new"
+  if (proposal !== undefined && !isOpen) return state.tell(to, { _tag: "Rejected", token })
+  const isQuiet = write.asksQuiet && hasNothingBeside(state, updates)
+  if (ledger.join(updates) === undefined) return state.tell(to, { _tag: "Lacking", token })
+  if (proposal !== undefined && attempt === "new") {
+    const [ids, outcomes] = [updates.map(([id]) => id), Buffer.from(proposal.outcomes)]
+    sessions.set(proposal, { _tag: "Taken", ids, outcomes, holders: new Set(), stage: "idle" })
+  }
+  ledger.whenSynced(() => state.tell(to, { _tag: "Written", token, epoch, isQuiet }))
+}
+
+function hasNothingBeside(state: ReplicaState, updates: ReadonlyArray<Update>): boolean {
+  const used = state.used()
+  const isCovered = ([id, update]: Update): boolean =>
+    !used.has(id) && versionOf(update).covers(versionOf(state.ledger.row(id)))
+  return state.isReady && state.isFilled && updates.every(isCovered)
+}
+
+export function answerCompare(
+  state: ReplicaState,
+  to: ReplicaId,
+  { token, digests }: Message<"Compare">,
+): void {
+  const { ledger, epoch, isFilled } = state
+  const theirs = new Map(digests)
+  const ranges = [...ledger.tree.ranges()].flatMap(([range, sum]) => (theirs.get(range) === sum ? [] : range))
+  state.tell(to, { _tag: "Compared", token, epoch, isFilled, ranges })
+}
+
+export function answerList(state: ReplicaState, to: ReplicaId, list: Message<"List">): void {
+  const { tree } = state.ledger
+  const theirs = new Map(list.digests)
+  const actors: Array<readonly [string, number]> = []
+  let ranges = 0
+  for (const range of list.ranges) {
+    if (actors.length >= LISTED_MAX) break
+    ranges++
+    for (const [bucket, sum] of tree.buckets(range))
+      if (theirs.get(bucket) !== sum) for (const actor of tree.actors(bucket)) actors.push(actor)
+  }
+  state.tell(to, { _tag: "Listed", token: list.token, ranges, actors })
+}

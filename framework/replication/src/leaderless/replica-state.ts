@@ -1,0 +1,96 @@
+import { type ClientId, digest, encodeVote, type ReplicaId } from "@lockstep/core"
+import { Writer } from "../merging/version.ts"
+import type { ReplicaOptions, ReplicaOutput } from "../mode.ts"
+import { encode } from "./codec.ts"
+import { Ledger } from "./ledger.ts"
+import { Message } from "./message.ts"
+import { Peers } from "./peers.ts"
+import { Placement } from "./placement.ts"
+import { Reply } from "./request.ts"
+import type { Route } from "./ring.ts"
+import type { Rules } from "./rules.ts"
+import { Sessions } from "./sessions.ts"
+
+/** What the parts of one replica share. */
+export class ReplicaState {
+  readonly options: ReplicaOptions
+  readonly rules: Rules
+  readonly replica: ReplicaId
+  /** Tells this run of its process from all others. */
+  readonly run: string
+  readonly ledger: Ledger
+  readonly peers = new Peers()
+  readonly sessions: Sessions
+  /** The actors of each batch that is coordinated here now. */
+  readonly inUse = new Set<ReadonlyArray<string>>()
+  readonly counts = { executed: 0, malformed: 0, stale: 0, repaired: { read: 0, hint: 0, "anti-entropy": 0 } }
+  /** Both as the disk has them: a replica that has answered in an epoch never goes back to the one before. */
+  placement: Placement
+  isFilled: boolean
+  /** It has compared what it holds with the peers that are there. Its disk may have lost something, so it counts in no read before that. */
+  isReady = false
+  /** The name in the dots that it makes. */
+  writer: Writer
+  nowMs = 0
+  wallMs = 0
+  outputs: Array<ReplicaOutput> = []
+  #token: number
+  #lives = 0
+
+  constructor(options: ReplicaOptions, rules: Rules) {
+    const drawn = digest(options.incarnation ?? "only")
+    this.options = options
+    this.rules = rules
+    this.replica = options.replica
+    this.run = drawn.slice(0, 8)
+    this.#token = Number.parseInt(drawn.slice(8, 20), 16) // an answer to an earlier run fits nothing
+    this.writer = Writer(this.replica, this.run)
+    this.sessions = new Sessions(this.run)
+    this.ledger = new Ledger(options, (output) => this.say(output))
+    const { roster, isFilled } = this.ledger.standing
+    this.placement = new Placement(roster, rules)
+    this.isFilled = isFilled || roster.previous === undefined
+  }
+
+  get epoch(): number {
+    return this.placement.roster.epoch
+  }
+
+  nextToken(): number {
+    return ++this.#token
+  }
+
+  /** Others may hold a dot of this replica's that it does not hold itself: under the same name, it would make that dot again. */
+  rename(): void {
+    this.writer = Writer(this.replica, `${this.run}${(this.#lives++).toString(36)}`)
+  }
+
+  owns(range: number): boolean {
+    return this.placement.ring.route(range).owners.includes(this.replica)
+  }
+
+  /** Whose answers count: the owners, and in a sloppy quorum one who stands in for each that is away. */
+  membersOf({ owners, preferred }: Route): ReadonlyArray<ReplicaId> {
+    if (preferred.length === owners.length) return owners
+    const there = preferred.filter((other) => other === this.replica || this.peers.isPresent(other))
+    return [...new Set([...owners, ...there.slice(0, owners.length)])]
+  }
+
+  /** The actors that batches are at. */
+  used(): ReadonlySet<string> {
+    return new Set([...this.inUse].flat())
+  }
+
+  say(output: ReplicaOutput): void {
+    this.outputs.push(output)
+  }
+
+  tell(to: ReplicaId, message: Message): void {
+    this.say({ _tag: "Tell", to, bytes: encode(Message, message) })
+  }
+
+  reply(to: ClientId, reply: Reply, outcomes?: Uint8Array): void {
+    for (const bytes of encodeVote(this.replica, encode(Reply, reply), outcomes))
+      this.say({ _tag: "Send", to, bytes })
+  }
+}
