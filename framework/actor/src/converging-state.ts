@@ -6,8 +6,8 @@ import type { ActorDefinition } from "./actor-class.ts"
  * not as its new row.
  */
 export interface ConvergingState {
-  /** The actor of this row; a new one, where it has none. `writer`: see `Execution`. Throws WrongBuild for a row that this build cannot read. */
-  wake(definition: ActorDefinition, row: Uint8Array | undefined, writer?: string): object
+  /** The actor of this row, which may be `decoded` already; a new one, where it has none. `writer`: see `Execution`. Throws WrongBuild for a row that this build cannot read. */
+  wake(definition: ActorDefinition, row: Uint8Array | object | undefined, writer?: string): object
   /** What was done to it since it woke, in canonical bytes; undefined: nothing. Or why that cannot be told. */
   changesOf(actor: object): Uint8Array | Unsupported | undefined
   /** Throws DefinitionError for a class with fields that cannot be kept in this way. */

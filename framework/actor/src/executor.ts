@@ -40,6 +40,8 @@ export interface ExecutedActor {
   readonly id: string
   /** Its version and canonical state; undefined for one that is new. */
   readonly row: Uint8Array | undefined
+  /** With a `ConvergingState`: the row as that would decode it, where the replica has that at hand. The execution may change it. */
+  readonly decoded?: object
 }
 
 export interface ExecutedCommand {
@@ -122,13 +124,14 @@ export class Executor {
   }
 
   /** The actor, awake, or why there is none. */
-  #cast({ type, id, row }: ExecutedActor, writer: string | undefined): Cast {
-    const definition = this.#options.definitions.get(type)
-    if (definition === undefined)
-      return { definition, actor: undefined, answers: undefined, row, kept: undefined }
-    const { state } = this.#options
-    if (state !== undefined)
-      return { ...NOT_KEPT, definition, actor: awake(state, definition, row, writer), row }
+  #cast(target: ExecutedActor, writer: string | undefined): Cast {
+    const { definitions, state } = this.#options
+    const definition = definitions.get(target.type)
+    if (definition === undefined || state !== undefined) {
+      const actor = definition && state && awake(state, definition, target.decoded ?? target.row, writer)
+      return { definition, actor, answers: undefined, row: undefined, kept: undefined }
+    }
+    const { id, row } = target
     const kept = this.#kept.get(id)
     const left = kept?.row
     // what becomes of it now is not known before its end
@@ -290,7 +293,6 @@ export class Executor {
 
 const NO_KEYS =
   "replicas of this mode do not ask each other, so an idempotency key cannot be used: leave it out"
-const NOT_KEPT = { answers: undefined, kept: undefined }
 
 /** An actor in memory. */
 interface Kept {
@@ -405,7 +407,7 @@ class OnceContext implements ActorContext {
 function awake(
   state: ConvergingState,
   definition: ActorDefinition,
-  row: Uint8Array | undefined,
+  row: Uint8Array | object | undefined,
   writer: string | undefined,
 ): object {
   try {

@@ -33,7 +33,7 @@ class Page {
 const replica = (name: string, life?: string): Peer<Page> => new Peer(name, convergingFields, Page, life)
 
 describe("a Yjs document in an actor", () => {
-  it("keeps the runs whole of two people who type at one place", () => {
+  it("keeps the runs whole of two people who type at one place (Weidner and Kleppmann: Fugue)", () => {
     const [a, b] = [replica("a"), replica("b")]
     b.hear(a.run((page) => page.type(0, "[]")))
     const typed = (peer: Peer<Page>, word: string): ReadonlyArray<Made | undefined> =>

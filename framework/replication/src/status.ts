@@ -76,6 +76,8 @@ export interface Spread {
   readonly peers: ReadonlyMap<ReplicaId, PeerLag>
   /** Bytes of records that peers had missed, and asked for. */
   readonly repairedBytes: number
+  /** Records that are kept for peers who may ask for them: all that is left of what was removed. */
+  readonly retained: number
 }
 
 export interface PeerLag {

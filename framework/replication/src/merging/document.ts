@@ -47,6 +47,11 @@ export class Document {
     return encodePlaces(this.#fields)
   }
 
+  /** What is done to either of the two leaves the other as it is. */
+  copy(): Document {
+    return new Document(this.#fields.copy())
+  }
+
   get isEmpty(): boolean {
     return this.#fields.isEmpty
   }

@@ -33,6 +33,10 @@ export class Parts {
     return this.#all.length === 0
   }
 
+  copy(): Parts {
+    return new Parts(this.kind, this.#all.slice())
+  }
+
   /** Removes what was seen. Nothing of it is left: whoever is told of it later is told after it was made, too, and so knows that it is over. */
   clear(seen: Seen): void {
     this.#all = this.#all.filter((part) => !seen.has(part))
@@ -53,8 +57,9 @@ export class Parts {
   addUp(part: Part): void {
     const at = this.#all.findIndex(({ writer }) => writer === part.writer)
     const before = this.#all[at]
-    if (before === undefined) this.put(part)
-    else this.#all[at] = { ...part, value: sum(before, part) }
+    if (before === undefined) return this.put(part)
+    const { writer, seq, ms, count, isStable } = part // a spread takes several times as long
+    this.#all[at] = { writer, seq, value: sum(before, part), ms, count, isStable }
   }
 
   /** What both sides have; and what one has, if the other has not seen it: else it was removed there. */

@@ -65,6 +65,12 @@ export class Places {
     return this.#all
   }
 
+  copy(): Places {
+    const copy = new Places()
+    for (const [name, place] of this.#all) copy.set(name, place.copy())
+    return copy
+  }
+
   /** A place that nothing is left in goes. */
   prune(name: PlaceName): void {
     if (this.#all.get(name)?.isEmpty === true) this.#all.delete(name)

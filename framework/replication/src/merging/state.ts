@@ -1,7 +1,7 @@
-import type { ConvergingState } from "@lockstep/actor"
+import type { ActorDefinition, ConvergingState } from "@lockstep/actor"
 import { Unsupported } from "@lockstep/core"
 import { encodeChanges } from "./change.ts"
-import { type Converging, isConverging, SITE } from "./converging.ts"
+import { isConverging, SITE } from "./converging.ts"
 import { textOf, valueOf } from "./text.ts"
 import { Document } from "./document.ts"
 import { type Draft, draftOf, Site } from "./draft.ts"
@@ -15,12 +15,17 @@ export const convergingFields: ConvergingState = {
   checkFields: checkConvergingFields,
   wake(definition, row, writer) {
     const draft = draftOfRow(row, writer)
-    const actor = new definition.actorClass()
-    const fields = new Map<string, Converging>()
-    for (const [name, value] of Object.entries(actor)) {
+    const actor = new definition.actorClass() as Fields // any object is
+    const names = placeNamesOf(definition)
+    const fields: Fields = {}
+    for (const name of Object.keys(actor)) {
+      const value = actor[name]
       if (!isConverging(value)) continue
-      value[SITE] = new Site(draft, placeName(kindOf(value[SITE].name), textOf(name, "name")))
-      fields.set(name, value)
+      let place = names.get(name)
+      if (place === undefined)
+        names.set(name, (place = placeName(kindOf(value[SITE].name), textOf(name, "name"))))
+      value[SITE] = new Site(draft, place)
+      fields[name] = value
     }
     return begin(actor, { draft, settle: () => refuseOthers(actor, fields) })
   },
@@ -41,6 +46,17 @@ export const lastWrittenFields: ConvergingState = {
   changesOf,
 }
 
+type Fields = Record<string, unknown>
+
+const PLACE_NAMES = new WeakMap<ActorDefinition, Map<string, PlaceName>>()
+
+/** Where the fields of a class stand, by their names, as far as that was needed. */
+function placeNamesOf(definition: ActorDefinition): Map<string, PlaceName> {
+  let names = PLACE_NAMES.get(definition)
+  if (names === undefined) PLACE_NAMES.set(definition, (names = new Map()))
+  return names
+}
+
 /** Where an actor has its {@link Work}. (The collector takes long over a WeakMap that each command adds to.) */
 const WORK = Symbol("work")
 
@@ -55,8 +71,9 @@ function begin(actor: object, work: Work): object {
   return Object.defineProperty(actor, WORK, { value: work })
 }
 
-function draftOfRow(row: Uint8Array | undefined, writer?: string): Draft {
-  return draftOf((row === undefined ? Document.empty() : Document.decode(row)).fields, writer)
+function draftOfRow(row: Uint8Array | object | undefined, writer?: string): Draft {
+  const document = row instanceof Uint8Array ? Document.decode(row) : (row as Document | undefined) // what replicas decode
+  return draftOf(document?.fields, writer)
 }
 
 function changesOf(actor: object): Uint8Array | Unsupported | undefined {
@@ -73,9 +90,9 @@ function changesOf(actor: object): Uint8Array | Unsupported | undefined {
 }
 
 /** A value that took the place of a converging one would be on this replica only. */
-function refuseOthers(actor: object, fields: ReadonlyMap<string, Converging>): void {
-  for (const [name, value] of Object.entries(actor))
-    if (fields.get(name) !== value)
+function refuseOthers(actor: Fields, fields: Fields): void {
+  for (const name of Object.keys(actor))
+    if (fields[name] !== actor[name])
       throw new Unsupported(`state.${name}`, "was assigned: change what it holds by its own methods")
 }
 

@@ -69,6 +69,11 @@ export class VersionVector {
     this.#last.set(writer, seq)
   }
 
+  /** This record counts as seen, and all of its writer before it. */
+  raise(dot: Dot): void {
+    if (!this.has(dot)) this.#last.set(dot.writer, dot.seq)
+  }
+
   /** What either has seen. */
   merge(other: VersionVector): void {
     for (const [writer, seq] of other.#last) if (seq > this.last(writer)) this.#last.set(writer, seq)

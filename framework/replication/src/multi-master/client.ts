@@ -226,7 +226,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
         return
       case "Behind":
       case "Refused": {
-        if (vote.replica !== batch.sentTo?.replica) return
+        if (vote.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
         const detail = reply._tag === "Refused" ? reply.detail : BEHIND
         if (reply._tag === "Behind") this.#doubt()
         return this.#session.refuse(batch, () => new Overloaded(`${vote.replica}: ${detail}`))

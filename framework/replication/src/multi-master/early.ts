@@ -13,6 +13,12 @@ export class Early {
     return this.#size === 0
   }
 
+  /** Raises the vector to the last record of each writer that waits here. */
+  addTo(vector: VersionVector): void {
+    for (const records of this.#records.values())
+      for (const { record } of records.values()) vector.raise(record.dot)
+  }
+
   add(written: Written): void {
     const { writer, seq } = written.record.dot
     const records = this.#records.get(writer) ?? new Map<number, Written>()

@@ -1,5 +1,5 @@
 import type { Executed } from "@lockstep/actor"
-import { type Batch, type ClientId, encodeVote } from "@lockstep/core"
+import { type Batch, type ClientId, encodeVote, RecentMap } from "@lockstep/core"
 import type { HybridClock } from "../merging/clock.ts"
 import { VersionVector } from "../merging/version.ts"
 import { Turns } from "../turns.ts"
@@ -14,6 +14,8 @@ const EXECUTING_MAX = 4096
 const STABLE_MS = 1000
 /** So long a caller's batch waits until what it has seen is here, milliseconds. */
 const BEHIND_MS = 1000
+/** Refusals that are remembered, at least. */
+const REFUSALS = 4 * EXECUTING_MAX
 
 /** A batch that cannot be begun yet. */
 interface Held {
@@ -21,7 +23,7 @@ interface Held {
   readonly sinceMs: number
 }
 
-/** A query's answer, which goes out once all that it has seen is on the disk. */
+/** An answer that makes no record. It goes out once all that it has seen is on the disk: only that is in its caller's session. */
 interface Read {
   readonly position: number
   readonly batch: Batch
@@ -39,6 +41,8 @@ export class Executions {
   readonly #underway = new Set<string>()
   /** What commands had seen when they began whose records are not on the disk: the oldest first, which had seen least. */
   readonly #begun = new Map<string, VersionVector>()
+  /** What callers were told instead of an answer: all other copies of such a batch are told the same. */
+  readonly #refusals = new RecentMap<string, Reply>(2 * REFUSALS, () => 1)
   #toldStable = NOTHING_SEEN
   #toldStableMs = Number.NEGATIVE_INFINITY
   #tokens = 0
@@ -55,6 +59,10 @@ export class Executions {
     return this.#executing.size + this.#underway.size + this.#held.length + this.#reads.length === 0
   }
 
+  get #isFull(): boolean {
+    return this.#executing.size + this.#held.length + this.#reads.length >= EXECUTING_MAX
+  }
+
   /** Of what is here: what everything has seen that is yet to be written. */
   since(seen: VersionVector): VersionVector {
     const [oldest] = this.#begun.values()
@@ -67,14 +75,15 @@ export class Executions {
     const { ledger, nowMs, identity } = this.#state
     const isRead = isQuery(batch, this.#state.options.definitions)
     if (!isRead && this.#isKnown(batch, question)) return
+    const refusal = this.#refusals.get(keyOf(batch))
+    if (refusal !== undefined) return this.#tell(batch.client, refusal)
     const isBehind = !ledger.applied.covers(question.seen)
     if (isBehind && nowMs >= sinceMs + BEHIND_MS)
-      return this.#tell(batch.client, { _tag: "Behind", run: identity.run, number: batch.number })
+      return this.#decline(batch, { _tag: "Behind", run: identity.run, number: batch.number })
     const behindMs = ledger.ms - this.#state.wallMs
     if (!isRead && behindMs > this.#state.conflicts.clockErrorMs)
       return this.#refuse(batch, `its clock is ${Math.ceil(behindMs)} ms behind that of another replica`)
-    if (this.#executing.size + this.#held.length + this.#reads.length >= EXECUTING_MAX)
-      return this.#refuse(batch, "the replica has too much to do")
+    if (this.#isFull) return this.#refuse(batch, "the replica has too much to do")
     if (!this.#state.isReady || isBehind || (!isRead && identity.writer(ledger.applied, nowMs) === undefined))
       this.#held.push({ question, sinceMs })
     else if (isRead) this.#read(batch)
@@ -110,7 +119,7 @@ export class Executions {
     const found = this.#state.ledger.look(batch)
     switch (found._tag) {
       case "Answered":
-        this.#answer(batch, found.answer.outcomes)
+        if (!this.#isFull) this.#answerOnceDurable(batch, found.answer.outcomes) // else its caller asks again
         return true
       case "Settled":
         return true
@@ -170,11 +179,13 @@ export class Executions {
   #read(batch: Batch): void {
     this.#launch(batch, "query", {
       begin: () => undefined,
-      end: ({ outcomes }) => {
-        this.#reads.push({ position: this.#state.ledger.position, batch, outcomes })
-        this.#answerReads()
-      },
+      end: ({ outcomes }) => this.#answerOnceDurable(batch, outcomes),
     })
+  }
+
+  #answerOnceDurable(batch: Batch, outcomes: Buffer): void {
+    this.#reads.push({ position: this.#state.ledger.position, batch, outcomes })
+    this.#answerReads()
   }
 
   /** Runs the batch when its turn has come, on what the actors are then. */
@@ -199,7 +210,7 @@ export class Executions {
         const { identity, ledger, nowMs, say } = this.#state
         const writer = kind === "command" ? identity.writer(ledger.applied, nowMs) : undefined
         then.begin()
-        const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: ledger.row(id) }))
+        const rows = actors.map((name) => ledger.lend(name))
         const room = ledger.room(batch, kind)
         say({
           _tag: "Execute",
@@ -228,8 +239,14 @@ export class Executions {
     this.#tell(client, { _tag: "Unrecorded", run: identity.run, number, copy, isFinal })
   }
 
-  #refuse({ client, number }: Batch, detail: string): void {
-    this.#tell(client, { _tag: "Refused", run: this.#state.identity.run, number, detail })
+  #refuse(batch: Batch, detail: string): void {
+    this.#decline(batch, { _tag: "Refused", run: this.#state.identity.run, number: batch.number, detail })
+  }
+
+  /** Promises that no copy of the batch is executed in this run. */
+  #decline(batch: Batch, refusal: Reply): void {
+    this.#refusals.set(keyOf(batch), refusal)
+    this.#tell(batch.client, refusal)
   }
 
   #tell(client: ClientId, reply: Reply, outcomes: Buffer = NOTHING): void {

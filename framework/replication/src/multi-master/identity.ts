@@ -15,7 +15,7 @@ export class Identity {
   /** The name that is on the disk. */
   readonly #former: Writer | undefined
   readonly #peers: ReadonlyArray<ReplicaId>
-  /** What peers had seen when they had heard this run. What an earlier one has sent does not reach them any more. */
+  /** What peers had received when they had heard this run. What an earlier one has sent does not reach them any more. */
   readonly #seen = new Map<ReplicaId, VersionVector>()
   #writer: Writer | undefined
   #neededAtMs: number | undefined
@@ -33,8 +33,11 @@ export class Identity {
   }
 
   /** A peer says what it has seen, and which runs it has heard. */
-  hear(from: ReplicaId, { seen, heard }: Message & { readonly _tag: "Seen" }): void {
-    if (heard.get(this.#replica) === this.run && !this.#seen.has(from)) this.#seen.set(from, seen)
+  hear(from: ReplicaId, { seen, pending, heard }: Message & { readonly _tag: "Seen" }): void {
+    if (heard.get(this.#replica) !== this.run || this.#seen.has(from)) return
+    const received = seen.copy()
+    received.merge(pending)
+    this.#seen.set(from, received)
   }
 
   /** Whether all that this replica has ever told anybody is here. */

@@ -1,3 +1,4 @@
+import type { ExecutedActor } from "@lockstep/actor"
 import {
   type Admission,
   type Batch,
@@ -5,7 +6,6 @@ import {
   type Digest,
   digest,
   Malformed,
-  RecentMap,
   SessionTable,
   StateTree,
 } from "@lockstep/core"
@@ -15,6 +15,8 @@ import { Document, type Lost } from "../merging/document.ts"
 import { VersionVector, type Writer } from "../merging/version.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../mode.ts"
 import { isActorId, sessionId, sessionOf } from "../row.ts"
+import type { ActorName } from "../work.ts"
+import { Documents } from "./documents.ts"
 import { isNext } from "./early.ts"
 import { isOf } from "./identity.ts"
 import { decodeJoin, encodeJoin, type Join } from "./join.ts"
@@ -31,12 +33,6 @@ export interface Overwritten extends Lost {
 /** What this replica's own disk holds is not what was written there. */
 export class StoreDamaged extends Error {
   override readonly name = "StoreDamaged"
-}
-
-/** An actor that was needed lately: its row is in the rows, too. */
-interface Awake {
-  readonly document: Document
-  readonly bytes: number
 }
 
 /** A write of the journal that is not on the disk. */
@@ -61,7 +57,7 @@ export class Ledger {
   readonly #replica: string
   readonly #sessions: SessionTable
   readonly #rows: KeptRows
-  readonly #awake: RecentMap<string, Awake>
+  readonly #documents: Documents
   #writes: Array<Write> = []
   #write = 0
   #position = 0
@@ -83,7 +79,10 @@ export class Ledger {
     this.#sessions.noteChanges()
     this.#rows = new KeptRows(options)
     this.recent = new Recent(options.checkpointEveryBytes)
-    this.#awake = new RecentMap(options.actorBytesMax ?? ACTOR_BYTES_MAX, ({ bytes }) => AWAKE_BYTES + bytes)
+    this.#documents = new Documents(
+      { read: (id) => this.#row(id), write: (id, row) => this.#rows.change(id, row, this.#position) },
+      options.actorBytesMax ?? ACTOR_BYTES_MAX,
+    )
     const snapshot = options.restore && this.#restore(options.restore)
     for (const bytes of options.journal ?? []) this.#replay(bytes, snapshot)
     this.#synced = this.#position
@@ -162,8 +161,12 @@ export class Ledger {
     return kind === "query" ? BATCH_OUTCOME_BYTES : this.#sessions.room(batch)
   }
 
-  /** Throws {@link StoreDamaged}. */
-  row(id: string): Uint8Array | undefined {
+  /** The actor as it is now, for an execution. Throws {@link StoreDamaged}. */
+  lend(name: ActorName): ExecutedActor {
+    return this.#documents.lend(name)
+  }
+
+  #row(id: string): Uint8Array | undefined {
     try {
       return this.#rows.get(id)
     } catch (cause) {
@@ -174,6 +177,7 @@ export class Ledger {
 
   /** Of all actors: the same at replicas that have seen the same. (Which sessions and answers there is no room for, each replica decides by itself.) */
   digest(): Digest {
+    this.#documents.flush()
     const tree = new StateTree()
     for (const [id, bytes] of this.#rows.all()) tree.set(id, bytes)
     return tree.root()
@@ -181,7 +185,7 @@ export class Ledger {
 
   /** The digest of each bucket of rows. */
   buckets(): ReadonlyArray<Digest> {
-    this.#changeSessions()
+    this.#flush()
     return this.#rows.tree().bucketDigests()
   }
 
@@ -259,12 +263,11 @@ export class Ledger {
   #apply({ record, bytes }: Written): ReadonlyArray<Overwritten> {
     this.#position++
     const lost: Array<Overwritten> = []
-    for (const { type, key, id, bytes: operations } of record.rows) {
-      const document = this.#documentOf(id)
-      for (const one of document.apply(operations, record)) lost.push({ type, key, ...one })
-      if (!record.stable.isEmpty) document.fold(record.stable)
-      this.#change(id, document)
-    }
+    for (const { type, key, id, bytes: operations } of record.rows)
+      this.#documents.change(id, operations.length, (document) => {
+        for (const one of document.apply(operations, record)) lost.push({ type, key, ...one })
+        if (!record.stable.isEmpty) document.fold(record.stable)
+      })
     this.applied.advance(record.dot)
     this.#ms = Math.max(this.#ms, record.stamp.ms)
     if (isOf(record.dot.writer, this.#replica)) this.#writer = record.dot.writer
@@ -276,28 +279,15 @@ export class Ledger {
   #join({ seen, ms, rows }: Join): void {
     this.#position++
     for (const [id, bytes] of rows) {
-      if (isActorId(id)) {
-        const document = this.#documentOf(id)
-        document.merge(Document.decode(bytes), this.applied, seen)
-        this.#change(id, document)
-      } else this.#sessions.join(sessionOf(id), bytes)
+      if (isActorId(id))
+        this.#documents.change(id, bytes.length, (ours) =>
+          ours.merge(Document.decode(bytes), this.applied, seen),
+        )
+      else this.#sessions.join(sessionOf(id), bytes)
       this.#rows.committed(1, bytes.length)
     }
     this.applied.merge(seen)
     this.#ms = Math.max(this.#ms, ms)
-  }
-
-  #documentOf(id: string): Document {
-    const awake = this.#awake.get(id)
-    if (awake !== undefined) return awake.document
-    const row = this.row(id)
-    return row === undefined ? Document.empty() : Document.decode(row)
-  }
-
-  #change(id: string, document: Document): void {
-    const row = document.encode()
-    this.#rows.change(id, row, this.#position)
-    this.#awake.set(id, { document, bytes: row.length })
   }
 
   /** Whoever asks for this batch again is answered. Sessions are told apart by the times of their records, which are the same on all replicas. */
@@ -324,7 +314,7 @@ export class Ledger {
 
   /** What was applied up to now is to be in a checkpoint. */
   #begin(): void {
-    this.#changeSessions()
+    this.#flush()
     const [position, seen, before] = [this.#position, this.applied.copy(), this.#taken]
     const seal = sealing({ position, seen, before, writer: this.#writer, ms: this.#ms })
     this.#taken = seen
@@ -332,14 +322,14 @@ export class Ledger {
     this.#rows.begin({ position, log: 0 }, seal)
   }
 
-  #changeSessions(): void {
+  /** Brings the rows of actors and sessions up to date. */
+  #flush(): void {
+    this.#documents.flush()
     for (const [session, bytes] of this.#sessions.takeChanges())
       this.#rows.change(sessionId(session), bytes, this.#position)
   }
 }
 
-/** What an actor takes in memory beside its row, about. */
-const AWAKE_BYTES = 512
 const FRESH: Admission = { _tag: "Fresh" }
 /** Records have no chain: they are not voted on. */
 const NO_CHAIN = digest("") // any digest has the length that a kept answer needs

@@ -85,15 +85,15 @@ export class Peers {
    * Pure operation-based replicated data types, 2017: causal stability.)
    */
   stable(members: ReadonlyArray<ReplicaId>, applied: VersionVector, since: VersionVector): VersionVector {
-    let stable = since
-    for (const member of new Set([...members, ...this.#peers.keys()])) {
-      const peer = this.#peers.get(member)
-      if (peer?.next !== undefined && hasAllOf(member, peer.next.seen, applied)) {
+    let stable = since.copy()
+    if (!members.every((member) => this.#peers.has(member))) return NOTHING
+    for (const [member, peer] of this.#peers) {
+      if (peer.next !== undefined && hasAllOf(member, peer.next.seen, applied)) {
         peer.known = peer.next.since
         peer.next = undefined
       }
-      if (peer?.known === undefined) return NOTHING
-      stable = stable.meet(peer.known)
+      if (peer.known === undefined) return NOTHING
+      if (!peer.known.covers(stable)) stable = stable.meet(peer.known)
     }
     return stable
   }

@@ -19,6 +19,10 @@ export class Recent {
     this.#bytesMax = Math.min(RECENT_BYTES_MAX, 2 * checkpointEveryBytes)
   }
 
+  get size(): number {
+    return this.#records.length
+  }
+
   /** Nothing is here of what this vector has seen. */
   startAfter(seen: VersionVector): void {
     this.#before = seen.copy()

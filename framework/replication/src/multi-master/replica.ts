@@ -22,6 +22,8 @@ const ALONE_MS = 250
 const CATCH_UP_MS = 30_000
 /** A replica tells what it has seen at least this often, milliseconds. */
 const SEEN_MS = 1000
+/** So many bytes of peers' records are gathered for one write of the journal, about. */
+const GATHERED_BYTES_MAX = 64 * 1024
 
 /** A replica that takes writes, as all others of its partition do, and joins theirs with its own. */
 export class MultiMasterReplica implements ReplicaProtocol {
@@ -44,6 +46,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
   #malformed = 0
   /** Of records that peers had missed. */
   #repairedBytes = 0
+  /** Of records that wait for the next tick; undefined where none has come since the last one. */
+  #gatheredBytes: number | undefined
   #toldAtMs = Number.NEGATIVE_INFINITY
   /** How many records were on the disk when the others were told last. */
   #told = 0
@@ -96,6 +100,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       spread: () => ({
         peers: new Map(this.#members.map((peer) => [peer, this.#lagOf(peer)])),
         repairedBytes: this.#repairedBytes,
+        retained: this.#ledger.recent.size,
       }),
     }
   }
@@ -163,6 +168,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
 
   #ask(bytes: Uint8Array): void {
     const question = decodeQuestion(bytes)
+    if ((this.#gatheredBytes ?? 0) > 0) this.#applyEarly()
     if (question._tag !== "Locate") return this.#executions.ask(question)
     if (!this.#state.isReady) return
     const reply = encodeReply({
@@ -232,19 +238,23 @@ export class MultiMasterReplica implements ReplicaProtocol {
     if (this.#ledger.asks()) this.#state.say({ _tag: "Continue" })
   }
 
+  /** Records that follow each other closely share one write of the journal (group commit), unless a caller asks for something meanwhile. */
   #receive(from: ReplicaId, { records, isMore }: Message & { readonly _tag: "Records" }): void {
     const { applied } = this.#ledger
     for (const bytes of records) {
       const record = decodeRecord(bytes)
       if (!applied.has(record.dot)) this.#early.add({ record, bytes: Buffer.from(bytes) })
+      if (this.#gatheredBytes !== undefined) this.#gatheredBytes += bytes.length
     }
-    this.#applyEarly()
+    const isAwaited = isMore || !this.#state.isReady || !this.#executions.isIdle
+    if (isAwaited || (this.#gatheredBytes ?? GATHERED_BYTES_MAX) >= GATHERED_BYTES_MAX) this.#applyEarly()
     if (isMore) this.#askFor(from)
   }
 
   /** Applies what waits, as far as nothing is missing before it. */
   #applyEarly(): void {
     const { applied } = this.#ledger
+    this.#gatheredBytes = 0
     const ready: Array<Written> = []
     const next = applied.copy()
     for (;;) {
@@ -308,6 +318,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       this.#early.drop(this.#ledger.applied)
       this.#applyEarly()
     }
+    this.#gatheredBytes = undefined
     this.#catchUp()
     this.#executions.goOn()
     const peer = this.#peers.toAsk(this.#ledger.applied, nowMs)
@@ -337,7 +348,13 @@ export class MultiMasterReplica implements ReplicaProtocol {
     this.#told = this.#ledger.synced
     const [run, seen, heard] = [this.#identity.run, this.#ledger.durable, this.#peers.heard]
     const since = this.#executions.since(seen)
-    this.#state.say({ _tag: "Tell", bytes: encodeMessage({ _tag: "Seen", run, seen, since, heard }) })
+    const received = this.#ledger.applied.copy()
+    this.#early.addTo(received)
+    const pending = received.difference(seen)
+    this.#state.say({
+      _tag: "Tell",
+      bytes: encodeMessage({ _tag: "Seen", run, seen, since, pending, heard }),
+    })
   }
 }
 

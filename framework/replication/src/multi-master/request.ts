@@ -34,7 +34,7 @@ export type Reply =
       readonly copy: number
       readonly isFinal: boolean
     }
-  /** Nothing was executed, and nothing will be. */
+  /** No copy of the batch was executed in this run, and none will be. */
   | { readonly _tag: "Refused"; readonly run: Run; readonly number: number; readonly detail: string }
   /** Likewise: it lacks something that the client has seen, and has waited for that. Perhaps nobody has it any more. */
   | { readonly _tag: "Behind"; readonly run: Run; readonly number: number }

@@ -108,13 +108,27 @@ describe("what has happened to others", () => {
     const cluster = baskets({ checkpointEveryBatches: 50 })
     turnTo(cluster, R1)
     cluster.network.partition([])
-    for (let i = 0; i < 100; i++) {
+    for (let i = 0; i < 500; i++) {
       cluster.restart(R1)
       cluster.advance(50)
       cluster.call("add", "a", 1)
     }
     heal(cluster)
-    expect(ask(cluster, "get", "a")).toBe(100)
+    expect(ask(cluster, "get", "a")).toBe(500)
     expect(writers(cluster)).toBeLessThanOrEqual(3)
+  })
+
+  it("while a replica is away, vectors grow only with the restarts after which something is written (actor-ts 955)", () => {
+    const cluster = baskets()
+    turnTo(cluster, R1)
+    ask(cluster, "add", "a", 1)
+    for (let i = 1; i <= 500; i++) {
+      cluster.restart(R1)
+      cluster.advance(50)
+      if (i % 100 === 0) ask(cluster, "add", "a", 1)
+    }
+    heal(cluster)
+    expect(ask(cluster, "get", "a")).toBe(6)
+    expect(writers(cluster)).toBe(6)
   })
 })

@@ -41,11 +41,26 @@ describe("a group whose replicas all take writes", () => {
     expect(ask(cluster, "get", "a")).toBe("second")
   })
 
+  it("gathers records that follow each other closely, until the next tick or until a caller asks", () => {
+    const cluster = notes()
+    const written = () =>
+      cluster.names.map((name) => cluster.node(name).disk.journal.length).toSorted((a, b) => a - b)
+    for (const text of ["x", "y", "z"]) cluster.call("write", "a", text)
+    expect(written()).toEqual([1, 1, 3])
+    cluster.advance(50)
+    expect(written()).toEqual([3, 3, 3])
+    for (const text of ["x", "y"]) cluster.call("write", "a", text)
+    cluster.client.step({ _tag: "Compare", nowMs: cluster.nowMs })
+    cluster.run()
+    expect(written()).toEqual([5, 5, 5])
+  })
+
   it("asks for what was lost on the way", () => {
     const cluster = notes()
     cluster.network.isLost = (to) => to === R2
     cluster.call("write", "a", "x")
     cluster.call("write", "a", "y")
+    cluster.advance(50)
     cluster.network.isLost = () => false
     expect(states(cluster).size).toBe(2)
     cluster.advance(2000)

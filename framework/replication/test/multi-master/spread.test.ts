@@ -16,6 +16,7 @@ it("a replica says how far each other one is behind, and what had to be sent aga
   expect(spread()?.peers.get(R2)?.records).toBe(2)
   expect(spread()?.peers.get(R2)?.ms).toBeGreaterThanOrEqual(5000)
   expect(spread()?.repairedBytes).toBe(0)
+  expect(spread()?.retained).toBe(2)
   cluster.network.partition([])
   cluster.advance(2000)
   expect(spread()?.peers.get(R2)).toEqual({ records: 0, ms: 0 })

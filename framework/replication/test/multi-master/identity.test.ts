@@ -1,0 +1,25 @@
+import { ReplicaId } from "@lockstep/core"
+import { expect, it } from "vitest"
+import { ask, baskets, heal, states, turnTo } from "./harness.ts"
+
+const [R0, R1, R2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId]
+
+it("takes another name with an older disk, also where peers have what it lost in their memories only", () => {
+  const cluster = baskets()
+  turnTo(cluster, R0)
+  cluster.network.partition([])
+  ask(cluster, "add", "a", 1)
+  const backup = cluster.node(R0).disk.copy()
+  for (const peer of [R1, R2]) cluster.node(peer).disk.isStuck = true
+  cluster.call("add", "a", 10)
+  cluster.node(R0).disk = backup
+  cluster.restart(R0)
+  cluster.renewClient()
+  cluster.advance(500)
+  turnTo(cluster, R0)
+  ask(cluster, "add", "a", 100)
+  for (const peer of [R1, R2]) cluster.node(peer).disk.isStuck = false
+  heal(cluster)
+  expect(states(cluster).size).toBe(1)
+  expect(ask(cluster, "get", "a")).toBe(111)
+})
