@@ -2,7 +2,7 @@ import { digest, ReplicaId } from "@lockstep/core"
 import { type VersionVector, Writer } from "../merging/version.ts"
 import type { Message, Run } from "./message.ts"
 
-/** So long a replica that has something to write waits for the others to say that its disk has lost nothing, milliseconds. */
+/** So long from its start a replica waits for the others to say that its disk has lost nothing, milliseconds. */
 const PROOF_MS = 250
 
 /**
@@ -18,7 +18,7 @@ export class Identity {
   /** What peers had received when they had heard this run. What an earlier one has sent does not reach them any more. */
   readonly #seen = new Map<ReplicaId, VersionVector>()
   #writer: Writer | undefined
-  #neededAtMs: number | undefined
+  #beganAtMs: number | undefined
 
   constructor(of: {
     readonly replica: ReplicaId
@@ -30,6 +30,11 @@ export class Identity {
     this.#replica = of.replica
     this.#former = of.former
     this.#peers = of.peers
+  }
+
+  /** Time passes: the wait for the others counts from the first tick. */
+  tick(nowMs: number): void {
+    this.#beganAtMs ??= nowMs
   }
 
   /** A peer says what it has seen, and which runs it has heard. */
@@ -50,9 +55,9 @@ export class Identity {
   /** The name, which is needed now; undefined while that is not known. */
   writer(applied: VersionVector, nowMs: number): Writer | undefined {
     if (this.#writer !== undefined) return this.#writer
-    this.#neededAtMs ??= nowMs
+    this.#beganAtMs ??= nowMs
     if (this.#former !== undefined && this.isWhole(applied)) this.#writer = this.#former
-    else if (this.#former === undefined || nowMs >= this.#neededAtMs + PROOF_MS)
+    else if (this.#former === undefined || nowMs >= this.#beganAtMs + PROOF_MS)
       this.#writer = Writer(this.#replica, this.run)
     return this.#writer
   }

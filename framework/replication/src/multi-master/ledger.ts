@@ -211,9 +211,10 @@ export class Ledger {
     this.#rows.tick()
   }
 
-  /** Somebody needs one that has more in it. */
-  wantCheckpoint(): void {
-    this.#rows.wantsCheckpoint = true
+  /** Whether the checkpoint on the disk has news for a peer. What was joined since is in no record either: then another one is taken. */
+  offers(seen: VersionVector): boolean {
+    if (!this.recent.reaches(this.#taken)) this.#rows.wantsCheckpoint = true
+    return !seen.covers(this.#kept)
   }
 
   /** A checkpoint is on the disk. Entries of the journal before the one before it are not needed any more. */

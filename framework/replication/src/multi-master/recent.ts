@@ -36,11 +36,16 @@ export class Recent {
     this.#bytes += written.bytes.length
   }
 
+  /** Whether all that this vector lacks is still here. */
+  reaches(seen: VersionVector): boolean {
+    return seen.covers(this.#before)
+  }
+
   /** What this vector lacks, in an order in which it can be applied. Undefined where that is not here any more. */
   since(
     seen: VersionVector,
   ): { readonly records: ReadonlyArray<Uint8Array>; readonly isMore: boolean } | undefined {
-    if (!seen.covers(this.#before)) return undefined
+    if (!this.reaches(seen)) return undefined
     const records: Array<Uint8Array> = []
     let size = 0
     for (const { record, bytes } of this.#records) {

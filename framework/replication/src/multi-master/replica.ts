@@ -200,7 +200,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
 
   #share(to: ReplicaId, { seen }: Message & { readonly _tag: "Missing" }): void {
     const found = this.#ledger.recent.since(seen)
-    if (found?.records.length === 0) return
+    if (found === undefined ? !this.#ledger.offers(seen) : found.records.length === 0) return
     const bytes = encodeMessage(
       found === undefined
         ? { _tag: "Offer", checkpoint: this.#ledger.checkpointed }
@@ -306,6 +306,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
 
   #tick(): void {
     const { nowMs } = this.#state
+    this.#identity.tick(nowMs)
     this.#ledger.tick()
     this.#state.stable = this.#peers.stable(
       this.#members,

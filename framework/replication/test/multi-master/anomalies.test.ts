@@ -67,6 +67,19 @@ describe("what has happened to others", () => {
     expect(ask(cluster, "list", "a")).toEqual(["lamp"])
   })
 
+  it("writes reach a third replica through one that has them from a checkpoint, while their writer is down (akka-projection 1069)", () => {
+    const cluster = baskets({ checkpointEveryBatches: 1000, checkpointEveryBytes: 4000 })
+    turnTo(cluster, R0)
+    while (cluster.replica(R0).status.durable < 200) cluster.call("add", "a", 1)
+    cluster.advance(100)
+    cluster.network.partition([[R0, R1], [R2]])
+    cluster.advance(3000)
+    cluster.stop(R0)
+    cluster.network.partition([])
+    cluster.advance(3000, [R1, R2])
+    expect(states(cluster).size).toBe(1)
+  })
+
   it("increments count although those before them were lost with a crash (scylladb 2169)", () => {
     const cluster = baskets()
     turnTo(cluster, R1)

@@ -1,5 +1,6 @@
 import { ReplicaId } from "@lockstep/core"
 import { expect, it } from "vitest"
+import { value } from "../harness/call.ts"
 import { ask, baskets, heal, states, turnTo } from "./harness.ts"
 
 const [R0, R1, R2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId]
@@ -22,4 +23,13 @@ it("takes another name with an older disk, also where peers have what it lost in
   heal(cluster)
   expect(states(cluster).size).toBe(1)
   expect(ask(cluster, "get", "a")).toBe(111)
+})
+
+it("lets no write wait for peers that have been silent since it began", () => {
+  const cluster = baskets()
+  turnTo(cluster, R0)
+  ask(cluster, "add", "a", 1)
+  cluster.restart(R0)
+  ask(cluster, "get", "a")
+  expect(value(cluster.call("add", "a", 1))).toBe(2)
 })
