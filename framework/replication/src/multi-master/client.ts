@@ -11,7 +11,7 @@ import {
 } from "@lockstep/core"
 import { Answers } from "../answers.ts"
 import { ClientSession } from "../client-session.ts"
-import { VersionVector } from "../merging/version.ts"
+import type { VersionVector } from "../merging/version.ts"
 import type {
   ClientCounts,
   ClientInput,
@@ -20,6 +20,7 @@ import type {
   ClientProtocol,
   Submission,
 } from "../mode.ts"
+import { History } from "./history.ts"
 import { Nearest } from "./nearest.ts"
 import { decodeReply, encodeQuestion, type Reply, sessionNamed } from "./request.ts"
 import { Sent } from "./sent.ts"
@@ -35,15 +36,15 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
   readonly #session: ClientSession<Call, Sent<Call>>
   readonly #answers = new Answers()
   /** What this caller was told of: whoever answers it has seen that, too. */
-  #seen: VersionVector
+  #seen: History
   /** What replicas have on their disks, as they said last. */
-  readonly #durable = new Map<ReplicaId, VersionVector>()
+  readonly #durable = new Map<ReplicaId, History>()
   /** What was seen when a replica lacked some of it; and who has said since what it has. */
   #doubted:
     | {
         readonly since: number
         readonly seen: VersionVector
-        readonly found: Map<ReplicaId, VersionVector>
+        readonly found: Map<ReplicaId, History>
       }
     | undefined
   #questions = 0
@@ -52,7 +53,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
 
   constructor(options: ClientOptions) {
     this.#options = options
-    this.#seen = options.session === undefined ? new VersionVector() : vectorOf(options.session)
+    this.#seen = options.session === undefined ? new History() : historyOf(options.session)
     this.#nearest = new Nearest(options.roster)
     this.#session = new ClientSession(options, (batch) => new Sent(batch))
   }
@@ -72,7 +73,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
   }
 
   behind(session: Uint8Array): ReadonlyArray<ReplicaId> {
-    const told = vectorOf(session)
+    const told = historyOf(session)
     return this.#nearest.voters.filter((voter) => this.#durable.get(voter)?.covers(told) !== true)
   }
 
@@ -180,7 +181,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
 
   /** A replica lacks something that this client has seen. Perhaps nobody has it any more. */
   #doubt(): void {
-    this.#doubted ??= { since: this.#questions, seen: this.#seen.copy(), found: new Map() }
+    this.#doubted ??= { since: this.#questions, seen: this.#seen.vector.copy(), found: new Map() }
     this.#askAll(this.#nearest.voters)
   }
 
@@ -191,10 +192,10 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     if (doubted === undefined || question < doubted.since) return
     doubted.found.set(replica, durable)
     if (!this.#nearest.voters.every((voter) => doubted.found.has(voter))) return
-    const found = new VersionVector()
+    const found = new History()
     for (const one of doubted.found.values()) found.merge(one)
-    const later = this.#seen.difference(doubted.seen)
-    this.#seen = doubted.seen.meet(found)
+    const later = this.#seen.sessionAt(this.#seen.vector.difference(doubted.seen))
+    this.#seen = found.sessionAt(doubted.seen)
     this.#seen.merge(later)
     this.#doubted = undefined
   }
@@ -288,11 +289,11 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
 }
 
 /** Throws {@link Malformed}. */
-function vectorOf(session: Uint8Array): VersionVector {
+function historyOf(session: Uint8Array): History {
   const reader = new ByteReader(session)
-  const vector = VersionVector.decode(reader)
+  const history = History.decode(reader)
   reader.end()
-  return vector
+  return history
 }
 
 const BEHIND = "the replica lacks something that this client has seen at another one"

@@ -77,7 +77,7 @@ export class Executions {
     if (!isRead && this.#isKnown(batch, question)) return
     const refusal = this.#refusals.get(keyOf(batch))
     if (refusal !== undefined) return this.#tell(batch.client, refusal)
-    const isBehind = !ledger.applied.covers(question.seen)
+    const isBehind = !ledger.history.covers(question.seen)
     if (isBehind && nowMs >= sinceMs + BEHIND_MS)
       return this.#decline(batch, { _tag: "Behind", run: identity.run, number: batch.number })
     const behindMs = ledger.ms - this.#state.wallMs
@@ -152,6 +152,7 @@ export class Executions {
         const record: OperationRecord = {
           dot: { writer, seq: ledger.applied.last(writer) + 1 },
           stamp: { ...this.#clock.tick(wallMs), writer },
+          run: identity.run,
           after,
           stable,
           client,
@@ -230,7 +231,8 @@ export class Executions {
 
   #answer({ client, number }: Pick<Batch, "client" | "number">, outcomes: Buffer): void {
     const { identity, ledger } = this.#state
-    this.#tell(client, { _tag: "Answered", run: identity.run, number, seen: ledger.durable }, outcomes)
+    const seen = ledger.history.sessionAt(ledger.durable)
+    this.#tell(client, { _tag: "Answered", run: identity.run, number, seen }, outcomes)
   }
 
   #disclaim({ client, number }: Batch, { replica, copy }: BatchQuestion): void {

@@ -1,12 +1,12 @@
 import { ByteReader, ByteWriter, Malformed } from "@lockstep/core"
-import { VersionVector } from "../merging/version.ts"
+import { History } from "./history.ts"
 
 /** What a replica has taken from the state of another one, because records did not reach back so far. It is written down at once, or not at all. */
 export interface Join {
   /** Where it stands in the journal. */
   readonly position: number
   /** What the other one had seen. */
-  readonly seen: VersionVector
+  readonly seen: History
   readonly ms: number
   /** Rows that differed, as the other one had them. */
   readonly rows: ReadonlyArray<readonly [id: string, bytes: Uint8Array]>
@@ -32,7 +32,7 @@ export function decodeJoin(bytes: Uint8Array): Join | undefined {
   const reader = new ByteReader(bytes, 1)
   const join = {
     position: reader.varint(),
-    seen: VersionVector.decode(reader),
+    seen: History.decode(reader),
     ms: reader.varint(),
     rows: Array.from(
       { length: reader.count() },

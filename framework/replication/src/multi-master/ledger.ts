@@ -18,6 +18,7 @@ import { isActorId, sessionId, sessionOf } from "../row.ts"
 import type { ActorName } from "../work.ts"
 import { Documents } from "./documents.ts"
 import { isNext } from "./early.ts"
+import { History } from "./history.ts"
 import { isOf } from "./identity.ts"
 import { decodeJoin, encodeJoin, type Join } from "./join.ts"
 import { Recent } from "./recent.ts"
@@ -48,7 +49,8 @@ interface Write {
  */
 export class Ledger {
   /** What the actors have in them. */
-  readonly applied = new VersionVector()
+  readonly history = new History()
+  readonly applied = this.history.vector
   /** What of that is on this replica's disk: durable ≤ applied. */
   readonly durable = new VersionVector()
   readonly recent: Recent
@@ -133,7 +135,7 @@ export class Ledger {
   join(state: Omit<Join, "position">, say: (output: ReplicaOutput) => void): void {
     const join = { ...state, position: this.#position + 1 }
     this.#join(join)
-    say(this.#journal(join.position, [encodeJoin(join)], { written: [], joined: join.seen }))
+    say(this.#journal(join.position, [encodeJoin(join)], { written: [], joined: join.seen.vector }))
   }
 
   /** All writes up to this one are on the disk. Yields the records in them. */
@@ -235,9 +237,9 @@ export class Ledger {
     const { position, seen, before, writer, ms, root } = snapshot
     this.#sessions.restore(this.#rows.restore(checkpoint, root))
     this.#rows.startAt({ position, log: 0 })
-    this.applied.merge(seen)
+    this.history.merge(seen)
     this.recent.startAfter(before)
-    this.#kept = this.#taken = seen
+    this.#kept = this.#taken = seen.vector
     this.#position = position
     this.#writer = writer
     this.#ms = ms
@@ -269,7 +271,7 @@ export class Ledger {
         for (const one of document.apply(operations, record)) lost.push({ type, key, ...one })
         if (!record.stable.isEmpty) document.fold(record.stable)
       })
-    this.applied.advance(record.dot)
+    this.history.advance(record.dot, record.run)
     this.#ms = Math.max(this.#ms, record.stamp.ms)
     if (isOf(record.dot.writer, this.#replica)) this.#writer = record.dot.writer
     this.#remember(record)
@@ -282,12 +284,12 @@ export class Ledger {
     for (const [id, bytes] of rows) {
       if (isActorId(id))
         this.#documents.change(id, bytes.length, (ours) =>
-          ours.merge(Document.decode(bytes), this.applied, seen),
+          ours.merge(Document.decode(bytes), this.applied, seen.vector),
         )
       else this.#sessions.join(sessionOf(id), bytes)
       this.#rows.committed(1, bytes.length)
     }
-    this.applied.merge(seen)
+    this.history.merge(seen)
     this.#ms = Math.max(this.#ms, ms)
   }
 
@@ -317,7 +319,7 @@ export class Ledger {
   #begin(): void {
     this.#flush()
     const [position, seen, before] = [this.#position, this.applied.copy(), this.#taken]
-    const seal = sealing({ position, seen, before, writer: this.#writer, ms: this.#ms })
+    const seal = sealing({ position, seen: this.history, before, writer: this.#writer, ms: this.#ms })
     this.#taken = seen
     this.#takenBy.set(position, seen)
     this.#rows.begin({ position, log: 0 }, seal)

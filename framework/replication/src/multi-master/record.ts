@@ -2,9 +2,12 @@ import { ByteReader, ByteWriter, ClientId, Malformed, SessionId } from "@lockste
 import { type ChangedRow, readRows, writeRows } from "../changed-row.ts"
 import type { Origin } from "../merging/document.ts"
 import { readWriter, VersionVector } from "../merging/version.ts"
+import type { Run } from "./message.ts"
 
 /** What one batch came to at the replica that executed it, as it travels to the others, and as all of them keep it. */
 export interface OperationRecord extends Origin {
+  /** In which its writer made it. */
+  readonly run: Run
   /** What all replicas have, as its writer knows: the actors that it changes need not tell that apart any more. So all of them fold alike. */
   readonly stable: VersionVector
   readonly client: ClientId
@@ -32,6 +35,7 @@ export function encodeRecord(record: OperationRecord): Buffer {
   writer.varint(dot.seq)
   writer.varint(stamp.ms)
   writer.varint(stamp.count)
+  writer.string(record.run)
   after.encode(writer)
   record.stable.encode(writer)
   writer.string(record.client)
@@ -52,6 +56,7 @@ export function decodeRecord(bytes: Uint8Array): OperationRecord {
   const record = {
     dot,
     stamp: { ms: reader.varint(), count: reader.varint(), writer: dot.writer },
+    run: reader.string(),
     after: VersionVector.decode(reader),
     stable: VersionVector.decode(reader),
     client: reader.name(ClientId),

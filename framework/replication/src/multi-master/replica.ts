@@ -175,7 +175,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       _tag: "Here",
       run: this.#identity.run,
       question: question.question,
-      durable: this.#ledger.durable,
+      durable: this.#ledger.history.upTo(this.#ledger.durable),
     })
     for (const part of encodeVote(this.#options.replica, reply, undefined))
       this.#state.say({ _tag: "Send", to: question.client, bytes: part })

@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter, ClientId, digest, Malformed, ReplicaId, SessionId } from "@lockstep/core"
-import { VersionVector } from "../merging/version.ts"
+import { History } from "./history.ts"
 import type { Run } from "./message.ts"
 
 // What clients ask replicas that all take writes, and what those answer. Over core NATS: anything may be lost.
@@ -13,7 +13,7 @@ export interface BatchQuestion {
   /** Of all that the client sends to be executed, this one. Nothing carries a copy twice. */
   readonly copy: number
   /** What the client has seen: whoever has not is to wait until it has. */
-  readonly seen: VersionVector
+  readonly seen: History
   readonly envelope: Uint8Array
 }
 
@@ -25,7 +25,7 @@ export type Question =
 /** What a replica answers. `number` is that of the batch's first command. */
 export type Reply =
   /** The outcomes travel beside it. `seen`: what this replica has seen by then. */
-  | { readonly _tag: "Answered"; readonly run: Run; readonly number: number; readonly seen: VersionVector }
+  | { readonly _tag: "Answered"; readonly run: Run; readonly number: number; readonly seen: History }
   /** It has no record of the batch, and will not execute this copy. `isFinal`: nobody has, or will, unless it is sent anew. But it may have been begun, and have used the outside world. */
   | {
       readonly _tag: "Unrecorded"
@@ -43,7 +43,7 @@ export type Reply =
       readonly _tag: "Here"
       readonly run: Run
       readonly question: number
-      readonly durable: VersionVector
+      readonly durable: History
     }
 
 export function encodeQuestion(question: Question): Buffer {
@@ -79,7 +79,7 @@ export function decodeQuestion(bytes: Uint8Array): Question {
     replica: reader.name(ReplicaId),
     run: reader.string(),
     copy: reader.varint(),
-    seen: VersionVector.decode(reader),
+    seen: History.decode(reader),
     envelope: reader.raw(reader.remaining),
   }
   return { _tag, client, ...question }
@@ -118,9 +118,9 @@ export function decodeReply(bytes: Uint8Array): Reply {
 function readReply(_tag: Reply["_tag"], run: Run, reader: ByteReader): Reply {
   switch (_tag) {
     case "Here":
-      return { _tag, run, question: reader.varint(), durable: VersionVector.decode(reader) }
+      return { _tag, run, question: reader.varint(), durable: History.decode(reader) }
     case "Answered":
-      return { _tag, run, number: reader.varint(), seen: VersionVector.decode(reader) }
+      return { _tag, run, number: reader.varint(), seen: History.decode(reader) }
     case "Unrecorded":
       return { _tag, run, number: reader.varint(), copy: reader.varint(), isFinal: reader.flag() }
     case "Behind":

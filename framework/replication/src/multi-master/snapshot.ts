@@ -1,12 +1,13 @@
 import { ByteReader, ByteWriter, type Digest, Malformed, readDigest } from "@lockstep/core"
 import { readWriter, VersionVector, type Writer } from "../merging/version.ts"
+import { History } from "./history.ts"
 
 /** What a checkpoint holds beside rows. */
 export interface Snapshot {
   /** So many entries of the journal are in the rows. */
   readonly position: number
   /** What the rows have in them. */
-  readonly seen: VersionVector
+  readonly seen: History
   /** What the checkpoint before has in it: whatever came since then is in the journal, too. */
   readonly before: VersionVector
   /** The name that the replica has written under last. */
@@ -37,7 +38,7 @@ export function decodeSnapshot(bytes: Uint8Array): Snapshot {
   if (reader.byte() !== VERSION) throw new Malformed("not a checkpoint of this version")
   const snapshot = {
     position: reader.varint(),
-    seen: VersionVector.decode(reader),
+    seen: History.decode(reader),
     before: VersionVector.decode(reader),
     writer: reader.flag() ? readWriter(reader) : undefined,
     ms: reader.varint(),

@@ -1,4 +1,4 @@
-import { ReplicaId } from "@lockstep/core"
+import { Overloaded, ReplicaId } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { value } from "../harness/call.ts"
 import { ask, baskets, heal, states, turnTo } from "./harness.ts"
@@ -32,4 +32,41 @@ it("lets no write wait for peers that have been silent since it began", () => {
   cluster.restart(R0)
   ask(cluster, "get", "a")
   expect(value(cluster.call("add", "a", 1))).toBe(2)
+})
+
+it("does not take a later write for one of the same number that only its caller remembers", () => {
+  const cluster = baskets()
+  turnTo(cluster, R0)
+  ask(cluster, "add", "a", 1)
+  const backup = cluster.node(R0).disk.copy()
+  ask(cluster, "add", "a", 10)
+  const { session = Buffer.of() } = cluster.client.protocol
+  cluster.stop(R0)
+  cluster.node(R0).disk = backup
+  heal(cluster)
+  cluster.renewClient()
+  turnTo(cluster, R0)
+  ask(cluster, "add", "a", 100)
+  heal(cluster)
+  cluster.renewClient(session)
+  const read = cluster.call("get", "a")
+  cluster.advance(2000)
+  expect(read.error).toBeInstanceOf(Overloaded)
+  expect(cluster.client.protocol.behind?.(session)).toEqual([R0, R1, R2])
+  expect(ask(cluster, "get", "a")).toBe(101) // all have said that they have lost it
+})
+
+it.each([3, 40])("serves a session that is %i restarts old", (restarts) => {
+  const cluster = baskets({ checkpointEveryBatches: 2 })
+  turnTo(cluster, R0)
+  cluster.network.partition([])
+  ask(cluster, "add", "a", 1)
+  const { session } = cluster.client.protocol
+  for (let i = 0; i < restarts; i++) {
+    cluster.restart(R0)
+    ask(cluster, "add", "a", 1)
+  }
+  expect(cluster.client.protocol.session?.length).toBe(session?.length)
+  cluster.renewClient(session)
+  expect(ask(cluster, "get", "a")).toBe(1 + restarts)
 })
