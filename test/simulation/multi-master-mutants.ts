@@ -47,8 +47,8 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     mode: "multi-master",
   },
   {
-    name: "tombstones-dropped-early",
-    bug: "what tells removed from kept is folded away before all replicas have it",
+    name: "folded-too-early",
+    bug: "what tells concurrent changes apart is dropped before all replicas have it",
     file: `${FOLDER}/peers.ts`,
     find: "stable.meet(peer.known)",
     replace: "stable.copy()",

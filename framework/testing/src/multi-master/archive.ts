@@ -58,12 +58,12 @@ export class Archive {
   }
 
   #decode(bytes: Uint8Array): ReadonlyArray<string> {
-    const { outcomes, count, stamp } = decodeOperationRecord(bytes)
+    const { outcomes, count, dot, after, stamp } = decodeOperationRecord(bytes)
     return decodeOutcomes(outcomes, count).flatMap((outcome, index) => {
       if (outcome._tag !== "Returned" || !isAccount(outcome.value)) return []
       const { value } = outcome
       if (!this.deeds.has(value.deed))
-        this.deeds.set(value.deed, { ...value, saw: new Set(value.saw), stamp, index })
+        this.deeds.set(value.deed, { ...value, saw: new Set(value.saw), dot, after, stamp, index })
       return [value.deed]
     })
   }

@@ -1,5 +1,5 @@
 import type { Canonical } from "@lockstep/core"
-import { compareStamps, type Stamp } from "@lockstep/replication"
+import { compareStamps, type decodeOperationRecord, type Stamp } from "@lockstep/replication"
 
 /** What a command says of itself: its actor keeps the name of each, and tells the next ones. */
 export type Account = {
@@ -19,11 +19,17 @@ export type Account = {
 export type View = { readonly saw: ReadonlyArray<string>; readonly value: Canonical }
 
 /** An account that stands in a record. */
-export interface Deed extends Omit<Account, "saw"> {
+export interface Deed
+  extends Omit<Account, "saw">, Pick<ReturnType<typeof decodeOperationRecord>, "dot" | "after"> {
   readonly saw: ReadonlySet<string>
   readonly stamp: Stamp
   /** In its record. */
   readonly index: number
+}
+
+/** Whether it can only be applied behind the other. */
+export function follows({ dot, after }: Deed, cause: Deed): boolean {
+  return after.has(cause.dot) || (dot.writer === cause.dot.writer && dot.seq > cause.dot.seq)
 }
 
 export function isAccount(value: unknown): value is Account {

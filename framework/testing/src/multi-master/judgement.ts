@@ -5,7 +5,7 @@ import type { CallRecord } from "../caller.ts"
 import { brokenInvariants, countCalls, finalCalls, Findings, refused } from "../findings.ts"
 import type { Judgement } from "../judgement.ts"
 import { checkTail } from "../tail.ts"
-import { type Deed, isAccount, isView, type Model, type View } from "./deeds.ts"
+import { type Deed, follows, isAccount, isView, type Model, type View } from "./deeds.ts"
 import type { MultiMasterRun } from "./run.ts"
 import { MULTI_MASTER_WORKLOADS } from "./workloads.ts"
 
@@ -134,14 +134,19 @@ function lastLook({ world }: MultiMasterRun): {
   return { views, silent }
 }
 
-/** Commands that were answered, and are in no actor. What was on the disk of one replica only may go with it. */
+/** Commands that were answered, and are in no actor. What was on the disk of one replica only may go with it; and then nobody can apply what follows on that. */
 function forgotten(
   { archive, world }: MultiMasterRun,
   last: ReadonlyMap<string, View>,
 ): ReadonlyArray<string> {
+  const lost = [...archive.deeds.values()].filter(
+    ({ deed, key }) => archive.robbed.has(deed) && last.get(key)?.saw.includes(deed) === false,
+  )
   return world.records.flatMap(({ id, call, output }) => {
     const account = returned(output)
     if (!isAccount(account) || archive.robbed.has(account.deed)) return []
+    const deed = archive.deeds.get(account.deed)
+    if (deed !== undefined && lost.some((cause) => follows(deed, cause))) return []
     return last.get(call.key)?.saw.includes(account.deed) === false
       ? [`${id} (${account.act} ${account.of}) was answered, and is gone`]
       : []
