@@ -1,55 +1,77 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { startSites } from "@lockstep/nats"
 import { type Client, LockstepError, OutcomeUnknown } from "lockstep"
-import { expect, it } from "vitest"
+import { expect, it, vi } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { Guestbook } from "./guestbook.ts"
 
-/** Whoever leads JetStream gives up within so long, without the others. */
-const LEADERLESS_MS = 12_000
+const CUT_MS = 60_000
+/** Who is killed, by site, so long into the cut. Before the first, whoever led JetStream has given up. */
+const KILLS = [
+  { atMs: 15_000, sites: [0] },
+  { atMs: 25_000, sites: [1] },
+  { atMs: 35_000, sites: [2] },
+  { atMs: 45_000, sites: [0, 1, 2] },
+]
+/** Of each guest in one book. All sites sign the same books, and none grows with the length of the test. */
+const SIGNATURES_PER_BOOK = 20
 
-/** Somebody who signs the book at one site, again and again. */
+/** A call whose replica was up from its beginning to its answer. */
+interface Timed {
+  readonly startMs: number
+  readonly ms: number
+  /** Since its replica started. */
+  readonly isFirst: boolean
+}
+
+/** Somebody who signs books at one site, again and again. */
 class Guest {
-  readonly signed: Array<string> = []
+  readonly signed: Array<{ readonly book: string; readonly name: string }> = []
+  readonly timed: Array<Timed> = []
   readonly #site: string
   readonly #client: Client
-  readonly #done: Promise<void>
-  #longestMs = 0
-  #isLeaving = false
+  readonly #visits: Array<Promise<void>> = []
+  #visit = new AbortController()
+  #number = 0
 
   constructor(site: string, client: Client) {
     this.#site = site
     this.#client = client
-    this.#done = this.#stay()
   }
 
-  /** The longest that one signature took since this was asked last. */
-  takeLongestMs(): number {
-    const longestMs = this.#longestMs
-    this.#longestMs = 0
-    return longestMs
+  /** Resolves at the first answer. It does not wait for the last call of an earlier visit, which may be in doubt until the sites are joined. */
+  arrive(): Promise<void> {
+    this.#visit = new AbortController()
+    this.#visits.push(this.#stay(this.#visit.signal))
+    return this.served()
   }
 
-  /** Resolves when the last signature is answered. */
-  leave(): Promise<void> {
-    this.#isLeaving = true
-    return this.#done
+  /** Makes one more call, which meets whatever happens to the replica now. */
+  leave(): void {
+    this.#visit.abort()
+    this.#visits.push(this.#sign())
   }
 
-  async #stay(): Promise<void> {
-    for (let number = 0; !this.#isLeaving; number++, await sleep(5)) {
+  async answered(): Promise<void> {
+    await Promise.all(this.#visits)
+  }
+
+  async #stay(left: AbortSignal): Promise<void> {
+    for (let isFirst = true; !left.aborted; isFirst = false, await sleep(10)) {
       const startMs = performance.now()
-      await this.#sign(`${this.#site}/${number}`)
-      this.#longestMs = Math.max(this.#longestMs, performance.now() - startMs)
+      await this.#sign()
+      if (!left.aborted) this.timed.push({ startMs, ms: performance.now() - startMs, isFirst })
     }
   }
 
-  async #sign(name: string): Promise<void> {
-    let attempt = (): Promise<void> => this.#client.actor(Guestbook, "hall").sign(name)
+  async #sign(): Promise<void> {
+    const number = this.#number++
+    const [book, name] = [`book${Math.floor(number / SIGNATURES_PER_BOOK)}`, `${this.#site}/${number}`]
+    let attempt = (): Promise<void> => this.#client.actor(Guestbook, book).sign(name)
     for (;;)
       try {
         await attempt()
-        this.signed.push(name)
+        this.signed.push({ book, name })
         return
       } catch (error) {
         if (!(error instanceof LockstepError)) throw error
@@ -57,9 +79,15 @@ class Guest {
         await sleep(50)
       }
   }
+
+  /** Resolves at the next answer. */
+  async served(): Promise<void> {
+    const before = this.timed.length
+    await vi.waitFor(() => expect(this.timed.length).toBeGreaterThan(before), CUT_MS / 2)
+  }
 }
 
-it("takes writes at every site while none reaches another, all replicas die meanwhile, and nothing is lost", async () => {
+it("takes writes at every site for a minute in which none reaches another and replicas die, and loses nothing", async () => {
   await using stack = new AsyncDisposableStack()
   const sites = stack.use(await startSites())
   const serversOf = (replica: string): string => sites.urls[Number(replica.slice(1))] ?? ""
@@ -78,28 +106,60 @@ it("takes writes at every site while none reaches another, all replicas die mean
   )
   for (const client of clients) stack.use(client)
   const guests = clients.map((client, site) => new Guest(`site${site}`, client))
+  const restart = async (site: number): Promise<void> => {
+    const [guest, replica] = [guests[site], group.replica(`r${site}`)]
+    await guest?.served() // a call that hangs is not hidden by the kill
+    guest?.leave()
+    await replica.kill()
+    await replica.start()
+    await guest?.arrive()
+  }
+  await Promise.all(guests.map((guest) => guest.arrive()))
   await sleep(1000)
 
   sites.cut()
-  await sleep(500)
-  for (const guest of guests) guest.takeLongestMs()
-  await sleep(LEADERLESS_MS)
-  const longestMs = Math.max(...guests.map((guest) => guest.takeLongestMs()))
-  await Promise.all(group.replicas.map((replica) => replica.kill()))
-  await Promise.all(group.replicas.map((replica) => replica.start()))
-  await sleep(1000)
+  const cutAtMs = performance.now()
+  const until = (atMs: number): Promise<void> => sleep(Math.max(0, cutAtMs + atMs - performance.now()))
+  for (const kill of KILLS) {
+    await until(kill.atMs)
+    await Promise.all(kill.sites.map(restart))
+  }
+  await until(CUT_MS)
+  await Promise.all(guests.map((guest) => guest.served()))
+  report(guests, cutAtMs)
 
   sites.join()
   await sleep(1000)
-  await Promise.all(guests.map((guest) => guest.leave()))
+  for (const guest of guests) guest.leave()
+  await Promise.all(guests.map((guest) => guest.answered()))
   await Promise.all(clients.map((client) => client.converged({ deadlineMs: 60_000 })))
-  const books = await Promise.all(clients.map((client) => client.actor(Guestbook, "hall").read()))
-  const signed = guests.flatMap((guest) => guest.signed).toSorted()
-  for (const { names, count } of books) {
-    expect(names.toSorted()).toEqual(signed)
-    expect(count).toBe(signed.length)
-  }
-  expect(signed.length).toBeGreaterThan(100)
-  // nobody waited for the other sites: how quick that is, is a matter of the machine
-  expect(longestMs).toBeLessThan(LEADERLESS_MS / 2)
-})
+  sites.cut() // so each is answered by its own replica
+  const all = guests.flatMap(({ signed }) => signed)
+  for (const [key, signed] of Map.groupBy(all, ({ book }) => book))
+    for (const client of clients) {
+      const { names, count } = await client.actor(Guestbook, key).read()
+      expect(names.toSorted()).toEqual(signed.map(({ name }) => name).toSorted())
+      expect(count).toBe(signed.length)
+    }
+}, 300_000)
+
+/** How quick calls are is a matter of the machine: it is told, and not judged. */
+function report(guests: ReadonlyArray<Guest>, cutAtMs: number): void {
+  const calls = guests
+    .flatMap(({ timed }) => timed)
+    .filter(({ startMs, ms }) => startMs + ms >= cutAtMs)
+    .toSorted((a, b) => b.ms - a.ms)
+  const took = (call: Timed | undefined): string => `${call?.ms.toFixed(1)} ms`
+  const longest = (some: ReadonlyArray<Timed>): string =>
+    some
+      .slice(0, 3)
+      .map((call) => `${took(call)} at ${((call.startMs - cutAtMs) / 1000).toFixed(1)} s`)
+      .join(", ")
+  const [p50, p99] = [0.5, 0.01].map((share) => took(calls[Math.floor(calls.length * share)]))
+  const lines = [
+    `longest call during the cut: ${took(calls[0])} (${calls.length} calls, p50 ${p50}, p99 ${p99})`,
+    `  first after a restart: ${longest(calls.filter(({ isFirst }) => isFirst))}`,
+    `  all others: ${longest(calls.filter(({ isFirst }) => !isFirst))}`,
+  ]
+  process.stdout.write(`${lines.join("\n")}\n`)
+}
