@@ -60,6 +60,7 @@ describe("docs/telemetry.md", () => {
     for (const name of [
       SPANS.replay,
       SPANS.replicate,
+      SPANS.merge,
       SPANS.failover,
       SPANS.send("ask.bank.0"),
       SPANS.process("ask.bank.0"),

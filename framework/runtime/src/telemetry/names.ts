@@ -66,6 +66,8 @@ export const ATTRIBUTES = {
   backup: "lockstep.backup",
   /** Another replica of the partition, where all take writes. */
   peer: "lockstep.peer",
+  /** The class and the field whose value was dropped. */
+  field: "lockstep.field",
   /** Who was the primary before. */
   primaryBefore: "lockstep.master.before",
   /** How many replicas are in sync, the primary included. */
@@ -88,6 +90,8 @@ export const SPANS = {
   apply: (type: string, member: string): string => `apply ${type}/${member}`,
   /** INTERNAL: what a command came to is on its way from the primary to one backup, until that has it on its disk. */
   replicate: "replicate",
+  /** INTERNAL, and the root of its trace: an assignment of this replica is dropped for a concurrent one of a peer. */
+  merge: "merge",
   /** INTERNAL, and the root of its trace: nobody is heard of as the primary, until another replica serves as one. */
   failover: "failover",
 } as const

@@ -1,5 +1,10 @@
 import type { ReplicaId, Traits } from "@lockstep/core"
-import type { RecordObservation, ShipmentObservation, ShipmentObserver } from "@lockstep/replication"
+import type {
+  OverwrittenValue,
+  RecordObservation,
+  ShipmentObservation,
+  ShipmentObserver,
+} from "@lockstep/replication"
 import {
   type Attributes,
   type Context,
@@ -24,7 +29,7 @@ const MEANT: ReadonlySet<Ending> = new Set(["leaving", "removed", "hand-over", "
 
 /**
  * Spans of what traced commands came to, on its way from the replica that executed them to each other one. Those of a primary belong to the call. Where all replicas take
- * writes, one may be cut off for days: then each is a trace of its own, and links to the calls.
+ * writes, one may be cut off for days: then each is a trace of its own, and links to the calls. So is a merge that drops an assignment, without links.
  */
 export class Replications implements ShipmentObserver {
   readonly #about: Attributes
@@ -55,14 +60,21 @@ export class Replications implements ShipmentObserver {
     return { shipped: (backup) => this.#begin(parents, backup, position) }
   }
 
-  event({ event }: HostEvent): void {
-    if (event === "failed" || event === "halted") this.end()
+  event(event: HostEvent): void {
+    if (event.event === "overwritten") this.#dropped(event)
+    else if (event.event === "failed" || event.event === "halted") this.end()
   }
 
   /** The protocol that was watched says no more. */
   end(): void {
     for (const replication of this.#open) replication.end("ended")
     this.#contexts.clear()
+  }
+
+  /** Without the key and the value, which may be personal data: the event has them. */
+  #dropped({ type, field, by }: OverwrittenValue): void {
+    const attributes = { ...this.#about, [ATTRIBUTES.peer]: by, [ATTRIBUTES.field]: `${type}/${field}` }
+    trace.getTracer(SCOPE).startSpan(SPANS.merge, { kind: SpanKind.INTERNAL, attributes, root: true }).end()
   }
 
   #begin(parents: ReadonlyArray<Context>, backup: ReplicaId, position: number): ShipmentObservation {
