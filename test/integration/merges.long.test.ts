@@ -38,6 +38,7 @@ it("shows the lag of sites that are cut off, and then the repair and what the me
   }
   expect(await values(meters, METRICS.peerMissing)).toMatchObject({ "r0 r1": 1, "r1 r0": 1, "r2 r0": 0 })
   await expect.poll(async () => (await values(meters, METRICS.peerLag))["r0 r1"], soon).toBeGreaterThan(1)
+  expect(await values(meters, METRICS.peerRetained)).toEqual({ r0: 1, r1: 1, r2: 0 })
   expect(named("merge")).toEqual([])
 
   sites.join()

@@ -9,10 +9,12 @@ import { values } from "../telemetry/points.ts"
 const soon = { timeout: 60_000 }
 const names = async (meters: Meters) => new Set((await meters.collect()).map(({ name }) => name))
 const all = Object.values(METRICS)
-const { voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired } = METRICS
+const { voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained } = METRICS
 /** There is nothing to measure where one replica decides, and the others follow it: no votes, and nobody who wrote something else. */
 const ofOthers: ReadonlySet<string> = new Set(
-  [voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired].map(({ name }) => name),
+  [voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained].map(
+    ({ name }) => name,
+  ),
 )
 
 describe("metrics of replicas that vote", () => {

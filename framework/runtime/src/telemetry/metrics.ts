@@ -374,6 +374,13 @@ export const METRICS = {
     meaning: "bytes of records that peers had missed and the replica sent again",
     attributes: REPLICA,
   },
+  peerRetained: {
+    name: "lockstep.peer.retained",
+    kind: "gauge",
+    unit: "{record}",
+    meaning: "records kept for peers, removals included: there are no other tombstones",
+    attributes: REPLICA,
+  },
   termLossWindow: {
     name: "lockstep.reign.loss_window",
     kind: "gauge",

@@ -116,8 +116,9 @@ function tellTerm(tell: Observe, about: About, term: TermStatus): void {
   for (const [backup, lag] of term.lag) tell("termLag", lag, { ...about, [ATTRIBUTES.backup]: backup })
 }
 
-function tellSpread(tell: Observe, about: About, { peers, repairedBytes }: Spread): void {
+function tellSpread(tell: Observe, about: About, { peers, repairedBytes, retained }: Spread): void {
   tell("peerRepaired", repairedBytes, about)
+  tell("peerRetained", retained, about)
   for (const [peer, { records, ms }] of peers) {
     tell("peerMissing", records, { ...about, [ATTRIBUTES.peer]: peer })
     tell("peerLag", ms / 1000, { ...about, [ATTRIBUTES.peer]: peer })
