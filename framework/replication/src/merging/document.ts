@@ -2,6 +2,7 @@ import type { Canonical } from "@lockstep/core"
 import { type Change, decodeChanges } from "./change.ts"
 import { compareStamps, type Stamp } from "./clock.ts"
 import { decodePlaces, encodePlaces } from "./document-format.ts"
+import { applyFolds, planFolds } from "./folds.ts"
 import { Kind } from "./kind.ts"
 import { type Part, Parts, type Seen } from "./parts.ts"
 import { keyOf, kindOf, type PlaceName, Places } from "./places.ts"
@@ -95,6 +96,16 @@ export class Document {
   /** What every replica has seen need not be told apart any more. No value changes. */
   fold(stable: VersionVector): void {
     this.#fields.fold(stable)
+  }
+
+  /** Folding as an operation, which comes to the same everywhere even if somebody writes without having seen `stable`. Changes nothing. */
+  planFolds(stable: VersionVector): Buffer {
+    return encodePlaces(planFolds(this.#fields, stable))
+  }
+
+  /** All that the planner had seen is applied here already. Throws {@link Malformed}. */
+  applyFolds(stable: VersionVector, plan: Uint8Array): void {
+    applyFolds(this.#fields, stable, decodePlaces(plan))
   }
 }
 

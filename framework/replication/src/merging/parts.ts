@@ -42,6 +42,12 @@ export class Parts {
     this.#all = this.#all.filter((part) => !seen.has(part))
   }
 
+  /** Puts another form in place of each part that was seen, or nothing. */
+  replace(seen: Seen, by: (part: Part) => Part | undefined): void {
+    if (this.#all.every((part) => !seen.has(part) || by(part) === part)) return
+    this.#all = this.#all.flatMap((part) => (seen.has(part) ? (by(part) ?? []) : part))
+  }
+
   /** What a record leaves here, in place of what it has left here so far. */
   put(part: Part): void {
     const all = this.#all
@@ -71,7 +77,7 @@ export class Parts {
       const order = a === undefined ? 1 : b === undefined ? -1 : compareDots(a, b)
       if (order <= 0) i++
       if (order >= 0) j++
-      if (order === 0) merged.push((a as Part).isStable ? (a as Part) : (b as Part)) // both are there where they are equal
+      if (order === 0) merged.push(furthest(a as Part, b as Part)) // both are there where they are equal
       else if (a !== undefined && order < 0 && !theirs.has(a)) merged.push(a)
       else if (b !== undefined && order > 0 && !ours.has(b)) merged.push(b)
     }
@@ -108,7 +114,17 @@ function withoutLosers(parts: ReadonlyArray<Part>, stable: Seen): Array<Part> {
   const left = parts.filter((part) => part === winner || !stable.has(part))
   const [only] = left
   if (only === undefined || left.length > 1 || only.isStable || !stable.has(only)) return left
-  return [{ ...only, ms: 0, count: 0, isStable: true }]
+  return [timeless(only)]
+}
+
+/** An assignment whose time no longer matters. */
+export function timeless(part: Part): Part {
+  return part.isStable ? part : { ...part, ms: 0, count: 0, isStable: true }
+}
+
+/** Of two forms of one part, the folded one. Two sums differ only after a removal by a restored disk: then any rule will do that is the same everywhere. */
+export function furthest(a: Part, b: Part): Part {
+  return a.isStable && (!b.isStable || a.value >= b.value) ? a : b
 }
 
 /** The one that counts, where the latest does. */

@@ -44,12 +44,16 @@ export class Documents {
     return new DecodedActor(name, cached.document.copy())
   }
 
+  /** The document, which is not to be changed. */
+  read(id: string): Document {
+    return this.#find(id)?.document ?? this.#decode(id)
+  }
+
   /** Changes a document, which grows by about so many bytes at most. A new one has its row at once. */
   change(id: string, bytes: number, change: (document: Document) => void): void {
     const cached = this.#find(id)
     if (cached === undefined) {
-      const row = this.#rows.read(id)
-      const document = row === undefined ? Document.empty() : Document.decode(row)
+      const document = this.#decode(id)
       change(document)
       return this.#write(id, { document, bytes: 0, isDirty: true })
     }
@@ -72,6 +76,11 @@ export class Documents {
 
   #find(id: string): Cached | undefined {
     return this.#dirty.get(id) ?? this.#recent.get(id)
+  }
+
+  #decode(id: string): Document {
+    const row = this.#rows.read(id)
+    return row === undefined ? Document.empty() : Document.decode(row)
   }
 
   #write(id: string, cached: Cached): void {

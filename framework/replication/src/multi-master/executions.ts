@@ -138,11 +138,13 @@ export class Executions {
     const { ledger } = this.#state
     this.#underway.add(keyOf(batch))
     let [after, stable] = [ledger.applied, NOTHING_SEEN]
+    let folds: ReadonlyArray<Uint8Array> = []
     this.#launch(batch, "command", {
-      begin: () => {
+      begin: (actors) => {
         after = ledger.applied.copy()
         this.#begun.set(keyOf(batch), after)
         stable = this.#newlyStable()
+        if (!stable.isEmpty) folds = actors.map(({ id }) => ledger.planFolds(id, stable))
       },
       end: ({ outcomes, rows }, actors) => {
         const { identity, nowMs, wallMs, say } = this.#state
@@ -155,6 +157,7 @@ export class Executions {
           run: identity.run,
           after,
           stable,
+          folds: folds.filter((_, i) => rows[i] !== undefined),
           client,
           session,
           number,
@@ -193,7 +196,10 @@ export class Executions {
   #launch(
     batch: Batch,
     kind: "command" | "query",
-    then: { begin: () => void; end: (executed: Executed, actors: Work["actors"]) => void },
+    then: {
+      begin: (actors: Work["actors"]) => void
+      end: (executed: Executed, actors: Work["actors"]) => void
+    },
   ): void {
     const { actors, commands } = workOf(batch)
     const token = ++this.#tokens
@@ -210,7 +216,7 @@ export class Executions {
       begin: () => {
         const { identity, ledger, nowMs, say } = this.#state
         const writer = kind === "command" ? identity.writer(ledger.applied, nowMs) : undefined
-        then.begin()
+        then.begin(actors)
         const rows = actors.map((name) => ledger.lend(name))
         const room = ledger.room(batch, kind)
         say({

@@ -168,6 +168,11 @@ export class Ledger {
     return this.#documents.lend(name)
   }
 
+  /** Throws {@link StoreDamaged}. */
+  planFolds(id: string, stable: VersionVector): Uint8Array {
+    return this.#documents.read(id).planFolds(stable)
+  }
+
   #row(id: string): Uint8Array | undefined {
     try {
       return this.#rows.get(id)
@@ -266,10 +271,11 @@ export class Ledger {
   #apply({ record, bytes }: Written): ReadonlyArray<Overwritten> {
     this.#position++
     const lost: Array<Overwritten> = []
-    for (const { type, key, id, bytes: operations } of record.rows)
+    for (const [i, { type, key, id, bytes: operations }] of record.rows.entries())
       this.#documents.change(id, operations.length, (document) => {
         for (const one of document.apply(operations, record)) lost.push({ type, key, ...one })
-        if (!record.stable.isEmpty) document.fold(record.stable)
+        const plan = record.folds[i]
+        if (plan !== undefined) document.applyFolds(record.stable, plan)
       })
     this.history.advance(record.dot, record.run)
     this.#ms = Math.max(this.#ms, record.stamp.ms)

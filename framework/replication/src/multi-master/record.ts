@@ -10,6 +10,8 @@ export interface OperationRecord extends Origin {
   readonly run: Run
   /** What all replicas have, as its writer knows: the actors that it changes need not tell that apart any more. So all of them fold alike. */
   readonly stable: VersionVector
+  /** How each of `rows` is folded, in their order; none where `stable` is empty. */
+  readonly folds: ReadonlyArray<Uint8Array>
   readonly client: ClientId
   readonly session: SessionId
   /** Of the first command. */
@@ -38,6 +40,8 @@ export function encodeRecord(record: OperationRecord): Buffer {
   writer.string(record.run)
   after.encode(writer)
   record.stable.encode(writer)
+  writer.varint(record.folds.length)
+  for (const plan of record.folds) writer.bytes(plan)
   writer.string(record.client)
   writer.varint(record.session)
   writer.varint(record.number)
@@ -59,6 +63,7 @@ export function decodeRecord(bytes: Uint8Array): OperationRecord {
     run: reader.string(),
     after: VersionVector.decode(reader),
     stable: VersionVector.decode(reader),
+    folds: Array.from({ length: reader.count() }, () => reader.bytes()),
     client: reader.name(ClientId),
     session: SessionId(reader.varint()),
     number: reader.varint(),

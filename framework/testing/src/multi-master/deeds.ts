@@ -23,6 +23,8 @@ export interface Deed
   extends Omit<Account, "saw">, Pick<ReturnType<typeof decodeOperationRecord>, "dot" | "after"> {
   readonly saw: ReadonlySet<string>
   readonly stamp: Stamp
+  /** The disk of its replica had lost something before. */
+  readonly isAfterLoss: boolean
   /** In its record. */
   readonly index: number
 }

@@ -5,6 +5,8 @@ import type { CallRecord } from "../caller.ts"
 import { brokenInvariants, countCalls, finalCalls, Findings, refused } from "../findings.ts"
 import type { Judgement } from "../judgement.ts"
 import { checkTail } from "../tail.ts"
+import { readingsOf } from "./amnesia.ts"
+import type { Archive } from "./archive.ts"
 import { type Deed, follows, isAccount, isView, type Model, type View } from "./deeds.ts"
 import type { MultiMasterRun } from "./run.ts"
 import { MULTI_MASTER_WORKLOADS } from "./workloads.ts"
@@ -25,6 +27,7 @@ export function judgeMultiMaster(run: MultiMasterRun): Judgement {
   const last = lastLook(run)
   findings.found("every replica can be asked in the end", last.silent)
   findings.found("replicas that are connected come to one state", different(run))
+  findings.found("replicas that have one state have one digest", differentDigests(run))
   const known = Object.values(MULTI_MASTER_WORKLOADS).find(({ name }) => name === workload.name)
   if (known !== undefined) judgeDeeds(run, { model: known.model, last: last.views }, findings)
   return {
@@ -62,6 +65,11 @@ function different({ world, rows }: MultiMasterRun): ReadonlyArray<string> {
   )
 }
 
+function differentDigests({ world }: MultiMasterRun): ReadonlyArray<string> {
+  const digests = new Set(world.replicas.flatMap(({ protocol }) => protocol?.status.stateDigest() ?? []))
+  return digests.size <= 1 ? [] : [[...digests].join(", ")]
+}
+
 /** What actors were at any time, and what they are in the end, against what was done to them. */
 function judgeDeeds(
   run: MultiMasterRun,
@@ -77,9 +85,7 @@ function judgeDeeds(
   for (const [key, view] of last) views.push({ who: `the last look at ${key}`, view })
   findings.found(
     "an actor is what its commands have made of it",
-    views.flatMap(({ who, view }) =>
-      wrongView(view, { deeds: archive.deeds, model }).map((detail) => `${who}: ${detail}`),
-    ),
+    views.flatMap(({ who, view }) => wrongView(view, archive, model).map((detail) => `${who}: ${detail}`)),
   )
   findings.found("what was acknowledged is kept", forgotten(run, last))
   findings.found("no command is applied twice", doubled(run, last))
@@ -87,16 +93,13 @@ function judgeDeeds(
   findings.found("a command is stamped later than all that it saw", backdated(archive.deeds))
 }
 
-function wrongView(
-  { saw, value }: View,
-  { deeds, model }: { readonly deeds: ReadonlyMap<string, Deed>; readonly model: Model },
-): ReadonlyArray<string> {
+function wrongView({ saw, value }: View, { deeds, folded }: Archive, model: Model): ReadonlyArray<string> {
   const seen = saw.flatMap((name) => deeds.get(name) ?? [])
   if (seen.length < saw.length) return ["it holds what nobody has written down"]
-  const right = model(seen)
-  return encode(right).equals(encode(value))
+  const isSo = (reading: ReadonlyArray<Deed>): boolean => encode(model(reading)).equals(encode(value))
+  return isSo(seen) || [...readingsOf(seen, folded)].some(isSo)
     ? []
-    : [`it is ${JSON.stringify(value)}, and should be ${JSON.stringify(right)}`]
+    : [`it is ${JSON.stringify(value)}, and should be ${JSON.stringify(model(seen))}`]
 }
 
 /** Another process asks each replica for each actor, while it reaches no other one. */
@@ -173,7 +176,11 @@ function forgetful({ records, scenario }: MultiMasterRun["world"]): ReadonlyArra
   return answered.flatMap(({ id, client, call, calledAtMs, returnedAtMs = Infinity, value }) => {
     const sinceMs = refusals
       .filter((other) => other.client === client && other.calledAtMs <= returnedAtMs)
-      .reduce((latest, other) => Math.max(latest, other.calledAtMs + 2 * scenario.deadlineMs), 0)
+      .reduce(
+        (latest, other) =>
+          Math.max(latest, other.calledAtMs + (other.errors.length + 1) * scenario.deadlineMs),
+        0,
+      )
     const known = answered
       .filter((earlier) => earlier.client === client && earlier.call.key === call.key)
       .filter(({ returnedAtMs: toldAtMs = Infinity }) => toldAtMs < calledAtMs && toldAtMs >= sinceMs)
