@@ -12,7 +12,7 @@ import {
   recogniseCopies,
   type SessionExpired,
 } from "@lockstep/core"
-import type { ReadsOf } from "@lockstep/replication"
+import type { ReadQuorumOf, ReadsOf } from "@lockstep/replication"
 import * as runtime from "@lockstep/runtime"
 import {
   Clock,
@@ -72,7 +72,7 @@ export interface EffectClient {
   readonly actor: <Instance extends object, Way = unknown>(
     actorClass: ActorClass<Instance> & { readonly mode?: Way },
     key: string,
-    options?: runtime.ActorOptions<ReadsOf<Way>>,
+    options?: runtime.ActorOptions<ReadsOf<Way>, ReadQuorumOf<Way>>,
   ) => EffectActorClient<Instance>
   /** Waits again for a command that ended undecided; it is never executed twice. `retry<number>(error)` says what the call returns. */
   readonly retry: {

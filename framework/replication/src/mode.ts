@@ -2,6 +2,7 @@ import type { ActorDefinition, ConvergingState, Determinism, Observer, Stopwatch
 import type {
   Build,
   ClientId,
+  Consistency,
   Digest,
   Entry,
   GroupName,
@@ -49,8 +50,12 @@ export interface ReplicationMode extends Mode {
   readonly tickMs: number
   /** What whoever chose its rules may not have meant. */
   readonly warning?: string | undefined
-  /** Where a caller may say how many replicas a call reads. Throws RangeError for a number that cannot be met. */
-  checkReadQuorum?(r: number): void
+  /** Where a caller may say how many replicas a call reads. Throws RangeError for a number that cannot be met, or is too small for such `reads`. */
+  checkReadQuorum?(r: number, reads?: Reads): void
+  /** What a query sees where its caller does not say. Default: as much as the mode can promise. */
+  readonly defaultReads?: Reads
+  /** What callers may look for in vain, each with the reason and what to do, in sentences. */
+  readonly lacks?: Readonly<Partial<Record<Consistency | "converged", string>>>
   /** What replicas attest in a log, for whoever reads it from here on, with this roster. */
   certificates(log: { readonly from: number; readonly roster: Roster }): Certificates
   replica(options: ReplicaOptions): ReplicaProtocol
@@ -249,6 +254,16 @@ export type ReadsOf<Way> =
         readonly eventual: "eventual"
       }[Way["traits"]["reads"][number]]
     : Reads
+
+/** What `r` may be for a class with this mode: nothing, where no quorums are read. */
+export type ReadQuorumOf<Way> =
+  Way extends Pick<Mode, "traits">
+    ? Way extends { checkReadQuorum(r: number): void }
+      ? number
+      : ReplicationMode extends Way
+        ? number
+        : never
+    : number
 
 /** A call, as its client sends it. */
 export interface Submission {

@@ -4,18 +4,28 @@ import type { GroupDescriptor } from "@lockstep/nats"
 import {
   CLIENT_LIMITS,
   type ClientCounts,
+  type ReadQuorumOf,
   type Reads,
   type ReadsOf,
   type ReplicationMode,
 } from "@lockstep/replication"
-import { checkReads, checkTogether, defaultReads, hostable } from "./hosting.ts"
+import {
+  checkConverged,
+  checkReadQuorum,
+  checkReads,
+  checkTogether,
+  defaultReads,
+  hostable,
+} from "./hosting.ts"
 import { retry } from "./retry.ts"
 import type { Request } from "./waiting.ts"
 
 /** How the calls of one actor's client are made. */
-export interface ActorOptions<Allowed extends Reads = Reads> {
-  /** What its queries may miss, of what its mode has. Default: nothing, where the mode can promise that. */
+export interface ActorOptions<Allowed extends Reads = Reads, Quorum extends number = number> {
+  /** What its queries may miss, of what its mode has. Default: nothing, where the mode can promise that; with `leaderless`, what r replicas lack. */
   readonly reads?: Allowed
+  /** With `leaderless`: how many of the actor's n replicas a call reads. With fewer than its class says, it may miss acknowledged writes. */
+  readonly r?: Quorum
   /**
    * Names one command, such as by an order's number, so that it can be called again from another process: the same method with the same arguments under the same
    * key is executed once, and every caller gets the first answer. The actor remembers that for a day, and the last 1,000 keys at most. 1 to 255 characters.
@@ -30,13 +40,13 @@ export interface Client extends AsyncDisposable {
   /**
    * The client of one actor, typed from its class. Costs nothing on the network; the actor is created on first use.
    *
-   * Throws InvalidArgument for a key that is none (also an idempotency key), DefinitionError for a class that this group cannot host, and TypeError for `reads` that its mode
-   * does not have. Where the class says its mode itself (`static readonly mode`), such `reads` do not compile.
+   * Throws InvalidArgument for a key that is none (also an idempotency key), DefinitionError for a class that this group cannot host, TypeError for `reads` or `r` that its mode
+   * does not have, and RangeError for an `r` that cannot be met. Where the class says its mode itself (`static readonly mode`), options that it lacks do not compile.
    */
   actor<Instance extends object, Way = unknown>(
     actorClass: ActorClass<Instance> & { readonly mode?: Way },
     key: string,
-    options?: ActorOptions<ReadsOf<Way>>,
+    options?: ActorOptions<ReadsOf<Way>, ReadQuorumOf<Way>>,
   ): ActorClient<Instance>
   /**
    * Waits again for a command that ended undecided, under its own number: it is never executed twice. Rejects like the
@@ -47,12 +57,12 @@ export interface Client extends AsyncDisposable {
   retry<Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Promise<NoInfer<Result>>
   /**
    * What this client has written and seen, as a text for a header or a cookie. Whoever connects with it (`connect({ session })`) sees no less, whichever replica answers. It
-   * grows with each answer: read it after the last one. Where no answer can be old, it is empty.
+   * grows with each answer: read it after the last one. Where no answer can be old, it is empty; so it is with `leaderless`, where the quorums say what is seen.
    */
   readonly session: string
   /**
    * Resolves when all replicas have what this client has written and seen by now: at once, where answers cannot be old. Rejects with NotConverged after `deadlineMs` (default:
-   * 10 000), such as while a site is cut off.
+   * 10 000), such as while a site is cut off; and with TypeError for `leaderless` classes, whose callers cannot know.
    */
   converged(options?: { readonly deadlineMs?: number }): Promise<void>
   /** What the votes were, since the start. */
@@ -89,12 +99,13 @@ export function clientWith(caller: Caller, first?: ActorClass): Client {
     actor<Instance extends object>(
       actorClass: ActorClass<Instance>,
       key: string,
-      { reads, idempotencyKey }: ActorOptions = {},
+      { reads, r, idempotencyKey }: ActorOptions = {},
     ): ActorClient<Instance> {
       const definition = define(actorClass)
       const mode = hostable(actorClass, group)
       checkTogether(actorClass, (hosted ??= actorClass))
       if (reads !== undefined) checkReads(reads, actorClass, mode)
+      if (r !== undefined) checkReadQuorum(r, reads, actorClass, mode)
       const call = callTo({ type: definition.type, key }, mode)
       // where one replica executes, queries go another way than commands
       const seen = mode.traits.executes === "all" ? undefined : (reads ?? defaultReads(mode))
@@ -104,7 +115,7 @@ export function clientWith(caller: Caller, first?: ActorClass): Client {
         (callee, args) =>
           isClosed
             ? Promise.reject(clientClosed())
-            : call(callee, args, callee.member.kind === "query" ? seen : undefined),
+            : call(callee, args, callee.member.kind === "query" ? seen : undefined, r),
         idempotencyKey,
       )
       return methods as unknown as ActorClient<Instance> // define() checked that these are the methods
@@ -116,7 +127,10 @@ export function clientWith(caller: Caller, first?: ActorClass): Client {
     get session() {
       return caller.session()
     },
-    converged: ({ deadlineMs = CLIENT_LIMITS.deadlineMs } = {}) => caller.converged(deadlineMs),
+    async converged({ deadlineMs = CLIENT_LIMITS.deadlineMs } = {}) {
+      if (hosted !== undefined) checkConverged(hosted, group)
+      return caller.converged(deadlineMs)
+    },
     get counts() {
       return counts()
     },

@@ -10,7 +10,7 @@ export interface DevelopOptions {
   readonly replicas?: number
   /** Default: 1. */
   readonly partitions?: number
-  /** Default: what a class threw by mistake is written to stderr: callers are told its name alone. */
+  /** Default: what a class threw by mistake is written to stderr: callers are told its name alone. So is what its mode warns of. */
   readonly onEvent?: (event: HostEvent & { readonly replica: string }) => void
 }
 
@@ -55,7 +55,7 @@ export async function develop(
             replica,
             environment: "development",
             create: { replicas: names, partitions: options.partitions ?? 1 },
-            onEvent: (event) => (options.onEvent ?? tellMistake)({ ...event, replica }),
+            onEvent: (event) => (options.onEvent ?? mistakesOf(actors))({ ...event, replica }),
           },
           ahead,
         ),
@@ -84,7 +84,7 @@ export interface DevelopedSites extends AsyncDisposable {
  */
 export async function developSites(
   actors: ReadonlyArray<ActorClass>,
-  { replicas: count = 3, onEvent = tellMistake }: Omit<DevelopOptions, "partitions"> = {},
+  { replicas: count = 3, onEvent = mistakesOf(actors) }: Omit<DevelopOptions, "partitions"> = {},
 ): Promise<DevelopedSites> {
   const stack = new AsyncDisposableStack()
   const close = (): Promise<void> => stack.disposeAsync()
@@ -121,10 +121,15 @@ export async function developSites(
   }
 }
 
-/** All replicas come to the same: the first one tells it. */
-function tellMistake(event: HostEvent & { readonly replica: string }): void {
-  if (event.event === "actor-threw" && event.replica === "r0")
-    process.stderr.write(`${event.target} threw at entry ${event.seq}: ${event.error}\n`)
+/** Writes them to stderr. What all replicas come to, the first one tells. */
+function mistakesOf(actors: ReadonlyArray<ActorClass>): NonNullable<DevelopOptions["onEvent"]> {
+  const doAllExecute = actors.some((actor) => define(actor).mode.traits.executes === "all")
+  return (event) => {
+    const isFirst = event.replica === "r0"
+    if (event.event === "mode-warning" && isFirst) process.stderr.write(`${event.detail}\n`)
+    if (event.event === "actor-threw" && (isFirst || !doAllExecute))
+      process.stderr.write(`${event.target} threw at entry ${event.seq}: ${event.error}\n`)
+  }
 }
 
 /** Whoever ends a test does not wait for what it has left undone, milliseconds. */

@@ -102,6 +102,8 @@ export type HostEvent =
   | { readonly event: "forbidden"; readonly detail: string }
   /** The group was there, with a setting that is another than `create` says, and that stays. */
   | { readonly event: "group-differs"; readonly detail: string }
+  /** The mode of the classes promises less than whoever chose it may have meant. Told once, at the start. */
+  | { readonly event: "mode-warning"; readonly detail: string }
   | { readonly event: "failed"; readonly partition: number; readonly error: string }
 
 /** What a protocol tells operators, as a host tells it. */

@@ -16,7 +16,7 @@ import type { HostEvent } from "./events.ts"
 import { type HostStatus, hostStatus } from "./former-names.ts"
 import type { HostOptions } from "./host-options.ts"
 import { rememberGroup, tellGroup } from "./find-group.ts"
-import { checkTogether, hostable, usesLog } from "./hosting.ts"
+import { checkTogether, hostable, usesLog, warningsOf } from "./hosting.ts"
 import { KnownGroup } from "./known-group.ts"
 import { tell } from "./listener.ts"
 import { type LogStatus, LogWatch } from "./log-watch.ts"
@@ -108,6 +108,7 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     const all = { connection, group, replica, definitions, options, determinism, build, environment, ahead }
     for (let index = 0; index < group.partitions; index++)
       hosted.push(hostPartition({ ...all, partition: Partition(index) }, () => watch?.logs[index]))
+    for (const detail of warningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
     if (!needsLog(options)) tellGroup(connection, group, replica)
     watch = new LogWatch(connection, group, (event) => tell(hosted[event.partition]?.onEvent, event))
     return hostOf({ group, replica, build, watch, replicaHosts: hosted.map((one) => one.replicaHost), drain })

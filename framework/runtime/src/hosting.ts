@@ -52,22 +52,56 @@ export function checkTogether(actorClass: ActorClass, first: ActorClass): void {
   })
 }
 
+/** What the modes of these classes warn of: each thing once, with the classes that it is about. */
+export function warningsOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): ReadonlyArray<string> {
+  return [...Map.groupBy(actors, (actorClass) => hostable(actorClass, group).warning)].flatMap(
+    ([warning, classes]) =>
+      warning === undefined ? [] : `${classes.map(({ name }) => name).join(", ")}: ${warning}`,
+  )
+}
+
 /** Whether queries of a class can be told to miss something. Throws TypeError. */
-export function checkReads(reads: Reads, { name }: ActorClass, { kind, traits }: ReplicationMode): void {
+export function checkReads(
+  reads: Reads,
+  { name }: ActorClass,
+  { kind, traits, lacks }: ReplicationMode,
+): void {
   const consistency = typeof reads === "object" ? "bounded" : reads
   if (typeof reads === "object" && !(Number.isFinite(reads.maxStalenessMs) && reads.maxStalenessMs >= 0))
     throw new TypeError(
       `reads of ${name}: maxStalenessMs is ${reads.maxStalenessMs}, and must be a number of milliseconds from 0`,
     )
   if (traits.reads.includes(consistency)) return
+  const why = lacks?.[consistency] === undefined ? "" : ` ${lacks[consistency]}.`
   throw new TypeError(
-    `reads of ${name} cannot be ${consistency}: its mode is ${kind}, in which they are ${traits.reads.join(" or ")}. Leave out \`reads\``,
+    `reads of ${name} cannot be ${consistency}: its mode is ${kind}, in which they are ${traits.reads.join(" or ")}.${why} Leave out \`reads\``,
   )
 }
 
-/** What a query sees where its caller does not say: as much as the mode can promise. */
-export function defaultReads({ traits }: ReplicationMode): Reads {
-  return traits.reads.includes("linearizable") ? "linearizable" : "eventual"
+/** Whether calls of a class can be told how many replicas to read. Throws TypeError, and RangeError for a number that cannot be met. */
+export function checkReadQuorum(
+  r: number,
+  reads: Reads | undefined,
+  { name }: ActorClass,
+  mode: ReplicationMode,
+): void {
+  if (mode.checkReadQuorum === undefined)
+    throw new TypeError(`calls of ${name} have no read quorum: its mode is ${mode.kind}. Leave out \`r\``)
+  mode.checkReadQuorum(r, reads)
+}
+
+/** Whether a caller of this class can learn that all replicas have its writes. Throws TypeError. */
+export function checkConverged(actorClass: ActorClass, group: GroupDescriptor): void {
+  const { kind, lacks } = hostable(actorClass, group)
+  if (lacks?.converged !== undefined)
+    throw new TypeError(
+      `converged() cannot be answered for ${actorClass.name}: its mode is ${kind}. ${lacks.converged}`,
+    )
+}
+
+/** What a query sees where its caller does not say. */
+export function defaultReads(mode: ReplicationMode): Reads {
+  return mode.defaultReads ?? (mode.traits.reads.includes("linearizable") ? "linearizable" : "eventual")
 }
 
 function differenceOf(mode: Mode, other: Mode): readonly [string, string] | undefined {

@@ -27,6 +27,7 @@ import { ROOT_CONTEXT } from "@opentelemetry/api"
 import { type Client, clientWith } from "./client.ts"
 import { checkTogether, hostable } from "./hosting.ts"
 import { remember } from "./retry.ts"
+import { SoleWriter } from "./sole-writer.ts"
 import { Waiting } from "./waiting.ts"
 
 /** A command, and the machine's time. */
@@ -36,6 +37,7 @@ interface Executing {
   readonly args: Buffer
   readonly number: number
   readonly nowMs: number
+  readonly state: ReplicationMode["state"]
 }
 
 /** What a command came to; and what the actor threw, where that is no ActorError. */
@@ -82,7 +84,7 @@ export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOpt
   const once = new Once(definitions, clock)
   let number = 0
   let nowMs = 0
-  const invoke = (callee: Callee, given: Slice, traits: Traits): Promise<unknown> => {
+  const invoke = (callee: Callee, given: Slice, { traits, state }: ReplicationMode): Promise<unknown> => {
     const args = Buffer.from(bytesOf(given)) // the next call writes in the same place
     const executor = traits.executes === "all" ? voted : once
     nowMs = Math.max(nowMs, clock())
@@ -96,7 +98,7 @@ export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOpt
         new Waiting([callee, given, undefined], { resolve, reject: refuse }, made).settle(outcome)
       })
     const own = number++
-    const answer = executor.run({ callee, args, number: own, nowMs }).then(settle)
+    const answer = executor.run({ callee, args, number: own, nowMs, state }).then(settle)
     answer.catch(() => undefined) // whoever waits for it is told
     const request = [callee, given, undefined] as const
     const { type } = callee.definition
@@ -109,10 +111,8 @@ export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOpt
     }
     return attempt(1)
   }
-  const callTo =
-    (_: unknown, { traits }: ReplicationMode) =>
-    (callee: Callee, args: Slice) =>
-      invoke(callee, args, traits)
+  const callTo = (_: unknown, mode: ReplicationMode) => (callee: Callee, args: Slice) =>
+    invoke(callee, args, mode)
   return clientWith({ group, callTo, ...ALONE }, actors[0])
 }
 
@@ -138,11 +138,12 @@ class Voted {
   }
 }
 
-/** Runs commands that a primary would, one at a time on each actor. */
+/** Runs commands that one replica would, one at a time on each actor. */
 class Once {
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
   readonly #clock: () => number
   readonly #rows = new Map<string, Uint8Array>()
+  readonly #writer = new SoleWriter()
   /** The end of the last one that was begun on each actor. */
   readonly #last = new Map<string, Promise<unknown>>()
 
@@ -160,7 +161,7 @@ class Once {
     return executed
   }
 
-  #execute(id: string, { callee, args, number }: Executing): Promise<Executed> {
+  #execute(id: string, { callee, args, number, nowMs, state }: Executing): Promise<Executed> {
     const { definition, member, key } = callee
     let thrown: unknown
     const executor = new Executor({
@@ -168,6 +169,7 @@ class Once {
       clock: this.#clock,
       random: Math.random,
       uuid: randomUUID,
+      ...(state && { state }),
       onUncaught: ({ error }) => {
         thrown = error
       },
@@ -181,10 +183,12 @@ class Once {
       commands: [{ actor: 0, member: member.name, args, trace: undefined }],
       room: Number.POSITIVE_INFINITY,
       kind: member.kind,
+      writer: state && this.#writer.name,
     }
     return new Promise((resolve) =>
       executor.run(execution, ({ outcomes, rows: [row] }) => {
-        if (row !== undefined) this.#rows.set(id, row)
+        if (row !== undefined)
+          this.#rows.set(id, state === undefined ? row : this.#writer.apply(this.#rows.get(id), row, nowMs))
         const [outcome] = decodeOutcomes(outcomes, 1)
         resolve({ outcome: outcome as Outcome, thrown }) // there is one
       }),
@@ -225,7 +229,10 @@ function undecided(number: number, { replicas }: GroupDescriptor, { executes }: 
   const command = { partition: 0, session: 1, number }
   const about = { needed: 1, testimonies: [], missing: replicas.slice(0, 1), command }
   if (executes !== "all")
-    return new OutcomeUnknown({ ...about, detail: "The primary did not answer in time." })
+    return new OutcomeUnknown({
+      ...about,
+      detail: `The ${executes === "primary" ? "primary" : "replica"} did not answer in time.`,
+    })
   const seq = number + 1
   const detail = `Too few equal answers came to the command at ${seq}.`
   return new NoQuorum({ ...about, needed: 2, missing: replicas.slice(1), seq, detail })

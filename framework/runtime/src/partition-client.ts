@@ -136,7 +136,7 @@ export class PartitionClient {
   }
 
   /** Sends one call. Calls of one turn of the event loop share a message, and a time. */
-  invoke(...[callee, args, reads]: Request): Promise<unknown> {
+  invoke(...request: Request): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const place = this.#gathered.length
       if (place === 0) {
@@ -149,7 +149,7 @@ export class PartitionClient {
       }
       const turn = this.#turn
       const made = { parent: turn.isTraced || isJoining() ? surroundings() : ROOT_CONTEXT, turn, place }
-      this.#gathered.push(new Waiting([callee, args, reads], { resolve, reject }, made))
+      this.#gathered.push(new Waiting(request, { resolve, reject }, made))
     })
   }
 

@@ -13,8 +13,8 @@ import type { Context } from "@opentelemetry/api"
 import type { WatchedCall } from "./telemetry/calls.ts"
 import type { OverlookedCalls } from "./telemetry/unsampled.ts"
 
-/** What is called, with which arguments, and what it may miss where it is a query of a primary, or its backups. */
-export type Request = readonly [callee: Callee, args: Slice, reads: Reads | undefined]
+/** What is called, with which arguments, what it may miss where it is a query that one replica executes, and how many replicas it reads. */
+export type Request = readonly [callee: Callee, args: Slice, reads: Reads | undefined, r?: number | undefined]
 
 /** The turn of the event loop in which calls were made: one object for all of them. */
 export interface Turn {
@@ -30,6 +30,7 @@ export class Waiting implements Submission {
   readonly callee: Callee
   readonly args: Slice
   readonly reads: Reads | undefined
+  readonly r: number | undefined
   readonly resolve: (value: unknown) => void
   readonly reject: (error: unknown) => void
   /** Where it was made. */
@@ -42,13 +43,14 @@ export class Waiting implements Submission {
   span: WatchedCall | undefined
 
   constructor(
-    [callee, args, reads]: Request,
+    [callee, args, reads, r]: Request,
     caller: Pick<Waiting, "resolve" | "reject">,
     made: Pick<Waiting, "parent" | "turn" | "place">,
   ) {
     this.callee = callee
     this.args = args
     this.reads = reads
+    this.r = r
     this.resolve = caller.resolve
     this.reject = caller.reject
     this.parent = made.parent
@@ -84,7 +86,7 @@ export class Waiting implements Submission {
 
   /** As it was made, to be made again. */
   get request(): Request {
-    return [this.callee, this.args, this.reads]
+    return [this.callee, this.args, this.reads, this.r]
   }
 
   settle(outcome: Outcome): void {

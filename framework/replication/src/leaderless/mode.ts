@@ -1,5 +1,5 @@
 import { convergingFields, lastWrittenFields } from "../merging/state.ts"
-import type { ClientOptions, ReplicationMode, Submission } from "../mode.ts"
+import type { ClientOptions, Reads, ReplicationMode, Submission } from "../mode.ts"
 import { LeaderlessClient } from "./client.ts"
 import { LeaderlessReplica } from "./replica.ts"
 import { checkQuorum, hintOf, isOrdered, type LeaderlessOptions, rulesOf, warningOf } from "./rules.ts"
@@ -35,7 +35,20 @@ export function leaderless<const Options extends LeaderlessOptions>(
     storage: "copies",
     state: conflicts.kind === "crdt" ? convergingFields : lastWrittenFields,
     tickMs: 50,
-    checkReadQuorum: (size) => checkQuorum("r", size, n),
+    checkReadQuorum: (size, reads) => {
+      checkQuorum("r", size, n)
+      if (reads === "linearizable" && size < r)
+        throw new RangeError(
+          `r is ${size}, and linearizable reads ask at least the ${r} of their class. Leave out \`r\` or \`reads\``,
+        )
+    },
+    defaultReads: "eventual",
+    lacks: {
+      converged: `Its callers learn that ${w} of an actor's ${n} owners have a write, and nothing of the rest. Read with { r: ${n} } to ask them all`,
+      ...(!isOrdered(rules) && {
+        linearizable: `That needs r + w > n, w > n/2 and no sloppy quorum, and it has n = ${n}, r = ${r}, w = ${w}${sloppy ? ", sloppy" : ""}`,
+      }),
+    },
     certificates: () => ({ read: () => undefined, durable: undefined }),
     replica: (init) => new LeaderlessReplica(init, rules),
     client: <Call extends Submission>(init: ClientOptions) => new LeaderlessClient<Call>(init, rules),
@@ -54,7 +67,7 @@ export interface LeaderlessMode<
     readonly decides: "quorum"
     readonly reads: ReadonlyArray<"eventual" | Linearizable<Options>>
   }
-  checkReadQuorum(r: number): void
+  checkReadQuorum(r: number, reads?: Reads): void
 }
 
 /** Offered where r + w > n, w > n/2, and quorums are not sloppy. Numbers that the compiler does not know are checked when the program runs. */

@@ -168,6 +168,7 @@ export const NO_EVENTS: Readonly<Record<HostEvent["event"], number>> = {
   "actor-threw": 0,
   forbidden: 0,
   "group-differs": 0,
+  "mode-warning": 0,
   failed: 0,
 }
 
