@@ -8,6 +8,8 @@ export interface Relay extends AsyncDisposable {
   readonly connections: number
   /** That it took from the server. */
   readonly receivedBytes: number
+  /** Of these, what it has passed on. */
+  readonly deliveredBytes: number
   /** That it gave to the server. */
   readonly sentBytes: number
   /** As a firewall does: nothing comes through the connections that are open, and nobody says so. New ones are well. */
@@ -39,6 +41,9 @@ export async function relayTo(target: string, bytesPerSecond = Infinity): Promis
     },
     get receivedBytes() {
       return far.reduce((sum, { bytesRead }) => sum + bytesRead, 0)
+    },
+    get deliveredBytes() {
+      return [...open].reduce((sum, socket) => sum + (far.includes(socket) ? 0 : socket.bytesWritten), 0)
     },
     get sentBytes() {
       return far.reduce((sum, { bytesWritten }) => sum + bytesWritten, 0)
