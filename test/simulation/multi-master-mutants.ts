@@ -70,7 +70,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     name: "dots-reused",
     bug: "after a crash a replica goes on counting under its name, although its disk may have lost records",
     file: `${FOLDER}/identity.ts`,
-    find: " && this.isWhole(applied)",
+    find: " && this.#mayGoOn(this.#former, applied)",
     replace: "",
     seed: 70,
     seedsMax: 1000,

@@ -13,10 +13,19 @@ export class Early {
     return this.#size === 0
   }
 
-  /** Raises the vector to the last record of each writer that waits here. */
-  addTo(vector: VersionVector): void {
+  /** What is applied, and up to the last record of each writer that waits here. */
+  received(applied: VersionVector): VersionVector {
+    const received = applied.copy()
     for (const records of this.#records.values())
-      for (const { record } of records.values()) vector.raise(record.dot)
+      for (const { record } of records.values()) received.raise(record.dot)
+    return received
+  }
+
+  /** What is applied, or will be even if nothing else comes. */
+  due(applied: VersionVector): VersionVector {
+    const due = applied.copy()
+    for (let next = this.#next(due); next !== undefined; next = this.#next(due)) due.advance(next.record.dot)
+    return due
   }
 
   add(written: Written): void {
@@ -29,13 +38,21 @@ export class Early {
 
   /** Takes out a record that can be applied now, if there is one. */
   take(applied: VersionVector, isAcceptable: (written: Written) => boolean): Written | undefined {
+    const written = this.#next(applied, isAcceptable)
+    if (written === undefined) return undefined
+    const { writer, seq } = written.record.dot
+    const records = this.#records.get(writer)
+    records?.delete(seq)
+    this.#size--
+    if (records?.size === 0) this.#records.delete(writer)
+    return written
+  }
+
+  #next(applied: VersionVector, isAcceptable?: (written: Written) => boolean): Written | undefined {
     for (const [writer, records] of this.#records) {
       const written = records.get(applied.last(writer) + 1)
-      if (written === undefined || !isNext(written, applied) || !isAcceptable(written)) continue
-      records.delete(written.record.dot.seq)
-      this.#size--
-      if (records.size === 0) this.#records.delete(writer)
-      return written
+      if (written !== undefined && isNext(written, applied) && isAcceptable?.(written) !== false)
+        return written
     }
     return undefined
   }

@@ -24,6 +24,8 @@ export type Message =
       readonly since: VersionVector
       /** The last records that it has received, of writers whose last one is not on its disk yet. */
       readonly pending: VersionVector
+      /** Likewise, without those that wait for a record which it lacks. */
+      readonly due: VersionVector
       readonly heard: ReadonlyMap<ReplicaId, Run>
     }
   /** What was asked for is not in any record any more, but in the checkpoint at this position. */
@@ -47,6 +49,7 @@ export function encodeMessage(message: Message): Buffer {
       message.seen.encode(writer)
       message.since.encode(writer)
       message.pending.encode(writer)
+      message.due.encode(writer)
       writer.varint(message.heard.size)
       for (const [replica, run] of message.heard) {
         writer.string(replica)
@@ -80,12 +83,12 @@ function readMessage(_tag: Message["_tag"] | undefined, reader: ByteReader): Mes
     case "Seen": {
       const run = reader.string()
       const [seen, since] = [VersionVector.decode(reader), VersionVector.decode(reader)]
-      const pending = VersionVector.decode(reader)
+      const [pending, due] = [VersionVector.decode(reader), VersionVector.decode(reader)]
       const heard = Array.from(
         { length: reader.count() },
         () => [reader.name(ReplicaId), reader.string()] as const,
       )
-      return { _tag, run, seen, since, pending, heard: new Map(heard) }
+      return { _tag, run, seen, since, pending, due, heard: new Map(heard) }
     }
     case "Offer":
       return { _tag, checkpoint: reader.varint() }

@@ -349,12 +349,11 @@ export class MultiMasterReplica implements ReplicaProtocol {
     this.#told = this.#ledger.synced
     const [run, seen, heard] = [this.#identity.run, this.#ledger.durable, this.#peers.heard]
     const since = this.#executions.since(seen)
-    const received = this.#ledger.applied.copy()
-    this.#early.addTo(received)
-    const pending = received.difference(seen)
+    const pending = this.#early.received(this.#ledger.applied).difference(seen)
+    const due = this.#early.due(this.#ledger.applied).difference(seen)
     this.#state.say({
       _tag: "Tell",
-      bytes: encodeMessage({ _tag: "Seen", run, seen, since, pending, heard }),
+      bytes: encodeMessage({ _tag: "Seen", run, seen, since, pending, due, heard }),
     })
   }
 }

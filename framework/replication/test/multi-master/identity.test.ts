@@ -1,4 +1,4 @@
-import { Overloaded, ReplicaId } from "@lockstep/core"
+import { OutcomeUnknown, Overloaded, ReplicaId } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { value } from "../harness/call.ts"
 import { ask, baskets, heal, states, turnTo } from "./harness.ts"
@@ -69,4 +69,29 @@ it.each([3, 40])("serves a session that is %i restarts old", (restarts) => {
   expect(cluster.client.protocol.session?.length).toBe(session?.length)
   cluster.renewClient(session)
   expect(ask(cluster, "get", "a")).toBe(1 + restarts)
+})
+
+it("decides a retry although a peer holds a record whose cause is lost", () => {
+  const cluster = baskets()
+  turnTo(cluster, R0)
+  ask(cluster, "add", "a", 1)
+  const backup = cluster.node(R0).disk.copy()
+  ask(cluster, "add", "a", 10)
+  cluster.network.partition([])
+  cluster.renewClient()
+  cluster.network.isSlow = (to) => to !== R0
+  cluster.call("add", "a", 100) // peers get this one, and not the one before it
+  cluster.network.isSlow = () => false
+  cluster.node(R0).disk.isStuck = true
+  const lost = cluster.call("add", "a", 1000)
+  cluster.stop(R0)
+  cluster.node(R0).disk = backup
+  heal(cluster)
+  expect(lost.error).toBeInstanceOf(OutcomeUnknown)
+  cluster.call("get", "a") // its caller learns what is lost
+  cluster.advance(2000)
+  const again = cluster.retry(lost)
+  cluster.advance(2000)
+  expect(value(again)).toBe(1001)
+  expect(states(cluster).size).toBe(1)
 })
