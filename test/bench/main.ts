@@ -13,6 +13,7 @@ import { measureMerging } from "./merging.ts"
 import { measureModes } from "./modes.ts"
 import { measurePartitions } from "./partitions.ts"
 import { measurePeers } from "./peers.ts"
+import { measureQuorums } from "./quorums.ts"
 import { measureRecovery } from "./recovery.ts"
 import { drawResults, type Outcome, type Results } from "./results.ts"
 import type { Scale } from "./scale.ts"
@@ -29,6 +30,7 @@ const SUBJECTS: Readonly<Record<string, (scale: Scale) => Promise<Table>>> = {
   faults: measureFaults,
   modes: measureModes,
   merging: measureMerging,
+  quorums: measureQuorums,
   tracing: measureTracing,
   sizes: measureSizes,
   recovery: measureRecovery,
