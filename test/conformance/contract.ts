@@ -1,12 +1,14 @@
 import type { ReplicationMode } from "@lockstep/replication"
 import { afterAll, beforeAll, describe, vi } from "vitest"
 import { Bank } from "./bank.ts"
+import { isAtomic } from "./guarantees/atomic-commands.ts"
 import { staysAvailable } from "./guarantees/availability.ts"
 import { boundsStaleness } from "./guarantees/bounded-staleness.ts"
 import { converges } from "./guarantees/convergence.ts"
 import { isDurable } from "./guarantees/durability.ts"
 import { executesOnce } from "./guarantees/exactly-once.ts"
 import { carriesCalls } from "./guarantees/faithful-calls.ts"
+import { remembersKeys } from "./guarantees/idempotency-keys.ts"
 import { isLinearizable } from "./guarantees/linearizability.ts"
 import { masksWrongAnswers } from "./guarantees/masking.ts"
 import { keepsSessions } from "./guarantees/sessions.ts"
@@ -16,6 +18,7 @@ vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 
 const GUARANTEES: Readonly<Record<Guarantee, (bank: Bank) => void>> = {
   "faithful calls": carriesCalls,
+  "atomic commands": isAtomic,
   linearizability: isLinearizable,
   "bounded staleness": boundsStaleness,
   "session guarantees": keepsSessions,
@@ -23,6 +26,7 @@ const GUARANTEES: Readonly<Record<Guarantee, (bank: Bank) => void>> = {
   "masking of wrong answers": masksWrongAnswers,
   availability: staysAvailable,
   durability: isDurable,
+  "idempotency keys": remembersKeys,
   "exactly once": executesOnce,
 }
 

@@ -1,5 +1,5 @@
 import type { ReplicationMode } from "@lockstep/replication"
-import { primaryBackup, stateMachine } from "lockstep"
+import { lastWriteWins, leaderless, primaryBackup, stateMachine } from "lockstep"
 
 /** Every mode, and what distinguishes one setting from another. */
 export const MODES: Readonly<Record<string, ReplicationMode>> = {
@@ -8,6 +8,7 @@ export const MODES: Readonly<Record<string, ReplicationMode>> = {
   "primary and backups, synchronous": primaryBackup({ replication: "synchronous" }),
   "primary and backups, semi-synchronous": primaryBackup({ replication: "semi-synchronous" }),
   "primary and backups, asynchronous": primaryBackup({ replication: "asynchronous" }),
+  "leaderless, quorums that overlap": leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() }),
 }
 
 /** One of each kind: what the quick suite tries. */
@@ -20,6 +21,8 @@ export const QUICK: ReadonlySet<string> = new Set([
 export type Guarantee =
   | "faithful calls"
   | "exactly once"
+  | "idempotency keys"
+  | "atomic commands"
   | "linearizability"
   | "bounded staleness"
   | "session guarantees"
@@ -33,15 +36,20 @@ export function guaranteesOf({
   traits,
   replicas,
   quorum,
+  holders,
 }: ReplicationMode): Readonly<Record<Guarantee, true | string>> {
   const isOutvoted = traits.decides === "votes" && quorum > 1
+  const isInOrder = traits.executes !== "any"
+  const needed = traits.decides === "quorum" ? holders : quorum
   return {
     "faithful calls": true,
     "exactly once": true,
+    "idempotency keys": isInOrder || "two replicas may each take a key for new",
+    "atomic commands": isInOrder || "two replicas may execute on the same state",
     linearizability: traits.reads.includes("linearizable") || "a query may miss what others were told",
     "bounded staleness": traits.reads.includes("bounded") || "a query cannot ask for less than the latest",
     "session guarantees": true,
-    availability: quorum < replicas || "all replicas are needed",
+    availability: needed < replicas || "all replicas are needed",
     durability: true,
     convergence: true,
     "masking of wrong answers": isOutvoted || "the word of one replica is enough",

@@ -74,6 +74,11 @@ export class HostGroup implements AsyncDisposable {
     return found
   }
 
+  /** The folder of this replica, where they have disks. */
+  dataDir(replica: string): string {
+    return join(this.#root, replica)
+  }
+
   /** A call may take as long as a busy machine needs. */
   connect({ limits, ...options }: Partial<ConnectOptions> = {}): Promise<Client> {
     return connect({
@@ -91,7 +96,7 @@ export class HostGroup implements AsyncDisposable {
       servers: this.server.url,
       actors: this.#actors,
       standby: !this.names.includes(replica),
-      ...(disks && { dataDir: join(this.#root, replica) }),
+      ...(disks && { dataDir: this.dataDir(replica) }),
       ...(typeof own === "function" ? own(replica) : own),
       ...hosting,
       ...(group !== undefined && { group }),

@@ -8,6 +8,7 @@ import { json } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import { fileURLToPath } from "node:url"
 import { endWithUs } from "@lockstep/nats"
+import type { QuorumStatus } from "@lockstep/replication"
 
 /** Settings of the program, by the names that its configuration file uses: `{ servers, replica, module, … }`. */
 export type ReplicaSettings = Readonly<Record<string, string | number>> & {
@@ -29,6 +30,7 @@ export interface LogLine {
 export interface PartitionStatus {
   readonly applied: number
   readonly chain: string
+  readonly actors: number
   readonly executed: number
   /** The last checkpoint that f+1 replicas agree on, and the last one that f+1 of them hold on their disks. */
   readonly stable: number
@@ -51,6 +53,8 @@ export interface PartitionStatus {
     readonly epoch: number
     readonly master?: string
   }
+  /** Where quorums read and write: what it has repaired, and what it holds for others. */
+  readonly quorums?: QuorumStatus
   readonly halted: { readonly reason: string; readonly detail: string } | undefined
 }
 

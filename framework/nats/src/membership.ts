@@ -52,7 +52,8 @@ export async function statedRoster(
     const next = rosterIn(message.data)
     if (next === undefined) continue
     const stated = { source: OPERATOR, current: current.roster, quorum }
-    if (objectionTo(next, stated) === undefined) current = { roster: next, since: message.seq }
+    if (objectionTo(next, stated) === undefined)
+      current = { roster: next, since: message.seq, before: current.roster }
   }
 }
 

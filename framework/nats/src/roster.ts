@@ -11,6 +11,8 @@ const ROSTER_KEY = "lockstep.roster"
 export interface StatedRoster {
   readonly roster: Roster
   readonly since: number | undefined
+  /** The one that it follows, where it was read in the log. */
+  readonly before?: Roster
 }
 
 /** The replicas that the group was made with. */
@@ -28,8 +30,13 @@ export function copyIn(metadata: Readonly<Record<string, string>> = {}): StatedR
   const text = metadata[ROSTER_KEY]
   if (text === undefined) return { roster: genesisRoster(genesisOf(metadata)), since: undefined }
   try {
-    const { epoch, voters, standbys, since } = JSON.parse(text) as Roster & { since?: number } // each part of it is checked here
-    const roster = { epoch: Epoch(epoch), voters: voters.map(ReplicaId), standbys: standbys.map(ReplicaId) }
+    const { epoch, voters, standbys, previous, since } = JSON.parse(text) as Roster & { since?: number } // each part of it is checked here
+    const roster = {
+      epoch: Epoch(epoch),
+      voters: voters.map(ReplicaId),
+      standbys: standbys.map(ReplicaId),
+      ...(previous && { previous: previous.map(ReplicaId) }),
+    }
     return { roster, since: Number.isSafeInteger(since) ? since : undefined }
   } catch {
     throw new Malformed(`the metadata ${ROSTER_KEY} is no roster: ${text.slice(0, 200)}`)

@@ -24,7 +24,7 @@ import type { JournalInput, JournalOutput } from "./journal.ts"
 import type { ClientLimits } from "./limits.ts"
 import type { LogInput, LogOutput } from "./log.ts"
 import type { Probation, ReplicaStatus } from "./status.ts"
-import type { QuorumObserver } from "./quorum.ts"
+import type { QuorumObserver, QuorumStatus } from "./quorum.ts"
 import type { ShipmentObserver } from "./shipment.ts"
 
 /**
@@ -56,10 +56,27 @@ export interface ReplicationMode extends Mode {
   readonly defaultReads?: Reads
   /** What callers may look for in vain, each with the reason and what to do, in sentences. */
   readonly lacks?: Readonly<Partial<Record<Consistency | "converged", string>>>
+  /** Where an actor lives on some of the voters, and moves when they change. */
+  readonly moves?: Moves
   /** What replicas attest in a log, for whoever reads it from here on, with this roster. */
   certificates(log: { readonly from: number; readonly roster: Roster }): Certificates
   replica(options: ReplicaOptions): ReplicaProtocol
   client<Call extends Submission>(options: ClientOptions): ClientProtocol<Call>
+}
+
+/** What an operator goes by who changes a roster with which actors move. */
+export interface Moves {
+  /** So many voters may be silent meanwhile. */
+  readonly silentMax: number
+  /** What a replica says of itself in a message to all its peers, at least once a second; undefined for any other message. */
+  reportIn(bytes: Uint8Array): MoveReport | undefined
+}
+
+/** How far one replica is with the roster that it follows. */
+export interface MoveReport extends Pick<QuorumStatus, "isFilled" | "foreign"> {
+  readonly roster: Roster
+  /** It has caught up since it started. */
+  readonly isReady: boolean
 }
 
 /** Gathers what replicas attest of their checkpoints. */

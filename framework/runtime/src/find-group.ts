@@ -77,10 +77,15 @@ class Nearby implements Disposable {
 }
 
 /** A replica answers callers who ask what the group is, as long as it is connected. */
-export function tellGroup(connection: Connection, group: GroupDescriptor, replica: ReplicaId): void {
-  connection.subscribe(groupSubject(group.group), (_, bytes) => {
+export function tellGroup(
+  connection: Connection,
+  known: { readonly group: GroupDescriptor },
+  replica: ReplicaId,
+): void {
+  const { group } = known.group
+  connection.subscribe(groupSubject(group), (_, bytes) => {
     const client = Buffer.from(bytes).toString()
     if (!/^c[0-9a-f]{24}$/.test(client)) return // anybody may write here
-    connection.publish(voteSubject(group.group, replica, ClientId(client)), Buffer.from(encodeGroup(group)))
+    connection.publish(voteSubject(group, replica, ClientId(client)), Buffer.from(encodeGroup(known.group)))
   })
 }

@@ -21,6 +21,7 @@ import { KnownGroup } from "./known-group.ts"
 import { tell } from "./listener.ts"
 import { type LogStatus, LogWatch } from "./log-watch.ts"
 import { actorBytesFor } from "./room.ts"
+import { RosterWatch } from "./roster-watch.ts"
 import { ReplicaHost } from "./replica-host.ts"
 import type { StartedReplica } from "./replica-parts.ts"
 import { checkMarginEntries } from "./truncate.ts"
@@ -89,8 +90,10 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
   const onEvent = (event: HostEvent): void => tell(hosted[0]?.onEvent ?? options.onEvent, event)
   const connection = await openReplicaConnection(options, replica, onEvent)
   let watch: LogWatch | undefined
+  let rosters: RosterWatch | undefined
   const drain: Host["drain"] = async ({ deadlineMs = CLIENT_LIMITS.deadlineMs } = {}) => {
     watch?.close()
+    rosters?.close()
     await Promise.all(hosted.map(({ replicaHost }) => replicaHost.close(deadlineMs)))
     for (const { metrics } of hosted) metrics.end()
     await connection.close()
@@ -109,13 +112,31 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     for (let index = 0; index < group.partitions; index++)
       hosted.push(hostPartition({ ...all, partition: Partition(index) }, () => watch?.logs[index]))
     for (const detail of warningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
-    if (!needsLog(options)) tellGroup(connection, group, replica)
+    if (!needsLog(options)) rosters = watchRosters(all, hosted)
     watch = new LogWatch(connection, group, (event) => tell(hosted[event.partition]?.onEvent, event))
     return hostOf({ group, replica, build, watch, replicaHosts: hosted.map((one) => one.replicaHost), drain })
   } catch (cause) {
     await drain()
     throw cause
   }
+}
+
+/** Replicas that read no log are told its rosters, and tell callers what the group is. */
+function watchRosters(
+  {
+    connection,
+    group,
+    replica,
+    options,
+  }: Pick<StartedReplica, "connection" | "group" | "replica" | "options">,
+  hosted: ReadonlyArray<HostedPartition>,
+): RosterWatch {
+  const watch = new RosterWatch(connection, group, {
+    known: knownGroup(options),
+    onRoster: (partition, roster) => hosted[partition]?.replicaHost.follow(roster),
+  })
+  tellGroup(connection, watch, replica)
+  return watch
 }
 
 function hostOf({
@@ -225,7 +246,10 @@ function checkNames({ actors, create, standby }: HostOptions, replica: ReplicaId
 
 /** Throws GroupMismatch for a name that the group was not made with, and that no operator has added: it may be misspelt. */
 function checkKnown({ group, replicas, rosters }: GroupDescriptor, replica: ReplicaId): void {
-  const known = new Set([...replicas, ...rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys])])
+  const known = new Set([
+    ...replicas,
+    ...rosters.flatMap(({ voters, standbys, previous = [] }) => [...voters, ...standbys, ...previous]),
+  ])
   const remedy = "use one of them, or say that it is a new one, which an operator will name (`standby`)"
   if (!known.has(replica)) throw new GroupMismatch(group, "replicas", [...known].join(), replica, remedy)
 }
@@ -237,9 +261,15 @@ function joinGroup(
   onDifference: (detail: string) => void,
 ): Promise<GroupDescriptor> {
   const stated = statedGroup(connection, options, onDifference)
-  if (needsLog(options) || options.dataDir === undefined) return stated
+  const known = knownGroup(options)
+  return known === undefined ? stated : rememberGroup(known, stated)
+}
+
+/** Of a replica that has a folder, and can do without the log. */
+function knownGroup(options: HostOptions): KnownGroup | undefined {
+  if (needsLog(options) || options.dataDir === undefined) return undefined
   const of = { group: GroupName(options.group ?? "main"), replica: ReplicaId(options.replica) }
-  return rememberGroup(new KnownGroup(options.dataDir, of), stated)
+  return new KnownGroup(options.dataDir, of)
 }
 
 function statedGroup(

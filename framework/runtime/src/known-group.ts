@@ -59,8 +59,13 @@ export function decodeGroup(bytes: Uint8Array): GroupDescriptor {
   }
 }
 
-function rosterOf({ epoch, voters, standbys }: Roster): Roster {
-  return { epoch: Epoch(epoch), voters: voters.map(ReplicaId), standbys: standbys.map(ReplicaId) }
+function rosterOf({ epoch, voters, standbys, previous }: Roster): Roster {
+  return {
+    epoch: Epoch(epoch),
+    voters: voters.map(ReplicaId),
+    standbys: standbys.map(ReplicaId),
+    ...(previous && { previous: previous.map(ReplicaId) }),
+  }
 }
 
 function count(value: number): number {

@@ -23,8 +23,9 @@ import {
   streamName,
   streamState,
 } from "@lockstep/nats"
-import type { ReplicationMode } from "@lockstep/replication"
+import type { Moves, ReplicationMode } from "@lockstep/replication"
 import { replicaIds } from "./create.ts"
+import { Move } from "./move.ts"
 import { onReports, REPORTS_MS } from "./reports.ts"
 
 /** Who is to vote in a group from now on, and who is to follow. */
@@ -40,6 +41,8 @@ export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name">
   readonly voters: ReadonlyArray<string>
   /** All replicas that are to follow without a vote. Default: none. */
   readonly standbys?: ReadonlyArray<string>
+  /** With `leaderless`: how long to wait for actors to move, milliseconds. They go on moving after that. Default: 120 000. */
+  readonly deadlineMs?: number
 }
 
 /** A replica that is not fit to vote now. */
@@ -111,6 +114,9 @@ export class MembershipConflict extends Error {
  * It listens for some seconds to what the replicas tell each other. A replica that is to vote and did not before must be up,
  * caught up and not on probation, and so must as many of all voters as a decision needs. Start a new replica with `standby: true` beforehand.
  *
+ * With `leaderless`, actors move to their new owners while calls go on. It needs n voters, the move before complete, and at most n − w of the present voters
+ * silent; otherwise it rejects with MoveRefused. It resolves when the replicas that were left out may be stopped, or rejects with MoveUnfinished: say it again.
+ *
  * An operator does this, with permissions that neither replicas nor callers have: to publish on `cmd.<group>.*.operator`,
  * `$JS.API.STREAM.NAMES`, and `$JS.API.STREAM.INFO.*`, `$JS.API.STREAM.MSG.GET.*` and `$JS.API.STREAM.UPDATE.*` of the group's
  * streams; to subscribe to `peer.<group>.>` and `_INBOX.>`.
@@ -122,23 +128,14 @@ export class MembershipConflict extends Error {
 export async function changeMembership(options: ChangeMembershipOptions): Promise<GroupDescriptor> {
   const group = GroupName(options.group ?? "main")
   const wanted = wantedRoster(options)
-  const { quorum } = options.mode
+  const { mode, deadlineMs = MOVE_MS } = options
+  if (!(deadlineMs >= 0)) throw new TypeError(`deadlineMs is ${deadlineMs}, and must be a number from 0`)
   const connection = await openConnection({ ...options, name: "lockstep-change-membership" })
   try {
     const { rosters } = await describeGroup(connection, group)
     const logs = rosters.map((_, index) => ({ group, partition: Partition(index) }))
-    const known = await Promise.all(
-      logs.map(async (log, index) => {
-        const copy = rosters[index] as Roster // one for each partition
-        const said = await listen(connection, log, wanted.voters)
-        const { roster } = await statedRoster(connection, log, copy, quorum)
-        const current = latest(roster, forgotten(said.heard, wanted.voters, quorum))
-        if (!isSameMembership(wanted, current)) checkMargin(log, said, { current, wanted, quorum })
-        return current
-      }),
-    )
-    for (const [index, log] of logs.entries())
-      await change(connection, log, { wanted, known: known[index] as Roster, quorum }) // one for each partition
+    if (mode.moves === undefined) await changeVotes(connection, logs, { wanted, mode, rosters })
+    else await moveActors(connection, logs, { wanted, mode, moves: mode.moves, deadlineMs })
     return await describeGroup(connection, group)
   } finally {
     await connection.close()
@@ -151,10 +148,63 @@ const LOOK_AGAIN_MS = 20
 const SAY_AGAIN = "Do that, and say it again."
 /** How often an entry that the log did not confirm is stated again. */
 const ATTEMPTS = 5
+/** Longer than replicas wait for one that was removed, and is silent. */
+const MOVE_MS = 120_000
+
+/** What an operator asks of each partition. */
+interface Wish {
+  readonly wanted: Membership
+  readonly mode: ReplicationMode
+}
+
+/** Where every replica has all actors. */
+async function changeVotes(
+  connection: Connection,
+  logs: ReadonlyArray<Log>,
+  { wanted, mode, rosters }: Wish & Pick<GroupDescriptor, "rosters">,
+): Promise<void> {
+  const { quorum } = mode
+  const known = await Promise.all(
+    logs.map(async (log, index) => {
+      const copy = rosters[index] as Roster // one for each partition
+      const said = await listen(connection, log, wanted.voters)
+      const { roster } = await statedRoster(connection, log, copy, quorum)
+      const current = latest(roster, forgotten(said.heard, wanted.voters, quorum))
+      if (!isSameMembership(wanted, current)) checkMargin(log, said, { current, wanted, quorum })
+      return current
+    }),
+  )
+  for (const [index, log] of logs.entries())
+    await change(connection, log, { wanted, known: known[index] as Roster, mode }) // one for each partition
+}
+
+/** Where each has some of them. */
+async function moveActors(
+  connection: Connection,
+  logs: ReadonlyArray<Log>,
+  { wanted, mode, moves, deadlineMs }: Wish & { readonly moves: Moves; readonly deadlineMs: number },
+): Promise<void> {
+  const checked = await Promise.all(
+    logs.map(async (log) => {
+      const move = new Move(connection, log, moves)
+      // these replicas follow the copy: what was stated and never copied has not begun
+      const known = await copyUntilCurrent(connection, log, await readRoster(connection, log), mode)
+      if (!isSameMembership(wanted, known)) await move.mayBegin(known, wanted.voters)
+      return { log, move, known }
+    }),
+  )
+  for (const { log, known } of checked) await change(connection, log, { wanted, known, mode })
+  const moving = await Promise.all(
+    checked.map(async ({ log, move }) => ({ move, roster: await readRoster(connection, log) })),
+  )
+  await Promise.all(moving.map(({ move, roster }) => move.ended(roster, deadlineMs)))
+}
 
 function wantedRoster(options: ChangeMembershipOptions): Membership {
   const { voters, standbys = [], mode } = options
   const names = replicaIds([...voters, ...standbys])
+  if (mode.moves !== undefined && voters.length < mode.replicas)
+    throw new TypeError(`${voters.length} voters are too few where each actor lives on ${mode.replicas}`)
   checkVoters(voters, mode.quorum)
   return { voters: names.slice(0, voters.length), standbys: names.slice(voters.length) }
 }
@@ -231,11 +281,15 @@ function isFit(report: PeerReport | undefined, lastSeq: number): boolean {
 async function change(
   connection: Connection,
   log: Log,
-  asked: { readonly wanted: Membership; readonly known: Roster; readonly quorum: number },
+  asked: Wish & { readonly known: Roster },
 ): Promise<void> {
-  const { wanted, known, quorum } = asked
+  const { wanted, known, mode } = asked
+  const { quorum } = mode
   const copy = latest(await readRoster(connection, log), known)
   let { roster: current } = await statedRoster(connection, log, copy, quorum)
+  // a move may only follow the one that was seen to be complete
+  if (mode.moves !== undefined && current.epoch > known.epoch && !isSameMembership(wanted, current))
+    throw new MembershipConflict(log.partition, current)
   const before = current
   for (let left = ATTEMPTS; left > 0 && !isSameMembership(wanted, current); left--) {
     // an entry that comes twice takes effect once
@@ -246,7 +300,7 @@ async function change(
     if (current.epoch > before.epoch) break
   }
   // also what another operator has stated: whoever finds it unfinished finishes it
-  if (current.voters.length > 0) await copyUntilCurrent(connection, log, current, quorum)
+  if (current.voters.length > 0) await copyUntilCurrent(connection, log, current, mode)
   if (current.epoch === before.epoch && !isSameMembership(wanted, current))
     throw new LogUnavailable(connection.nats.getServer(), "the log did not confirm the entry")
   if (!isSameMembership(wanted, current)) throw new MembershipConflict(log.partition, current)
@@ -261,13 +315,18 @@ async function copyUntilCurrent(
   connection: Connection,
   log: Log,
   known: Roster,
-  quorum: number,
-): Promise<void> {
+  { quorum, moves }: ReplicationMode,
+): Promise<Roster> {
   for (;;) {
     const copy = await readRoster(connection, log)
     const found = await statedRoster(connection, log, copy, quorum)
-    const stated = known.epoch > found.roster.epoch ? { roster: known, since: undefined } : found
-    if (stated.roster.epoch === copy.epoch) return
-    await copyRoster(connection, log, stated)
+    const stated: typeof found =
+      known.epoch > found.roster.epoch ? { roster: known, since: undefined } : found
+    if (stated.roster.epoch === copy.epoch) return copy
+    const previous = moves && stated.before?.voters
+    await copyRoster(connection, log, {
+      ...stated,
+      roster: { ...stated.roster, ...(previous && { previous }) },
+    })
   }
 }

@@ -1,4 +1,4 @@
-import { invariant, type ReplicaId } from "@lockstep/core"
+import { invariant, type ReplicaId, type Roster } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
 import type {
   HaltReport,
@@ -135,6 +135,11 @@ export class ReplicaHost {
     this.#step({ _tag: "HandOver", to })
   }
 
+  /** What stands beside the log, for a replica that does not read that. */
+  follow(roster: Roster): void {
+    this.#step({ _tag: "Roster", roster })
+  }
+
   /** Others go on without it first, where they can. Resolves when all that it wrote is on the disk. */
   close(drainMs: number): Promise<void> {
     return (this.#closing ??= this.#close(drainMs))
@@ -268,7 +273,9 @@ export class ReplicaHost {
     const { partition } = this.#place
     this.#onEvent({ event: "rejoining", partition, ...report, ...(evidence && { evidence }) })
     this.#parts.knownLogs?.disproved()
-    this.#protocol = this.#parts.make({ probation: "open" })
+    // without a log to read them in again, it would go back to the roster that its process began with
+    const { roster } = this.#protocol.status
+    this.#protocol = this.#parts.make({ probation: "open", ...(this.#log === undefined && { roster }) })
     this.#caughtUp = false
     this.#log?.beginAnew()
   }

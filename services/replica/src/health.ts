@@ -44,35 +44,14 @@ function report(replica: Host) {
     engine: replica.build.parts.get("Node"),
     live: replica.live,
     caughtUp: replica.caughtUp,
-    partitions: replica.status.map(
-      (
-        {
-          applied,
-          chain,
-          caughtUp,
-          halted,
-          actors,
-          sessions,
-          executed,
-          stable,
-          durable,
-          roster,
-          role,
-          onProbation,
-          schema,
-          waits,
-          lostLog,
-          build,
-          repeated,
-          malformed,
-          term,
-          reign,
-        },
-        partition,
-      ) => ({
-        partition,
-        // of the nats-servers: how full it is, and whose copy has lost entries
-        log: replica.logs[partition],
+    partitions: partitionsOf(replica),
+  }
+}
+
+function partitionsOf(replica: Host) {
+  return replica.status.map(
+    (
+      {
         applied,
         chain,
         caughtUp,
@@ -82,20 +61,47 @@ function report(replica: Host) {
         executed,
         stable,
         durable,
-        epoch: roster.epoch,
+        roster,
         role,
         onProbation,
-        schema: schema.number,
+        schema,
         waits,
         lostLog,
-        // which build executes, where the log states one
-        build: build && { ...build, stated: build.stated.slice(0, 8), own: build.own?.slice(0, 8) },
+        build,
         repeated,
         malformed,
-        // by how much each backup is behind: a Map is nothing in JSON
-        term: term && { ...term, lag: Object.fromEntries(term.lag) },
-        reign: reign && { ...reign, lag: Object.fromEntries(reign.lag) },
-      }),
-    ),
-  }
+        term,
+        reign,
+        quorums,
+      },
+      partition,
+    ) => ({
+      partition,
+      // of the nats-servers: how full it is, and whose copy has lost entries
+      log: replica.logs[partition],
+      applied,
+      chain,
+      caughtUp,
+      halted,
+      actors,
+      sessions,
+      executed,
+      stable,
+      durable,
+      epoch: roster.epoch,
+      role,
+      onProbation,
+      schema: schema.number,
+      waits,
+      lostLog,
+      // which build executes, where the log states one
+      build: build && { ...build, stated: build.stated.slice(0, 8), own: build.own?.slice(0, 8) },
+      repeated,
+      malformed,
+      quorums: quorums?.(),
+      // by how much each backup is behind: a Map is nothing in JSON
+      term: term && { ...term, lag: Object.fromEntries(term.lag) },
+      reign: reign && { ...reign, lag: Object.fromEntries(reign.lag) },
+    }),
+  )
 }

@@ -1,25 +1,32 @@
 import { expect, it } from "vitest"
 import type { Bank } from "../bank.ts"
+import { guaranteesOf } from "../modes.ts"
 
 /** Callers are served while a replica is away. What a crash may cost is tried on processes that are killed: `test/chaos`. */
 export function staysAvailable(bank: Bank): void {
   it("goes on while any one of its replicas is away, one after the other, and nothing is lost or done twice", async () => {
-    const wallet = bank.wallet("away")
+    // callers can share a wallet only where a deposit is atomic
+    const isShared = guaranteesOf(bank.mode)["atomic commands"] === true
+    const keys = Array.from({ length: 4 }, (_, i) => (isShared ? "away" : `away ${i}`))
+    const balance = async (): Promise<bigint> => {
+      const balances = await Promise.all([...new Set(keys)].map((key) => bank.wallet(key).balance()))
+      return balances.reduce((sum, each) => sum + each)
+    }
     const stop = new AbortController()
-    const load = async (): Promise<number> => {
+    const load = async (key: string): Promise<number> => {
       let answered = 0
-      for (; !stop.signal.aborted; answered++) await wallet.deposit(1n)
+      for (; !stop.signal.aborted; answered++) await bank.wallet(key).deposit(1n)
       return answered
     }
-    const callers = Promise.all(Array.from({ length: 4 }, load))
+    const callers = Promise.all(keys.map(load))
     for (const name of bank.group.names) {
-      const before = await wallet.balance()
+      const before = await balance()
       await bank.group.stop(name)
-      await expect.poll(() => wallet.balance(), { timeout: 60_000 }).toBeGreaterThan(before + 20n)
+      await expect.poll(balance, { timeout: 60_000 }).toBeGreaterThan(before + 20n)
       await bank.bringBack(name)
     }
     stop.abort()
     const answered = (await callers).reduce((sum, each) => sum + each, 0)
-    expect(await wallet.balance()).toBe(BigInt(answered))
+    expect(await balance()).toBe(BigInt(answered))
   })
 }

@@ -1,6 +1,7 @@
 import { convergingFields, lastWrittenFields } from "../merging/state.ts"
 import type { ClientOptions, Reads, ReplicationMode, Submission } from "../mode.ts"
 import { LeaderlessClient } from "./client.ts"
+import { movesOf } from "./moves.ts"
 import { LeaderlessReplica } from "./replica.ts"
 import { checkQuorum, hintOf, isOrdered, type LeaderlessOptions, rulesOf, warningOf } from "./rules.ts"
 
@@ -49,6 +50,7 @@ export function leaderless<const Options extends LeaderlessOptions>(
         linearizable: `That needs r + w > n, w > n/2 and no sloppy quorum, and it has n = ${n}, r = ${r}, w = ${w}${sloppy ? ", sloppy" : ""}`,
       }),
     },
+    moves: movesOf(rules),
     certificates: () => ({ read: () => undefined, durable: undefined }),
     replica: (init) => new LeaderlessReplica(init, rules),
     client: <Call extends Submission>(init: ClientOptions) => new LeaderlessClient<Call>(init, rules),

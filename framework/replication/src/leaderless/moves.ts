@@ -1,0 +1,21 @@
+import { Malformed } from "@lockstep/core"
+import type { Moves } from "../mode.ts"
+import { decode } from "./codec.ts"
+import { Message } from "./message.ts"
+import type { Rules } from "./rules.ts"
+
+/** An operator follows a move by the heartbeats of replicas. */
+export function movesOf({ n, w }: Rules): Moves {
+  return {
+    silentMax: n - w,
+    reportIn(bytes) {
+      try {
+        const message = decode(Message, bytes)
+        return message._tag === "Heartbeat" ? message : undefined
+      } catch (cause) {
+        if (cause instanceof Malformed) return undefined
+        throw cause
+      }
+    },
+  }
+}

@@ -1,0 +1,46 @@
+import { type ChildProcess, spawn } from "node:child_process"
+import { once } from "node:events"
+import type { ReplicationMode } from "@lockstep/replication"
+import { expect, it } from "vitest"
+import { TYPESCRIPT } from "../../groups/processes.ts"
+import { type Bank, errorOf } from "../bank.ts"
+import { MODES } from "../modes.ts"
+
+/** A command is executed once, although its caller died, and another one asked for it again. */
+export function remembersKeys(bank: Bank): void {
+  it("executes a command once that a caller asks for again under its idempotency key, after the first caller was killed", async () => {
+    const again = (key: string, cents = 5n): Promise<bigint> =>
+      bank.wallet(key, { idempotencyKey: "order-1" }).deposit(cents)
+    const killed = await callIn(bank.mode, bank.group.server.url, "killed", "order-1")
+    killed.kill("SIGKILL") // just when it has called: nobody knows how far that came
+    expect(await again("killed")).toBe(5n)
+    const late = await callIn(bank.mode, bank.group.server.url, "late", "order-1")
+    await expect.poll(() => bank.wallet("late").balance(), { timeout: 60_000 }).toBe(5n)
+    late.kill("SIGKILL")
+    await bank.wallet("late").deposit(1n)
+    const first = bank.group.primary ?? bank.group.names[0] ?? "" // where there is a primary, another one answers then
+    await bank.group.stop(first)
+    expect(await Promise.all([again("late"), again("late")])).toEqual([5n, 5n])
+    expect(await errorOf(again("late", 6n))).toMatchObject({
+      _tag: "InvalidArgument",
+      message: expect.stringContaining('the idempotency key "order-1" was used'),
+    })
+    expect(await bank.wallet("late").balance()).toBe(6n)
+    expect(await bank.wallet("killed").balance()).toBe(5n)
+    await bank.bringBack(first)
+  })
+}
+
+/** Another process that has just made a call. */
+async function callIn(mode: ReplicationMode, ...args: ReadonlyArray<string>): Promise<ChildProcess> {
+  const [name = ""] = Object.entries(MODES).find(([, each]) => each === mode) ?? []
+  const [servers = "", ...others] = args
+  const program = new URL("../caller.ts", import.meta.url).pathname
+  const child = spawn(
+    process.execPath,
+    ["--conditions=@lockstep/source", program, servers, name, ...others],
+    { stdio: ["ignore", "pipe", "inherit"], env: { ...process.env, NODE_OPTIONS: TYPESCRIPT } },
+  )
+  await once(child.stdout, "data")
+  return child
+}

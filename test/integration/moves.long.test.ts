@@ -1,0 +1,96 @@
+import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
+import { openConnection, startServer, stateRoster } from "@lockstep/nats"
+import { changeMembership, MoveRefused } from "lockstep"
+import { describe, expect, it } from "vitest"
+import { KnownGroup } from "../../framework/runtime/src/known-group.ts"
+import { HostGroup } from "../groups/hosts.ts"
+import { Turnstile } from "./turnstile.ts"
+
+const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`)
+const ONCE = KEYS.map(() => 1)
+
+/** r0, r1 and r2 vote, and each turnstile was passed once. */
+async function start(standbys: ReadonlyArray<string>, partitions = 1): Promise<HostGroup> {
+  const group = await HostGroup.start([Turnstile], { create: { partitions } })
+  await group.startAll(standbys)
+  await using client = await group.connect()
+  await Promise.all(KEYS.map((key) => client.actor(Turnstile, key).pass()))
+  return group
+}
+
+function change(group: HostGroup, voters: string, deadlineMs = 60_000) {
+  return changeMembership({
+    servers: group.server.url,
+    mode: Turnstile.mode,
+    voters: voters.split(" "),
+    deadlineMs,
+  })
+}
+
+async function counts(group: HostGroup, servers = group.server.url): Promise<ReadonlyArray<number>> {
+  await using client = await group.connect({ servers })
+  return await Promise.all(KEYS.map((key) => client.actor(Turnstile, key).count()))
+}
+
+describe("a roster with which actors move", { timeout: 120_000 }, () => {
+  it("may replace all voters, who can be stopped at once", async () => {
+    await using group = await start(["a", "b", "c"], 2)
+    const roster = { epoch: 2, voters: ["a", "b", "c"], standbys: [], previous: group.names }
+    expect((await change(group, "a b c")).rosters).toEqual([roster, roster])
+    await Promise.all(group.names.map((name) => group.stop(name)))
+    expect(await counts(group)).toEqual(ONCE)
+
+    // each remembers the roster, and begins with it while the log is away
+    const rostersOf = (name: string) =>
+      new KnownGroup(group.dataDir(name), { group: GroupName("main"), replica: ReplicaId(name) }).read()
+        ?.rosters
+    for (const name of roster.voters)
+      await expect.poll(() => rostersOf(name), { timeout: 60_000 }).toEqual([roster, roster])
+    await group.stopAll()
+    await using alone = await startServer({ config: "jetstream: disabled" })
+    await Promise.all(roster.voters.map((name) => group.start(name, { servers: alone.url })))
+    expect(await counts(group, alone.url)).toEqual(ONCE)
+    await group.stopAll()
+  })
+
+  it("replaces a voter that is gone", async () => {
+    await using group = await start(["a"])
+    await group.stop("r0")
+    await change(group, "r1 r2 a")
+    expect(group.host("a").status[0]?.actors).toBe(KEYS.length)
+  })
+
+  it("is refused with too few voters, too many silent ones, or a new one that is not there", async () => {
+    await using group = await start([])
+    await expect(change(group, "r0 r1")).rejects.toThrow("2 voters are too few where each actor lives on 3")
+    await Promise.all([group.stop("r0"), group.stop("r1")])
+    const refused = change(group, "r0 r1 r2 a")
+    await expect(refused).rejects.toThrow(MoveRefused)
+    await expect(refused).rejects.toMatchObject({ missing: ["r0", "r1", "a"] })
+    expect(group.host("r2").status[0]?.roster.epoch).toBe(1)
+  })
+
+  it("is completed where an operator left it, and no other follows before that", async () => {
+    await using group = await start(["a", "b", "c"])
+    await Promise.all([group.stop("r0"), group.stop("r1")])
+    const operator = await openConnection({ servers: group.server.url, name: "operator" })
+    const roster = { epoch: Epoch(2), voters: ["a", "b", "c"].map(ReplicaId), standbys: [] }
+    await stateRoster(operator, { group: GroupName("main"), partition: Partition(0) }, roster)
+    await operator.close()
+    await expect(change(group, "a b c r2")).rejects.toThrow(
+      /left as it was.*a is fetching its actors of epoch 2/,
+    )
+    await expect(change(group, "a b c", 1000)).rejects.toMatchObject({ _tag: "MoveUnfinished" })
+    await group.start("r0")
+    expect((await change(group, "a b c")).rosters).toEqual([{ ...roster, previous: group.names }])
+    expect(await counts(group)).toEqual(ONCE)
+  })
+
+  it("is changed by one of two operators who want different ones", async () => {
+    await using group = await start(["a", "b"])
+    const both = await Promise.allSettled([change(group, "r0 r1 a"), change(group, "r0 r1 b")])
+    expect(both.map(({ status }) => status).toSorted()).toEqual(["fulfilled", "rejected"])
+    expect(group.host("r0").status[0]?.roster.epoch).toBe(2)
+    expect(await counts(group)).toEqual(ONCE)
+  })
+})
