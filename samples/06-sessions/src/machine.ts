@@ -1,0 +1,56 @@
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { fileURLToPath } from "node:url"
+import { ReplicaProcess } from "lockstep/replica"
+import type { Line } from "./line.ts"
+
+export const NAMES = ["r0", "r1", "r2", "r3", "r4"]
+
+/** What a replica says of itself. */
+export interface Counts {
+  readonly sessions: number
+  /** Writes that it keeps in mind for owners who missed them. */
+  readonly hints: number
+  /** Hints that it has delivered. */
+  readonly delivered: number
+  /** Stale copies that its reads, or its comparisons with peers, have mended. */
+  readonly repaired: number
+}
+
+/** One replica in a process, with a folder and a network line of its own. */
+export class Machine implements AsyncDisposable {
+  readonly line: Line
+  readonly process: ReplicaProcess
+  readonly #folder = mkdtempSync(join(tmpdir(), "lockstep-sessions-"))
+
+  constructor(replica: string, line: Line) {
+    this.line = line
+    this.process = new ReplicaProcess({
+      servers: line.url,
+      replica,
+      createReplicas: NAMES.join(),
+      module: fileURLToPath(new URL("./session.js", import.meta.url)),
+      dataDir: this.#folder,
+    })
+  }
+
+  /** Undefined while it is dead. */
+  async counts(): Promise<Counts | undefined> {
+    const [status] = this.process.running ? await this.process.status() : []
+    if (status?.quorums === undefined) return undefined
+    const { hints, repaired } = status.quorums
+    return {
+      sessions: status.actors,
+      hints,
+      delivered: repaired.hint,
+      repaired: repaired.read + repaired["anti-entropy"],
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.process.kill()
+    await this.line[Symbol.asyncDispose]()
+    rmSync(this.#folder, { recursive: true, force: true })
+  }
+}

@@ -1,0 +1,57 @@
+import { connect, NoQuorum, OutcomeUnknown } from "lockstep"
+import { startServer } from "lockstep/develop"
+import { Line } from "./line.ts"
+import { Machine, NAMES } from "./machine.ts"
+import { say, show } from "./report.ts"
+import { Session } from "./session.ts"
+
+const KEYS = Array.from({ length: 100 }, (_, i) => `visitor-${i}`)
+
+await using server = await startServer()
+await using stack = new AsyncDisposableStack()
+const machines = await Promise.all(
+  NAMES.map(async (name) => stack.use(new Machine(name, await Line.to(server.url)))),
+)
+await Promise.all(machines.map((machine) => machine.process.start()))
+await using client = await connect({ servers: server.url, limits: { deadlineMs: 5000 } })
+
+await Promise.all(KEYS.map((key) => client.actor(Session, key).visit("/home")))
+say(`${KEYS.length} visitors open /home. Each session lives on three of five replicas.`)
+await show(machines, ["sessions"], (total) => total("sessions") === 3 * KEYS.length)
+
+const [killed, cutOff] = machines
+await killed?.process.kill()
+cutOff?.line.cut()
+const failed = (await Promise.all(KEYS.map(openCart))).filter((error) => error !== undefined)
+say(
+  "r0 is killed, and r1 is cut off. Everybody opens /cart.",
+  `${KEYS.length - failed.length} are answered. ${failed.length} sessions live on both, and have no quorum.`,
+  `Asking one replica (r = 1) finds ${await pages({ r: 1 })}.`,
+)
+await show(machines, ["hints"], (total) => total("hints") > 0)
+
+cutOff?.line.mend()
+await killed?.process.start()
+await Promise.all(failed.map((error) => client.retry(error)))
+say(`Both are back, and the ${failed.length} calls are retried.`)
+await show(machines, ["hints", "delivered", "repaired"], (total) => total("hints") === 0)
+say(`Asking all three (r = 3) finds ${await pages({ r: 3 })}.`)
+
+/** Yields the error, where too few replicas answer. */
+async function openCart(key: string): Promise<NoQuorum | OutcomeUnknown | undefined> {
+  try {
+    await client.actor(Session, key).visit("/cart")
+    return undefined
+  } catch (error) {
+    if (error instanceof NoQuorum || error instanceof OutcomeUnknown) return error
+    throw error
+  }
+}
+
+/** How many visitors are at each page, as so many replicas of each session say. */
+async function pages(quorum: { readonly r: number }): Promise<string> {
+  const found = await Promise.all(KEYS.map((key) => client.actor(Session, key, quorum).lastPage()))
+  return [...Map.groupBy(found.toSorted(), (page) => page)]
+    .map(([page, all]) => `${all.length} at ${page}`)
+    .join(" and ")
+}

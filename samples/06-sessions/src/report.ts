@@ -1,0 +1,33 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import { type Counts, type Machine, NAMES } from "./machine.ts"
+
+const LABELS: Readonly<Record<keyof Counts, string>> = {
+  sessions: "sessions",
+  hints: "hints held",
+  delivered: "hints delivered",
+  repaired: "other repairs",
+}
+
+/** Prints a paragraph. */
+export function say(...lines: ReadonlyArray<string>): void {
+  process.stdout.write(`\n${lines.map((line) => `  ${line}\n`).join("")}`)
+}
+
+/** Prints these counts of each replica, once their sums are as awaited. */
+export async function show(
+  machines: ReadonlyArray<Machine>,
+  shown: ReadonlyArray<keyof Counts>,
+  isAwaited: (total: (name: keyof Counts) => number) => boolean,
+): Promise<void> {
+  for (const untilMs = performance.now() + 60_000; performance.now() < untilMs; await sleep(100)) {
+    const all = await Promise.all(machines.map((machine) => machine.counts()))
+    if (!isAwaited((name) => all.reduce((sum, counts) => sum + (counts?.[name] ?? 0), 0))) continue
+    const cellsOf = (name: keyof Counts) => all.map((counts) => counts?.[name] ?? "·")
+    return say(row("", NAMES), ...shown.map((name) => row(LABELS[name], cellsOf(name))))
+  }
+  throw new Error("the replicas have not settled within a minute")
+}
+
+function row(label: string, cells: ReadonlyArray<string | number>): string {
+  return `  ${label.padEnd(16)}${cells.map((cell) => String(cell).padStart(6)).join("")}`
+}
