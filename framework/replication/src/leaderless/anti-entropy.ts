@@ -1,6 +1,5 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { Message } from "./message.ts"
-import type { Answered } from "./placement.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { bucketOf } from "./ring.ts"
 import { encodeVersion } from "./update.ts"
@@ -15,6 +14,9 @@ const RANGES_MAX = 32
 const ACTORS_MAX = 512
 const BYTES_MAX = 512 * 1024
 
+/** What a peer said of itself when a comparison began. */
+type Condition = Pick<Message<"Compared">, "isReady" | "isFilled">
+
 /** One comparison with one peer: ranges, then the buckets of those that differ, then their actors. */
 interface Pass {
   readonly peer: ReplicaId
@@ -23,7 +25,7 @@ interface Pass {
   ids: Array<string>
   /** So many of these are asked for at a time. */
   portion: number
-  isFilled: boolean
+  condition: Condition
   open:
     | { readonly question: Message<"Compare" | "List" | "Read">; tries: number; againAtMs: number }
     | undefined
@@ -36,7 +38,7 @@ interface Pass {
 export class AntiEntropy {
   readonly #state: ReplicaState
   readonly #onPassed: () => void
-  readonly #compared = new Map<ReplicaId, { readonly isFilled: boolean }>()
+  readonly #compared = new Map<ReplicaId, Condition & { readonly atMs: number }>()
   #pass: Pass | undefined
   #passes = 0
   #nextAtMs = 0
@@ -47,7 +49,7 @@ export class AntiEntropy {
   }
 
   /** All that these had, at a time in this epoch, is here. */
-  get compared(): Answered {
+  get compared(): ReadonlyMap<ReplicaId, Condition> {
     return this.#compared
   }
 
@@ -63,8 +65,8 @@ export class AntiEntropy {
     const { ledger, counts } = state
     if (answer._tag === "Compared") {
       if (answer.epoch !== state.epoch) return
-      pass.isFilled = answer.isFilled
-      pass.ranges = answer.ranges.filter((range) => state.owns(range))
+      pass.condition = { isReady: answer.isReady, isFilled: answer.isFilled }
+      pass.ranges = answer.ranges.filter((range) => this.#wants(range))
     } else if (answer._tag === "Listed") {
       pass.ranges?.splice(0, answer.ranges)
       pass.ids = answer.actors.flatMap(([id, sum]) =>
@@ -86,7 +88,7 @@ export class AntiEntropy {
     if (pass === undefined) return
     const question = pass.open?.question ?? this.#next(pass)
     if (question === undefined) {
-      this.#compared.set(pass.peer, { isFilled: pass.isFilled })
+      this.#compared.set(pass.peer, { ...pass.condition, atMs: nowMs })
       this.#onPassed()
       return this.#end()
     }
@@ -97,6 +99,27 @@ export class AntiEntropy {
     this.#state.tell(pass.peer, question)
   }
 
+  /** Who begins may have lost what it owned before, too, and the new owners may still count on it for that. */
+  #wants(range: number): boolean {
+    const { placement, replica, isReady, isSettled } = this.#state
+    if (this.#state.owns(range)) return true
+    return (
+      !isReady &&
+      placement.formerOwners(range).includes(replica) &&
+      !placement.ring.route(range).owners.every(isSettled)
+    )
+  }
+
+  /** What a peer had before it was ready fills nobody: it is asked again. */
+  #isOpen(peer: ReplicaId): boolean {
+    const { peers, nowMs } = this.#state
+    const last = this.#compared.get(peer)
+    return (
+      last === undefined ||
+      (!last.isReady && nowMs >= last.atMs + AGAIN_MS && peers.heartbeatOf(peer)?.isReady === true)
+    )
+  }
+
   get #isUrgent(): boolean {
     return !this.#state.isReady || !this.#state.isFilled
   }
@@ -104,11 +127,12 @@ export class AntiEntropy {
   #begin(): Pass | undefined {
     const { peers, epoch, nowMs } = this.#state
     const isDue = nowMs >= this.#nextAtMs
-    if (!isDue && !this.#isUrgent) return undefined
+    if ((!isDue && !this.#isUrgent) || this.#state.isListening) return undefined
     const all = peers.present.filter((peer) => peers.heartbeatOf(peer)?.roster.epoch === epoch)
-    const wanted = isDue ? all : all.filter((peer) => !this.#compared.has(peer))
+    const wanted = isDue ? all : all.filter((peer) => this.#isOpen(peer))
     const peer = wanted[this.#passes % wanted.length]
-    return peer && { peer, ranges: undefined, ids: [], portion: 8, isFilled: false, open: undefined }
+    const condition = { isReady: false, isFilled: false }
+    return peer && { peer, ranges: undefined, ids: [], portion: 8, condition, open: undefined }
   }
 
   #next(pass: Pass): Message<"Compare" | "List" | "Read"> | undefined {

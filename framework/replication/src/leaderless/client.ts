@@ -156,7 +156,8 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     }
     const attempt = (batch.attempt ??= this.#begin(batch))
     if (attempt === undefined) return
-    const { number, session, witnesses, coordinator } = attempt
+    const { number, session, coordinator } = attempt
+    const witnesses = attempt.isWaived ? [] : attempt.witnesses
     const { payload: envelope, calls, r = this.#rules.r } = batch
     const copy = ++this.#numbers
     const writesBack = batch.reads === "linearizable"
@@ -209,6 +210,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
       sinceMs: nowMs,
       copies: new Set(),
       fenced: new Set(),
+      isWaived: false,
       holders: undefined,
       parts: undefined,
       sends: 0,
@@ -242,6 +244,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
       }
       case "Held":
         attempt.holders = new Set([...(attempt.holders ?? []), ...reply.holders])
+        attempt.isWaived ||= vote.replica === attempt.coordinator && this.#hasLostWitness(attempt)
         return
       case "Stranger":
         this.#probeAtMs = this.#nowMs
@@ -252,10 +255,16 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
           return this.#leave(batch, attempt)
         }
         attempt.fenced.add(vote.replica)
-        if (!attempt.witnesses.every(([witness]) => attempt.fenced.has(witness))) return
+        if (attempt.isWaived || !attempt.witnesses.every(([witness]) => attempt.fenced.has(witness))) return
         this.#leave(batch, attempt)
         if (batch.isLong && !batch.isRetried) this.#session.giveUp(batch, this.#unknown(INTERRUPTED))
     }
+  }
+
+  #hasLostWitness({ witnesses, fenced, sinceMs }: Attempt): boolean {
+    const isLost = ([witness, session]: readonly [ReplicaId, string]): boolean =>
+      !fenced.has(witness) && (this.#presence.sessionAt(witness) !== session || !this.#isPresent(witness))
+    return this.#nowMs >= sinceMs + STUCK_MS && witnesses.some(isLost)
   }
 
   /** The attempt never takes effect. Each owner is tried at once, and then they are given time. */

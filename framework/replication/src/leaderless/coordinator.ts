@@ -168,6 +168,7 @@ export class Coordinator {
       onQuorum: () => this.#acknowledge(question, taken),
       onFailed: () => {
         if (taken.stage === "writing") return this.#complete(question, taken)
+        state.sessions.set(question, { _tag: "Withheld", rows: changes.rows, taken })
         state.rename()
         release()
       },
@@ -243,7 +244,7 @@ export class Coordinator {
   }
 
   /** A caller asks about an attempt that is known here. */
-  #repeat(id: AttemptId, known: Attempt): void {
+  #repeat(id: Question<"Execute" | "Fence">, known: Attempt): void {
     const { client, attempt } = id
     switch (known._tag) {
       case "Begun":
@@ -252,6 +253,11 @@ export class Coordinator {
         return this.#decline(id, "has not taken it")
       case "Proposed":
         return this.#state.reply(client, { _tag: "Held", attempt, holders: [] })
+      case "Withheld":
+        if (id._tag === "Fence" || id.witnesses.length > 0) return this.#repeat(id, { _tag: "Proposed" })
+        this.#state.ledger.join(known.rows)
+        this.#state.sessions.set(id, known.taken)
+        return this.#complete(id, known.taken)
       case "Taken":
         if (known.stage === "acknowledged") return this.#acknowledge(id, known)
         this.#state.reply(client, { _tag: "Held", attempt, holders: [...known.holders] })

@@ -76,14 +76,10 @@ export class Handoff {
   }
 
   tick(): void {
-    const { peers, epoch } = this.#state
+    const { peers, isSettled } = this.#state
     for (const [owner, owed] of this.#owed)
       if (owed.sent === 0 && peers.isPresent(owner)) this.#deliver(owner, owed)
     // owners that are being filled fetch by themselves
-    const isSettled = (owner: ReplicaId): boolean => {
-      const heartbeat = peers.heartbeatOf(owner)
-      return peers.isPresent(owner) && heartbeat?.roster.epoch === epoch && heartbeat.isFilled
-    }
     for (const foreign of this.#foreign.values()) {
       if (foreign.isSent || foreign.ids.size === 0 || !foreign.route.owners.every(isSettled)) continue
       foreign.isSent = true

@@ -51,7 +51,7 @@ export const Message = union(0x51, {
   /** The top of the sender's digest tree. */
   Compare: { token: whole, digests },
   /** The ranges in which the sender has something else. */
-  Compared: { token: whole, epoch: whole, isFilled: flag, ranges: list(whole) },
+  Compared: { token: whole, epoch: whole, isReady: flag, isFilled: flag, ranges: list(whole) },
   /** The buckets of these ranges. */
   List: { token: whole, ranges: list(whole), digests },
   /** The digests of the actors in those buckets that differ, of the first so many ranges. */

@@ -49,10 +49,10 @@ export function answerCompare(
   to: ReplicaId,
   { token, digests }: Message<"Compare">,
 ): void {
-  const { ledger, epoch, isFilled } = state
+  const { ledger, epoch, isReady, isFilled } = state
   const theirs = new Map(digests)
   const ranges = [...ledger.tree.ranges()].flatMap(([range, sum]) => (theirs.get(range) === sum ? [] : range))
-  state.tell(to, { _tag: "Compared", token, epoch, isFilled, ranges })
+  state.tell(to, { _tag: "Compared", token, epoch, isReady, isFilled, ranges })
 }
 
 export function answerList(state: ReplicaState, to: ReplicaId, list: Message<"List">): void {

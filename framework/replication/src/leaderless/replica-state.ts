@@ -11,6 +11,9 @@ import type { Route } from "./ring.ts"
 import type { Rules } from "./rules.ts"
 import { Sessions } from "./sessions.ts"
 
+/** So long a replica that begins waits to hear the others, milliseconds. */
+const ALONE_MS = 250
+
 /** What the parts of one replica share. */
 export class ReplicaState {
   readonly options: ReplicaOptions
@@ -54,6 +57,20 @@ export class ReplicaState {
 
   get epoch(): number {
     return this.placement.roster.epoch
+  }
+
+  /** It has only just begun, and not heard all who own something, or did. */
+  get isListening(): boolean {
+    const { peers, placement, replica } = this
+    if (peers.listenedMs >= ALONE_MS) return false
+    const { voters, previous = [] } = placement.roster
+    return [...voters, ...previous].some((other) => other !== replica && !peers.isPresent(other))
+  }
+
+  /** Whether this peer is there, and filled in this epoch. */
+  readonly isSettled = (peer: ReplicaId): boolean => {
+    const heartbeat = this.peers.heartbeatOf(peer)
+    return this.peers.isPresent(peer) && heartbeat?.roster.epoch === this.epoch && heartbeat.isFilled
   }
 
   nextToken(): number {

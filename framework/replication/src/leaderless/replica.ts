@@ -18,8 +18,7 @@ import type { Rules } from "./rules.ts"
 import { Writes } from "./writes.ts"
 
 const HEARTBEAT_MS = 500
-/** So long a replica that begins waits to hear the others, and so long it tries to catch up with them at most, milliseconds. */
-const ALONE_MS = 250
+/** So long a replica that begins tries to catch up with the others at most, milliseconds. */
 const CATCH_UP_MS = 10_000
 
 /** One replica: it coordinates calls, keeps the actors that it owns, and repairs them. */
@@ -232,15 +231,18 @@ export class LeaderlessReplica implements ReplicaProtocol {
     const state = this.#state
     const { ledger, peers, placement, replica } = state
     if (state.isReady && state.isFilled) return
-    const compared = new Map(this.#antiEntropy.compared).set(replica, { isFilled: false })
-    const awaited = peers.listenedMs < ALONE_MS ? placement.roster.voters : peers.present
-    if (!state.isReady && (awaited.every((peer) => compared.has(peer)) || peers.listenedMs >= CATCH_UP_MS)) {
+    const { compared } = this.#antiEntropy
+    if (!state.isReady) {
+      const isWaiting = state.isListening || peers.present.some((peer) => !compared.has(peer))
+      if (isWaiting && peers.listenedMs < CATCH_UP_MS) return
       state.isReady = true
       this.#beat()
     }
     if (state.isFilled || ledger.standing.isFilled || ledger.standing.roster !== placement.roster) return
+    const ready = [...compared].filter(([, { isReady }]) => isReady)
+    const answered = new Map([...ready, [replica, { isReady: true, isFilled: false }]])
     for (let range = 0; range < RANGES; range++)
-      if (state.owns(range) && !placement.coversPast(range, compared, peers.isGone)) return
+      if (state.owns(range) && !placement.coversPast(range, answered, peers.isGone)) return
     ledger.stand({ roster: placement.roster, isFilled: true })
     ledger.whenSynced(() => {
       state.isFilled = true

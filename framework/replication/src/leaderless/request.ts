@@ -28,7 +28,7 @@ export interface AttemptId {
 export const Question = union(0x58, {
   /** Who is there? Attempts below the number of the `probe` are over, but for those that are `open`. */
   Probe: { client, probe: whole, open: list(whole) },
-  /** Coordinate this batch, if you have not yet. `witnesses`: with their sessions. Nothing carries a `copy` twice. */
+  /** Coordinate this batch, if you have not yet. `witnesses`: with their sessions; a later copy without any waives them. Nothing carries a `copy` twice. */
   Execute: {
     ...attemptFields,
     copy: whole,

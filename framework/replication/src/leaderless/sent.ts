@@ -17,6 +17,8 @@ export interface Attempt {
   readonly copies: Set<number>
   /** Witnesses that will never take it. */
   readonly fenced: Set<ReplicaId>
+  /** A witness is lost, so fences cannot end it: the coordinator may take it without one. */
+  isWaived: boolean
   /** Who is known to have it on disk; undefined while it is not known to be executed. */
   holders: ReadonlySet<ReplicaId> | undefined
   /** What is here of an answer that comes in several messages. */

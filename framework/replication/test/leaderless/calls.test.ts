@@ -114,6 +114,28 @@ describe("a coordinator that dies", () => {
   })
 })
 
+describe("a witness that fails before it has confirmed a command", () => {
+  it.each([
+    { lost: "Write", fate: "restart" },
+    { lost: "Written", fate: "restart" },
+    { lost: "Written", fate: "stop" },
+  ] as const)(
+    "leaves it to the coordinator, although the other is fenced ($lost lost, $fate)",
+    ({ lost, fate }) => {
+      const group = new Quorums(Tallies)
+      const [first, second, third] = group.of("a")
+      group.lose(["Write", "Written"], [lost === "Write" ? second : first, third])
+      const call = group.call("add", "a", "x")
+      group[fate](second)
+      group.advance(3500)
+      group.lose([])
+      expect(value(group.ended(call))).toBe(1)
+      group.heal()
+      expect([group.asks("get", "a"), group.states(), group.seen.executions.length]).toEqual([1, 1, 1])
+    },
+  )
+})
+
 describe("a linearizable query", () => {
   it("is answered only when what it saw is on w disks", () => {
     const group = new Quorums(Register)

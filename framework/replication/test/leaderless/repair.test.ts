@@ -45,6 +45,48 @@ describe("an owner that has missed a write", () => {
   })
 })
 
+describe("an owner that loses its disk while the roster changes", () => {
+  /** The third owner has missed a write, and nobody has a hint of that. The first is removed, and nobody is filled yet. */
+  function moving() {
+    const group = new Quorums(Register, { replicas: 4 })
+    const [removed, staying, stale] = group.of("a")
+    group.lose(["Write", "Compared"], [stale])
+    group.asks("write", "a", "x")
+    group.lose(["Write", "Compared"])
+    group.change(group.names.filter((name) => name !== removed))
+    return { group, removed, staying, stale }
+  }
+
+  it("fetches what it owned before, so that the new owners find it there", () => {
+    const { group, removed, staying } = moving()
+    group.node(removed).lose()
+    group.restart(removed)
+    group.lose(["Compared"], group.roster.voters)
+    group.advance(500)
+    group.stop(staying)
+    group.lose([])
+    expect(group.asks("get", "a")).toBe("x")
+  })
+
+  it("fills nobody, itself included, before it has caught up", () => {
+    const { group, removed, staying, stale } = moving()
+    group.node(staying).lose()
+    group.restart(staying)
+    group.lose(["Compare"], [removed])
+    group.advance(9000)
+    expect([staying, stale].map((name) => group.quorums(name)?.isFilled)).toEqual([false, false])
+  })
+
+  it("catches up with former owners too", () => {
+    const { group, removed, staying } = moving()
+    group.node(staying).lose()
+    group.restart(staying)
+    group.lose(["Heartbeat"], [removed])
+    group.advance(100, group.roster.voters)
+    expect(group.replica(staying).status.caughtUp).toBe(false)
+  })
+})
+
 describe("replicas", () => {
   it("begin with their checkpoints and journals, and one without a disk with what the others have", () => {
     const group = new Quorums(Register, { replicas: 5, checkpointEveryBatches: 7 })
