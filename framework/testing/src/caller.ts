@@ -48,6 +48,10 @@ export interface CallerOptions {
   readonly onlyReads?: boolean
   /** What its queries may miss, where that can be said of them. */
   readonly reads?: Reads
+  /** It says of its calls that they may use the outside world. */
+  readonly isLong?: boolean
+  /** Whether the outcome of this call may stay unknown for good: it is not tried again. */
+  readonly isHopeless?: (record: CallRecord) => boolean
   readonly onRecord: (record: CallRecord) => void
 }
 
@@ -117,6 +121,7 @@ export class Caller {
       ...call,
       args: bytesOfCall(call),
       reads,
+      isLong: this.#options.isLong === true,
     }
     const record: CallRecord = {
       id,
@@ -149,12 +154,12 @@ export class Caller {
   }
 
   #settled(record: CallRecord, command: Command, settlement: Settlement): void {
-    const { client, schedule, random, name } = this.#options
+    const { client, schedule, random, name, isHopeless } = this.#options
     if (settlement._tag === "Failed") {
       const { error } = settlement
       record.errors.push(error)
       record.tookEffect = error.tookEffect
-      const number = isUndecided(error) ? error.command?.number : undefined
+      const number = isUndecided(error) && isHopeless?.(record) !== true ? error.command?.number : undefined
       if (number !== undefined && !this.#stopped && record.errors.length < 20 && random.chance(0.8)) {
         const { id } = client
         schedule.after(random.exponential(500), `${name} retries`, () => {

@@ -34,6 +34,7 @@ export interface Command {
   readonly args: Slice
   /** What it may miss, where that can be said of it. */
   readonly reads?: Reads | undefined
+  readonly isLong?: boolean
 }
 
 /** What came of a command. */
@@ -107,10 +108,10 @@ export class SimulatedClient {
   }
 
   #wait(command: Command, settle: Waiting["settle"]): Waiting {
-    const { id, type, member, key, args, reads } = command
+    const { id, type, member, key, args, reads, isLong = false } = command
     // where one replica executes, nobody votes
     const trace = this.#options.mode.traits.executes === "all" ? traceOf(id) : id
-    const waiting = { command, settle, type, member, key, args, trace, reads }
+    const waiting = { command, settle, type, member, key, args, trace, reads, isLong }
     this.#waiting.add(waiting)
     return waiting
   }

@@ -1,10 +1,10 @@
-import type { ReplicaId } from "@lockstep/core"
+import type { ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { CallerOptions } from "./caller.ts"
 import type { Fault } from "./faults.ts"
 import type { Judgement } from "./judgement.ts"
 import type { Random } from "./random.ts"
-import type { Scenario, ScenarioLimits } from "./scenario.ts"
+import type { MembershipChange, Scenario, ScenarioLimits } from "./scenario.ts"
 import type { Attendant } from "./surroundings.ts"
 import type { Workload } from "./workload.ts"
 import type { World } from "./world.ts"
@@ -34,12 +34,23 @@ export interface SimulatedMode<Of extends Scenario = Scenario, Part extends Mode
 export interface ModeRun {
   /** How far apart the clocks of two of the log's leaders may be, milliseconds. */
   readonly logSkewMs: number
+  /** How much longer than elsewhere callers may have to wait after the last fault, milliseconds. */
+  readonly graceMs?: number
+  /** How long the silence at the end lasts, milliseconds. Default: until the slowest message has arrived. */
+  readonly quietMs?: number
+  /** Who changes the roster, and tells clients of it, where that does not go through the log. */
+  readonly operator?: { change(change: MembershipChange): void; readonly copy: Roster }
   /** How quick a replica's clock is in its next life. */
   drawClockRate(random: Random): number
   /** Somebody who goes with this replica. */
   attend(replica: ReplicaId, index: number): Attendant
   /** How a caller of a client asks. Default: for anything, and all queries see everything. */
-  habits?(client: number, caller: number): Pick<CallerOptions, "onlyReads" | "reads">
+  habits?(
+    client: number,
+    caller: number,
+  ): Pick<CallerOptions, "isHopeless" | "isLong" | "onlyReads" | "reads">
+  /** A client sends this to a replica. It may never arrive. */
+  asks?(replica: ReplicaId, bytes: Uint8Array): void
   /** The faults of the scenario are on the schedule: now those that are no {@link Fault}. */
   schedule?(): void
   /** A fault is due: it happens, unless that would be too much just now. */

@@ -1,3 +1,4 @@
+import { leaderlessMode } from "./leaderless/mode.ts"
 import type { SimulatedMode } from "./mode.ts"
 import { multiMasterMode } from "./multi-master/mode.ts"
 import { primaryBackupMode } from "./primary-backup/mode.ts"
@@ -9,6 +10,7 @@ export const SIMULATED_MODES = [
   stateMachineMode,
   primaryBackupMode,
   multiMasterMode,
+  leaderlessMode,
 ] as const satisfies ReadonlyArray<SimulatedMode>
 
 export function simulatedMode(kind: string): SimulatedMode {

@@ -25,7 +25,8 @@ export class Nemesis {
   }
 
   schedule(): void {
-    const { scenario, schedule, replicas, operator } = this.#world
+    const { scenario, schedule, replicas } = this.#world
+    const operator = this.#mode.operator ?? this.#world.operator
     for (const spare of scenario.spares > 0 ? replicas.slice(-scenario.spares) : []) {
       spare.crash()
       schedule.after(scenario.sparesFromMs, "a spare replica starts", () => spare.start())

@@ -39,6 +39,8 @@ export class SimulatedReplica {
   activeAtMs = 0
   /** Checkpoints that it fetched from peers. */
   transfers = 0
+  /** An operator has stopped it: the end of a fault does not start it. */
+  isRetired = false
   readonly #options: SimulatedReplicaOptions
   readonly #process: SimulatedProcess
   #protocol: ReplicaProtocol | undefined
@@ -63,7 +65,7 @@ export class SimulatedReplica {
   }
 
   start(): void {
-    if (this.#protocol !== undefined) return
+    if (this.#protocol !== undefined || this.isRetired) return
     const { random, drawClockRate } = this.#options
     this.#protocol = this.#restored()
     this.#process.start()
@@ -157,8 +159,8 @@ export class SimulatedReplica {
     this.#receive("peer", () => this.#step({ _tag: "Peer", from, bytes }))
   }
 
-  /** An operator wants another primary, or that this process ends. */
-  request(input: ReplicaInput & { readonly _tag: "HandOver" | "Leave" }): void {
+  /** An operator wants another primary or roster, or that this process ends. */
+  request(input: ReplicaInput & { readonly _tag: "HandOver" | "Leave" | "Roster" }): void {
     this.#receive("a request", () => this.#step(input))
   }
 

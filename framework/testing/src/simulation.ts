@@ -90,10 +90,12 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
     this.#nemesis.heal()
     this.healedAtMs = schedule.nowMs
     for (const caller of callers) caller.hurry(CALLS_AFTER_HEALING)
-    schedule.run(this.healedAtMs + HEALING_MS, () => callers.every((caller) => caller.isDone))
+    const isDone = (): boolean => callers.every((caller) => caller.isDone)
+    schedule.run(this.healedAtMs + HEALING_MS, isDone)
+    schedule.run(schedule.nowMs + (this.part.graceMs ?? 0), isDone)
     for (const caller of callers) caller.stop()
     this.isOver = true
-    schedule.run(schedule.nowMs + QUIET_MS)
+    schedule.run(schedule.nowMs + (this.part.quietMs ?? QUIET_MS))
   }
 
   count(kind: string): void {
@@ -158,7 +160,7 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
       random: random.fork(name),
       toReplica: (from, replica, bytes) => this.#toReplica(from, replica, bytes),
       isListening: (asked) => this.replicas.some(({ replica, protocol }) => replica === asked && protocol),
-      copiedRoster: () => this.operator.copy,
+      copiedRoster: () => (this.part.operator ?? this.operator).copy,
     })
   }
 
@@ -200,6 +202,7 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
   }
 
   #toReplica(from: string, to: ReplicaId, bytes: Uint8Array): void {
+    this.part.asks?.(to, bytes)
     const replica = this.replicas.find(({ replica: name }) => name === to)
     if (replica !== undefined) this.network.send(from, to, "ask", "datagram", () => replica.message(bytes))
   }

@@ -59,10 +59,12 @@ export function inMemory(
   memory: Memory,
   random: Random,
 ): ReadonlyMap<string, ActorDefinition> {
-  return wrapped(definitions, (actor) => {
-    if (!memory.isArmed) return
-    memory.isArmed = false
-    damage(actor, random)
+  return wrapped(definitions, {
+    before: (actor) => {
+      if (!memory.isArmed) return
+      memory.isArmed = false
+      damage(actor, random)
+    },
   })
 }
 
@@ -70,7 +72,7 @@ export function inMemory(
 export function lingeringBuild(
   definitions: ReadonlyMap<string, ActorDefinition>,
 ): ReadonlyMap<string, ActorDefinition> {
-  return wrapped(definitions, () => undefined, { isAsynchronous: true })
+  return wrapped(definitions, {}, { isAsynchronous: true })
 }
 
 /** A build with a bug in its state: now and then a command is skipped, or leaves something else behind. */
@@ -79,14 +81,24 @@ export function faultyBuild(
   random: Random,
   rate: number,
 ): ReadonlyMap<string, ActorDefinition> {
-  return wrapped(definitions, (actor) => {
-    if (random.chance(rate)) damage(actor, random)
+  return wrapped(definitions, {
+    before: (actor) => {
+      if (random.chance(rate)) damage(actor, random)
+    },
   })
+}
+
+/** The same build, which shows each actor as a command has left it. */
+export function watchedBuild(
+  definitions: ReadonlyMap<string, ActorDefinition>,
+  watch: (actor: object, member: string) => void,
+): ReadonlyMap<string, ActorDefinition> {
+  return wrapped(definitions, { afterCommand: watch })
 }
 
 function wrapped(
   definitions: ReadonlyMap<string, ActorDefinition>,
-  before: (actor: object) => void,
+  hooks: Partial<Record<"before" | "afterCommand", (actor: object, member: string) => void>>,
   how: Partial<Member> = {},
 ): ReadonlyMap<string, ActorDefinition> {
   return new Map(
@@ -94,8 +106,10 @@ function wrapped(
       const members = new Map(
         [...definition.members].map(([name, member]) => {
           const implementation = function (this: object, ...args: Array<unknown>): unknown {
-            before(this)
-            return member.implementation.apply(this, args)
+            hooks.before?.(this, name)
+            const result = member.implementation.apply(this, args)
+            if (member.kind === "command") hooks.afterCommand?.(this, name)
+            return result
           }
           return [name, { ...member, ...how, implementation }]
         }),

@@ -1,0 +1,104 @@
+import { Epoch, type ReplicaId, type Roster } from "@lockstep/core"
+import type { ReplicaStatus } from "@lockstep/replication"
+import { Ring } from "@lockstep/replication/leaderless"
+import { Random } from "../random.ts"
+import type { SimulatedReplica } from "../replica.ts"
+import type { MembershipChange } from "../scenario.ts"
+import type { World } from "../world.ts"
+import type { LeaderlessScenario } from "./scenario.ts"
+
+/** How often it looks again at what it waits for, milliseconds. */
+const AGAIN_MS = 200
+
+/** Changes the roster as soon as that is allowed, and stops the replicas that it has removed. Each hears of a change at a time of its own. */
+export class Operator {
+  roster: Roster
+  ring: Ring
+  readonly #world: World<LeaderlessScenario>
+  readonly #random: Random
+  readonly #rosters: Array<Roster>
+
+  constructor(world: World<LeaderlessScenario>) {
+    this.#world = world
+    this.#random = new Random(`rosters ${world.scenario.seed}`)
+    this.roster = world.genesis
+    this.ring = new Ring(world.genesis.voters, world.scenario.setting)
+    this.#rosters = [world.genesis]
+  }
+
+  /** What a process is told that starts, or asks: now and then any earlier one. */
+  get copy(): Roster {
+    return this.#random.chance(0.3) ? this.#random.pick(this.#rosters) : this.roster
+  }
+
+  change(change: MembershipChange): void {
+    const { schedule, scenario, replicas } = this.#world
+    if (schedule.nowMs >= scenario.durationMs) return
+    if (!this.#mayChange()) return schedule.after(AGAIN_MS, "the operator waits", () => this.change(change))
+    const { epoch, voters: previous } = this.roster
+    const voters = this.#wanted(change)
+    if (voters === undefined) return
+    const roster = (this.roster = { epoch: Epoch(epoch + 1), voters, standbys: [], previous })
+    this.ring = new Ring(voters, scenario.setting)
+    this.#rosters.push(roster)
+    this.#world.count("membership changed")
+    for (const replica of replicas) {
+      if (replica.isRetired && voters.includes(replica.replica)) {
+        replica.isRetired = false
+        replica.start()
+      }
+      schedule.after(this.#random.real() * change.copiedAfterMs, "a roster arrives", () =>
+        this.#attend(replica, roster),
+      )
+    }
+  }
+
+  /** All voters are filled in this epoch, but for n − w that are silent. */
+  #mayChange(): boolean {
+    const { replicas, scenario } = this.#world
+    const { epoch, voters } = this.roster
+    const heard = replicas
+      .filter(({ replica }) => voters.includes(replica))
+      .flatMap((voter) => this.#ask(voter) ?? [])
+    return (
+      voters.length - heard.length <= scenario.setting.n - scenario.setting.w &&
+      heard.every(({ roster, quorums }) => roster.epoch === epoch && quorums?.().isFilled === true)
+    )
+  }
+
+  #wanted({ kind }: MembershipChange): ReadonlyArray<ReplicaId> | undefined {
+    const { replicas, scenario } = this.#world
+    const { voters } = this.roster
+    const staying = kind === "add" ? voters : this.#random.shuffle(voters).slice(1)
+    if (kind === "remove") return staying.length < scenario.setting.n ? undefined : staying
+    const others = replicas.filter(({ replica }) => !voters.includes(replica))
+    return others.length === 0 ? undefined : [...staying, this.#random.pick(others).replica]
+  }
+
+  /** Tells a replica of the roster whenever it follows another; stops one that was removed, once it holds nothing. */
+  #attend(replica: SimulatedReplica, roster: Roster): void {
+    if (roster !== this.roster || replica.isRetired) return
+    const status = this.#ask(replica)
+    const isRemoved =
+      !roster.voters.includes(replica.replica) &&
+      this.#rosters.some(({ voters }) => voters.includes(replica.replica))
+    if (status !== undefined && status.roster.epoch < roster.epoch)
+      replica.request({ _tag: "Roster", roster })
+    else if (isRemoved && status?.quorums?.().foreign === 0) {
+      replica.isRetired = true
+      replica.crash()
+      this.#world.count("replica retired")
+    }
+    this.#world.schedule.after(isRemoved ? AGAIN_MS : 5 * AGAIN_MS, "the operator looks", () =>
+      this.#attend(replica, roster),
+    )
+  }
+
+  /** Undefined where it is silent. */
+  #ask({ replica, isUp, protocol }: SimulatedReplica): ReplicaStatus | undefined {
+    const { network } = this.#world
+    return isUp && !network.isCut(replica, "log") && !network.isCut("log", replica)
+      ? protocol?.status
+      : undefined
+  }
+}

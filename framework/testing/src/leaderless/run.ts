@@ -1,0 +1,161 @@
+import { type ActorDefinition, define, defineAll, type Execution } from "@lockstep/actor"
+import type { ReplicaId } from "@lockstep/core"
+import type { ReplicaProtocol } from "@lockstep/replication"
+import { actorId } from "@lockstep/replication/leaderless"
+import type { CallerOptions } from "../caller.ts"
+import { SimulatedExecutor } from "../executor.ts"
+import type { Fault } from "../faults.ts"
+import type { Happen, ModeRun } from "../mode.ts"
+import { MultiMasterRun } from "../multi-master/run.ts"
+import { Random } from "../random.ts"
+import type { Attendant } from "../surroundings.ts"
+import { watchedBuild } from "../workload.ts"
+import type { World } from "../world.ts"
+import { Attempts } from "./attempts.ts"
+import { Chronicle } from "./chronicle.ts"
+import { Losses } from "./losses.ts"
+import { Operator } from "./operator.ts"
+import { type LeaderlessScenario, promisesOf } from "./scenario.ts"
+
+/** A minute, by the slowest clock. */
+const GONE_MS = 75_000
+
+/** Any number of replicas are struck at a time, while the roster changes. Somebody writes down what was executed, and what disks have lost. */
+export class LeaderlessRun implements ModeRun {
+  readonly world: World<LeaderlessScenario>
+  readonly operator: Operator
+  readonly chronicle = new Chronicle()
+  readonly losses: Losses
+  /** Invariants of the class that did not hold, with the first command after which that was so. */
+  readonly broken = new Map<string, string>()
+  readonly logSkewMs = 0
+  /** Its judge waits until the replicas have converged. */
+  readonly quietMs = 0
+  readonly #attempts: Attempts
+  /** Clocks go wrong, and the group falls apart, as they do there. */
+  readonly #multiMaster: MultiMasterRun
+
+  constructor(world: World<LeaderlessScenario>) {
+    this.world = world
+    this.operator = new Operator(world)
+    this.#attempts = new Attempts(world)
+    const { type } = define(world.workload.actorClass)
+    this.losses = new Losses(
+      world,
+      this.chronicle,
+      (key) => this.operator.ring.routeOf(actorId(type, key)).owners,
+    )
+    this.#multiMaster = new MultiMasterRun(world)
+  }
+
+  /** A replica that was removed and stopped is waited for until it counts as gone. */
+  get graceMs(): number {
+    return this.world.replicas.some(({ isRetired }) => isRetired) ? GONE_MS : 0
+  }
+
+  drawClockRate(random: Random): number {
+    return this.#multiMaster.drawClockRate(random)
+  }
+
+  habits(client: number, caller: number): Pick<CallerOptions, "isHopeless" | "isLong" | "reads"> {
+    const { seed, setting } = this.world.scenario
+    const random = new Random(`habits ${seed}/${client}.${caller}`)
+    return {
+      reads: promisesOf(setting).isOrdered && random.chance(0.7) ? "linearizable" : "eventual",
+      isLong: setting.lingering > 0 && random.chance(0.3),
+      isHopeless: (record) => this.#attempts.isHopeless(record),
+    }
+  }
+
+  attend(replica: ReplicaId, index: number): Attendant {
+    const { scenario, schedule, disks, mode } = this.world
+    const clocked = this.#multiMaster.attend(replica, index)
+    const definitions = this.#build()
+    const running = new Map<number, Execution>()
+    const executor = new SimulatedExecutor({
+      schedule,
+      replica,
+      random: new Random(`coordinator ${scenario.seed}/${index}`),
+      timeRate: scenario.timeRate ?? 1,
+      lingering: scenario.setting.lingering,
+      state: mode.state,
+    })
+    return {
+      begin: () => {
+        executor.begin(definitions)
+        this.#attempts.begins(replica, executor.incarnation)
+        this.losses.begins(index)
+        const journal = disks[index]?.journal.records() ?? []
+        return { definitions, incarnation: executor.incarnation, journal, roster: this.operator.copy }
+      },
+      step: (protocol, input, now) => {
+        const execution = input._tag === "Executed" ? running.get(input.executed.token) : undefined
+        const outputs = clocked.step(
+          execution === undefined ? protocol : this.#chronicled(protocol, execution),
+          input,
+          now,
+        )
+        this.losses.stepped(index, protocol, outputs)
+        return outputs
+      },
+      execute: (execution, done) => {
+        running.set(execution.token, execution)
+        executor.run(execution, done)
+      },
+    }
+  }
+
+  strike(fault: Fault, happen: Happen): void {
+    if (fault.kind === "links") return happen(fault, (end) => end(this.#cutLinks(fault)))
+    if (fault.kind === "disk-lost" || fault.kind === "disk-rotten") this.losses.robs(fault.target)
+    this.#multiMaster.strike(fault, happen)
+  }
+
+  /** An old copy of a disk is put back. */
+  admits(_: string, replica: number): boolean {
+    this.losses.robs(replica)
+    return true
+  }
+
+  asks(replica: ReplicaId, bytes: Uint8Array): void {
+    this.#attempts.asks(replica, bytes)
+  }
+
+  heal(): void {
+    this.#multiMaster.heal()
+  }
+
+  /** Some replicas do not hear some others, while callers reach all. Yields what mends that. */
+  #cutLinks({ atMs, amount }: Fault): () => void {
+    const { replicas, network } = this.world
+    const random = new Random(`links ${atMs}`)
+    const links = replicas
+      .flatMap((from) => replicas.map((to) => [from.replica, to.replica] as const))
+      .filter(() => random.chance(0.1 + amount / 3))
+    for (const link of links) network.cut(...link)
+    return () => {
+      for (const link of links) network.mend(...link)
+    }
+  }
+
+  #build(): ReadonlyMap<string, ActorDefinition> {
+    const { actorClass, invariants } = this.world.workload
+    return watchedBuild(defineAll([actorClass]), (actor, member) => {
+      for (const [name, holds] of invariants)
+        if (!this.broken.has(name) && !holds(actor)) this.broken.set(name, member)
+    })
+  }
+
+  /** The protocol, for the step in which it is told what this execution came to. */
+  #chronicled(protocol: ReplicaProtocol, execution: Execution): ReplicaProtocol {
+    return {
+      get status() {
+        return protocol.status
+      },
+      step: (input, now) => {
+        if (input._tag === "Executed") this.chronicle.add(execution, input.executed, now?.wallMs ?? 0)
+        return protocol.step(input, now)
+      },
+    }
+  }
+}
