@@ -83,7 +83,7 @@ describe("metrics of replicas that vote", () => {
     await run.wallet.deposit(1n)
     const points = await run.meters.collect()
     // of a primary, and of replicas that all take writes
-    const ofOthers = (name: string): boolean => /^lockstep\.(reign|peer)\./.test(name)
+    const ofOthers = (name: string): boolean => /^lockstep\.(reign|peer|quorum)\./.test(name)
     await expect
       .poll(() => names(run.meters), soon)
       .toEqual(new Set(all.map(({ name }) => name).filter((name) => !ofOthers(name))))

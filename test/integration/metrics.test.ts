@@ -10,9 +10,10 @@ const soon = { timeout: 60_000 }
 const names = async (meters: Meters) => new Set((await meters.collect()).map(({ name }) => name))
 const all = Object.values(METRICS)
 const { voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained } = METRICS
+const ofQuorums = all.filter(({ name }) => name.startsWith("lockstep.quorum."))
 /** There is nothing to measure where one replica decides, and the others follow it: no votes, and nobody who wrote something else. */
 const ofOthers: ReadonlySet<string> = new Set(
-  [voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained].map(
+  [voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained, ...ofQuorums].map(
     ({ name }) => name,
   ),
 )

@@ -19,6 +19,7 @@ import { openJournal } from "./locked-journal.ts"
 import type { Executions } from "./telemetry/executions.ts"
 import type { ReplicaTimes } from "./telemetry/replica-times.ts"
 import type { Replications } from "./telemetry/replications.ts"
+import { Rounds } from "./telemetry/rounds.ts"
 import type { TimeAhead } from "./time-ahead.ts"
 
 /** One replica of one partition, as it is started. */
@@ -151,6 +152,7 @@ export class ReplicaParts {
       observer,
       ...(times && { stopwatch: times }),
       ...(mode.traits.executes !== "all" && { shipments: replications }),
+      ...(mode.traits.decides === "quorum" && { quorums: new Rounds(this.#place) }),
       ...(options.actorBytesMax !== undefined && { actorBytesMax: options.actorBytesMax }),
       ...(this.journal && { journal: this.journal.records() }),
       ...this.checkpoints?.begin(),

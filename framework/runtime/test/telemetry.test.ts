@@ -61,6 +61,7 @@ describe("docs/telemetry.md", () => {
       SPANS.replay,
       SPANS.replicate,
       SPANS.merge,
+      SPANS.quorum("read"),
       SPANS.failover,
       SPANS.send("ask.bank.0"),
       SPANS.process("ask.bank.0"),

@@ -101,7 +101,7 @@ export class Calls {
     this.#about = {
       [ATTRIBUTES.mode]: mode.kind,
       [ATTRIBUTES.partition]: partition,
-      [ATTRIBUTES.quorumRequired]: mode.quorum,
+      [ATTRIBUTES.quorumRequired]: mode.traits.decides === "quorum" ? mode.holders : mode.quorum,
       [ATTRIBUTES.replicas]: replicas,
     }
     const { template, destination } = destinationOf(mode, { group, partition })

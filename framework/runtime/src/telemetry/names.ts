@@ -27,6 +27,12 @@ export const ATTRIBUTES = {
   actorKey: "lockstep.actor.key",
   /** How many equal votes decide. */
   quorumRequired: "lockstep.quorum.required",
+  /** Whom a coordinator asked in one round, itself included; who had answered when that ended; who lacked something, and is given it. */
+  quorumAsked: "lockstep.quorum.asked",
+  quorumAnswered: "lockstep.quorum.answered",
+  quorumRepaired: "lockstep.quorum.repaired",
+  /** What led to a repair: `read`, `hint` or `anti-entropy`. */
+  repair: "lockstep.repair",
   /** How many replicas have a vote. */
   replicas: "lockstep.replicas",
   /** Where it was executed: a position of the log, or of the primary's history. */
@@ -92,6 +98,8 @@ export const SPANS = {
   replicate: "replicate",
   /** INTERNAL, and the root of its trace: an assignment of this replica is dropped for a concurrent one of a peer. */
   merge: "merge",
+  /** INTERNAL: a coordinator reads, writes or writes back, until it has a quorum or gives up. */
+  quorum: (kind: string): string => `quorum ${kind}`,
   /** INTERNAL, and the root of its trace: nobody is heard of as the primary, until another replica serves as one. */
   failover: "failover",
 } as const

@@ -1,4 +1,11 @@
-import type { HaltReport, ReplicaRole, ReplicaStatus, Spread, TermStatus } from "@lockstep/replication"
+import type {
+  HaltReport,
+  QuorumStatus,
+  ReplicaRole,
+  ReplicaStatus,
+  Spread,
+  TermStatus,
+} from "@lockstep/replication"
 import type { HostEvent } from "../events.ts"
 import type { LogStatus } from "../log-watch.ts"
 import { observe, type Observe, registeredMeter } from "./instruments.ts"
@@ -81,6 +88,7 @@ export class ReplicaMetrics {
       tell("rejoins", count, { ...about, [ATTRIBUTES.reason]: reason })
     if (status.term !== undefined) tellTerm(tell, about, status.term)
     if (status.spread !== undefined) tellSpread(tell, about, status.spread())
+    if (status.quorums !== undefined) tellQuorums(tell, about, status.quorums())
   }
 
   /** Of what the nats-servers say. */
@@ -123,6 +131,16 @@ function tellSpread(tell: Observe, about: About, { peers, repairedBytes, retaine
     tell("peerMissing", records, { ...about, [ATTRIBUTES.peer]: peer })
     tell("peerLag", ms / 1000, { ...about, [ATTRIBUTES.peer]: peer })
   }
+}
+
+function tellQuorums(tell: Observe, about: About, quorums: QuorumStatus): void {
+  tell("quorumStale", quorums.stale, about)
+  tell("quorumHints", quorums.hints, about)
+  tell("quorumForeign", quorums.foreign, about)
+  tell("quorumDiverged", quorums.divergedMs / 1000, about)
+  tell("quorumConverged", quorums.convergedMs / 1000, about)
+  for (const [cause, count] of Object.entries(quorums.repaired))
+    tell("quorumRepaired", count, { ...about, [ATTRIBUTES.repair]: cause })
 }
 
 /** The worst that is true. */
