@@ -134,6 +134,7 @@ describe("a group", () => {
     expect(await statedRoster(connection, partition, genesis, 2)).toEqual({
       roster: next(3, "r0", "r3"),
       since: 5,
+      before: next(2, "r0", "r1"),
     })
   })
 
