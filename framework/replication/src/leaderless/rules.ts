@@ -51,9 +51,9 @@ export function isOrdered(rules: Rules): boolean {
   return overlaps(rules) && rules.w > rules.n / 2
 }
 
-/** How many owners a command reads before it runs. n − w + 1 are enough to meet every write; and it never needs more than its write does. */
-export function commandReads({ n, w }: Rules, r: number): number {
-  return Math.min(r, w, n - w + 1)
+/** How many owners a command reads before it runs. It never needs more than its write does; fewer might all be former owners that nobody has waited for. */
+export function commandReads({ w }: Rules, r: number): number {
+  return Math.min(r, w)
 }
 
 /** How many former owners must follow a new roster: then one of them has each acknowledged write, and the others are no quorum any more. */

@@ -50,6 +50,17 @@ describe("a command", () => {
     expect(group.asks("get", "a")).toBe("new")
   })
 
+  it("is not executed by a former owner on what it alone has, where the new owners can do without it", () => {
+    const group = new Quorums(Tallies, { replicas: 4, r: 2, w: 3 })
+    const [removed] = group.of("a")
+    const voters = group.names.filter((name) => name !== removed)
+    group.lose(["Heartbeat"], [removed])
+    group.change(voters)
+    const { executed } = group.replica(removed).status
+    expect(group.asks("add", "a", "x")).toBe(1)
+    expect(group.replica(removed).status.executed).toBe(executed)
+  })
+
   it("is not coordinated by a replica whose clock is far ahead", () => {
     const group = new Quorums(Register)
     const [first, second] = group.of("a")
