@@ -11,5 +11,5 @@ export interface Mutant {
   /** The simulator must find it within this many worlds, from there on and from the first one on. */
   readonly seedsMax: number
   /** The mode whose worlds must show it. Default: the state machine. */
-  readonly mode?: "primary-backup" | "multi-master"
+  readonly mode?: "primary-backup" | "multi-master" | "leaderless"
 }

@@ -1,5 +1,6 @@
 import { BUILD_MUTANTS } from "./build-mutants.ts"
 import { CHECKPOINT_MUTANTS } from "./checkpoint-mutants.ts"
+import { LEADERLESS_MUTANTS } from "./leaderless-mutants.ts"
 import { MEMBERSHIP_MUTANTS } from "./membership-mutants.ts"
 import type { Mutant } from "./mutant-list.ts"
 import { MULTI_MASTER_MUTANTS } from "./multi-master-mutants.ts"
@@ -30,6 +31,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...BUILD_MUTANTS,
   ...PRIMARY_BACKUP_MUTANTS,
   ...MULTI_MASTER_MUTANTS,
+  ...LEADERLESS_MUTANTS,
   {
     name: "first-vote-decides",
     bug: "a client believes the first answer",

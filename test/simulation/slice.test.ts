@@ -6,6 +6,7 @@ describe.each([
   { ...SLICES["state-machine"].quick, answers: 20_000, purposes: 3 },
   { ...SLICES["primary-backup"].quick, answers: 8000, purposes: 3 },
   { ...SLICES["multi-master"].quick, answers: 1500, purposes: 1 },
+  { ...SLICES.leaderless.quick, answers: 1500, purposes: 1 },
 ])("the $limits.mode mode in $count broken worlds", ({ answers, purposes, ...slice }) => {
   it("breaks no rule, and does the same when a world is run again", { timeout: 600_000 }, () => {
     const done = runJob(slice)

@@ -17,6 +17,10 @@ export const SLICES = {
     quick: { from: 0, count: 40, limits: { mode: "multi-master" } },
     long: { from: 40, count: 260, limits: { mode: "multi-master" } },
   },
+  leaderless: {
+    quick: { from: 0, count: 40, limits: { mode: "leaderless" } },
+    long: { from: 40, count: 460, limits: { mode: "leaderless" } },
+  },
 } as const satisfies Record<string, { readonly quick: Job; readonly long: Job }>
 
 /** How to see each failure again. */

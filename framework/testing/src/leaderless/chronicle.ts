@@ -7,8 +7,14 @@ import { type Deed, isAccount } from "../multi-master/deeds.ts"
 /** Every run of a command, whether it came to count or not. Its dot and stamp follow from what it saw and from its replica's clock: no row is read for them. */
 export class Chronicle {
   readonly deeds = new Map<string, Deed>()
+  /** What its own coordinator has built on, and so may have folded. */
+  readonly foldable = new VersionVector()
 
-  add(execution: Execution, { outcomes }: Executed, wallMs: number): void {
+  add(
+    execution: Execution,
+    { outcomes }: Executed,
+    { wallMs, wasRobbed }: { readonly wallMs: number; readonly wasRobbed: boolean },
+  ): void {
     if (execution.writer === undefined) return
     const writer = execution.writer as Writer // the coordinator's
     const accounts = decodeOutcomes(outcomes, execution.commands.length).flatMap((outcome) =>
@@ -22,6 +28,7 @@ export class Chronicle {
         if (compareStamps(next, stamp) > 0) stamp = next
         after.raise(cause.dot)
       }
+      this.foldable.raise({ writer, seq: after.last(writer) })
       const dot = { writer, seq: after.last(writer) + 1 }
       for (const [index, account] of ofActor.entries())
         this.deeds.set(account.deed, {
@@ -31,7 +38,7 @@ export class Chronicle {
           after,
           stamp,
           index,
-          isAfterLoss: false,
+          isAfterLoss: wasRobbed && account.act === "forget", // assignments are never folded here
         })
     }
   }

@@ -5,8 +5,8 @@ import { MEMBERSHIP_CHANGES, type MembershipChange, type ScenarioLimits } from "
 import type { LeaderlessScenario, Quorums } from "./scenario.ts"
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
-/** Few worlds last so long that a silent replica counts as gone: they cost ten times as much. */
-const DURATIONS_MS_MAX = { usual: 12_000, long: 110_000 }
+/** In dense worlds calls meet. Few last so long that a silent replica counts as gone: they cost ten times as much. */
+const DURATIONS_MS_MAX = { dense: 3000, usual: 12_000, long: 110_000 }
 
 /** Draws a run of the leaderless mode: the callers and faults of a multi-master world, in less time, with quorums and an operator. */
 export function drawLeaderless(seed: number, limits: ScenarioLimits): LeaderlessScenario {
@@ -14,7 +14,10 @@ export function drawLeaderless(seed: number, limits: ScenarioLimits): Leaderless
   const world = drawMultiMaster(seed, limits)
   const quorums = drawQuorums(random, limits.rules)
   const replicas = quorums.n + random.pick(quorums.n < 5 ? [0, 0, 1, 2] : [0, 1])
-  const durationMs = Math.min(world.durationMs, DURATIONS_MS_MAX[random.chance(0.1) ? "long" : "usual"])
+  const durationMs = Math.min(
+    world.durationMs,
+    DURATIONS_MS_MAX[random.chance(0.1) ? "long" : random.pick(["dense", "usual", "usual"] as const)],
+  )
   const changes = random.chance(0.5) ? drawChanges(random, durationMs) : []
   const spares = changes.length > 0 ? random.integer(1, 2) : 0
   const targets = random.shuffle(Array.from({ length: replicas + spares }, (_, i) => i))
@@ -38,10 +41,14 @@ export function drawLeaderless(seed: number, limits: ScenarioLimits): Leaderless
     durationMs,
     events: [
       ...world.events.map(fitted).filter(() => random.chance(share)),
+      ...(random.chance(0.5)
+        ? [{ kind: "client-links", atMs: 0, durationMs, target: 0, amount: random.real() }]
+        : []),
       ...moments.flatMap((atMs) => drawAmbush(random, atMs, targets)),
     ]
       .filter(({ atMs }) => atMs < durationMs)
       .toSorted((a, b) => a.atMs - b.atMs),
+    deadlineMs: random.pick([1000, world.deadlineMs, world.deadlineMs]),
     spares,
     sparesFromMs: random.pick([0, 0, random.real() * durationMs]),
     changes,

@@ -2,6 +2,7 @@ import { encode } from "@lockstep/core"
 import { brokenInvariants, countCalls, Findings, refused } from "../findings.ts"
 import type { Judgement } from "../judgement.ts"
 import type { Verdict } from "../linearizability.ts"
+import { readingsOf } from "../multi-master/amnesia.ts"
 import type { Model, View } from "../multi-master/deeds.ts"
 import { CALLS_AFTER_HEALING } from "../tail.ts"
 import { converge } from "./convergence.ts"
@@ -80,10 +81,11 @@ function judgeDeeds(
     "an actor is what its commands have made of it",
     views.flatMap(({ who, saw, value }) => {
       if (value === undefined) return []
-      const wanted = model(chronicle.named(saw))
-      return encode(wanted).equals(encode(value))
+      const deeds = chronicle.named(saw)
+      const isSo = (reading: typeof deeds): boolean => encode(model(reading)).equals(encode(value))
+      return isSo(deeds) || [...readingsOf(deeds, chronicle.foldable)].some(isSo)
         ? []
-        : `${who}: it is ${JSON.stringify(value)}, and should be ${JSON.stringify(wanted)}`
+        : `${who}: it is ${JSON.stringify(value)}, and should be ${JSON.stringify(model(deeds))}`
     }),
   )
   findings.found(

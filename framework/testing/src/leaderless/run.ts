@@ -13,6 +13,7 @@ import { watchedBuild } from "../workload.ts"
 import type { World } from "../world.ts"
 import { Attempts } from "./attempts.ts"
 import { Chronicle } from "./chronicle.ts"
+import { cutLinks } from "./links.ts"
 import { Losses } from "./losses.ts"
 import { Operator } from "./operator.ts"
 import { type LeaderlessScenario, promisesOf } from "./scenario.ts"
@@ -91,7 +92,7 @@ export class LeaderlessRun implements ModeRun {
       step: (protocol, input, now) => {
         const execution = input._tag === "Executed" ? running.get(input.executed.token) : undefined
         const outputs = clocked.step(
-          execution === undefined ? protocol : this.#chronicled(protocol, execution),
+          execution === undefined ? protocol : this.#chronicled(protocol, execution, index),
           input,
           now,
         )
@@ -106,7 +107,8 @@ export class LeaderlessRun implements ModeRun {
   }
 
   strike(fault: Fault, happen: Happen): void {
-    if (fault.kind === "links") return happen(fault, (end) => end(this.#cutLinks(fault)))
+    if (fault.kind === "links" || fault.kind === "client-links")
+      return happen(fault, (end) => end(cutLinks(this.world, fault)))
     if (fault.kind === "disk-lost" || fault.kind === "disk-rotten") this.losses.robs(fault.target)
     this.#multiMaster.strike(fault, happen)
   }
@@ -125,19 +127,6 @@ export class LeaderlessRun implements ModeRun {
     this.#multiMaster.heal()
   }
 
-  /** Some replicas do not hear some others, while callers reach all. Yields what mends that. */
-  #cutLinks({ atMs, amount }: Fault): () => void {
-    const { replicas, network } = this.world
-    const random = new Random(`links ${atMs}`)
-    const links = replicas
-      .flatMap((from) => replicas.map((to) => [from.replica, to.replica] as const))
-      .filter(() => random.chance(0.1 + amount / 3))
-    for (const link of links) network.cut(...link)
-    return () => {
-      for (const link of links) network.mend(...link)
-    }
-  }
-
   #build(): ReadonlyMap<string, ActorDefinition> {
     const { actorClass, invariants } = this.world.workload
     return watchedBuild(defineAll([actorClass]), (actor, member) => {
@@ -147,13 +136,17 @@ export class LeaderlessRun implements ModeRun {
   }
 
   /** The protocol, for the step in which it is told what this execution came to. */
-  #chronicled(protocol: ReplicaProtocol, execution: Execution): ReplicaProtocol {
+  #chronicled(protocol: ReplicaProtocol, execution: Execution, replica: number): ReplicaProtocol {
     return {
       get status() {
         return protocol.status
       },
       step: (input, now) => {
-        if (input._tag === "Executed") this.chronicle.add(execution, input.executed, now?.wallMs ?? 0)
+        if (input._tag === "Executed")
+          this.chronicle.add(execution, input.executed, {
+            wallMs: now?.wallMs ?? 0,
+            wasRobbed: this.losses.wasRobbed(replica),
+          })
         return protocol.step(input, now)
       },
     }
