@@ -41,7 +41,7 @@ export default defineConfig({
           name: "real",
           include: [
             ...ALONE,
-            "framework/{lockstep,nats,runtime}/test/**/*.test.ts",
+            "framework/{cli,lockstep,nats,runtime}/test/**/*.test.ts",
             "{services,samples}/*/test/**/*.test.ts",
             "test/**/*.test.ts",
           ],

@@ -15,6 +15,7 @@ compile()
 rmSync(dist, { recursive: true, force: true })
 writeLicences(await bundle())
 writeDeclarations()
+await writeManifestSchema()
 separateScratch()
 
 interface Manifest {
@@ -33,7 +34,7 @@ function separateScratch(): void {
 
 function compile(): void {
   const compiler = join(root, "node_modules/typescript/bin/tsc")
-  const { status } = spawnSync(process.execPath, [compiler, "-b", "framework/lockstep", "services/replica"], {
+  const { status } = spawnSync(process.execPath, [compiler, "-b", "framework/cli", "services/replica"], {
     cwd: root,
     stdio: "inherit",
   })
@@ -48,6 +49,7 @@ async function bundle(): Promise<ReadonlyArray<OutputChunk>> {
     input: {
       ...Object.fromEntries(doors.map((door) => [door, `framework/lockstep/src/${door}.ts`])),
       main: "services/replica/src/main.ts",
+      cli: "framework/cli/src/main.ts",
     },
     platform: "node",
     resolve: { conditionNames: ["@lockstep/source", "node", "import", "default"] },
@@ -74,7 +76,7 @@ async function bundle(): Promise<ReadonlyArray<OutputChunk>> {
 
 /** A chunk for each workspace; what has one door only stays there. */
 function workspaceOf(id: string): string | undefined {
-  return /\/framework\/(?!lockstep\/)([^/]+)\/src\//.exec(id)?.[1]
+  return /\/framework\/(?!lockstep\/|cli\/)([^/]+)\/src\//.exec(id)?.[1]
 }
 
 /** What users have of their own. The replica program brings its share of Effect along: nobody else needs it, and all of it is large. */
@@ -86,7 +88,10 @@ function isExternal(id: string, importer: string | undefined): boolean {
 
 /** What tsc has made, with paths in place of the workspaces' names, so that declaration maps lead to the sources in the package. */
 function writeDeclarations(): void {
-  for (const path of globSync("framework/*/dist/**/*.d.{ts,mts}", { cwd: root })) {
+  for (const path of globSync("framework/*/dist/**/*.d.{ts,mts}", {
+    cwd: root,
+    exclude: ["framework/cli/**"],
+  })) {
     const [, workspace = "", file = ""] = /^framework\/([^/]+)\/dist\/(.+)$/.exec(path) ?? []
     const target = join(dist, "types", workspace, file)
     const toTypes = relative(dirname(target), join(dist, "types"))
@@ -99,6 +104,11 @@ function writeDeclarations(): void {
     writeFileSync(target, text)
     writeFileSync(`${target}.map`, JSON.stringify({ ...map, sources }))
   }
+}
+
+async function writeManifestSchema(): Promise<void> {
+  const { jsonSchema } = await import("../../framework/cli/src/manifest/schema.ts")
+  writeFileSync(join(dist, "manifest.schema.json"), `${JSON.stringify(jsonSchema(), undefined, 2)}\n`)
 }
 
 function writeLicences(chunks: ReadonlyArray<OutputChunk>): void {

@@ -8,7 +8,7 @@ export function textOf(bytes: Uint8Array): string | undefined {
   }
 }
 
-/** JSON begins with a character of ASCII, which is a zero and another byte in UTF-16. */
+/** A file of settings begins with a character of ASCII, which is a zero and another byte in UTF-16. */
 function encodingOf([first, second]: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
   if ((first === 0xff && second === 0xfe) || second === 0) return "utf-16le"
   return (first === 0xfe && second === 0xff) || first === 0 ? "utf-16be" : "utf-8"

@@ -1,0 +1,133 @@
+import { readFileSync, statSync } from "node:fs"
+import { dirname, resolve } from "node:path"
+import { textOf } from "@lockstep/replica-service/text"
+import { type Document, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument } from "yaml"
+import type * as z from "zod"
+import { Failure, reasonOf } from "../failure.ts"
+import { isLoopback, type Manifest } from "./manifest.ts"
+import { jsonSchema, ManifestSchema } from "./schema.ts"
+
+const BYTES_MAX = 256 * 1024
+
+/** Reads a manifest as people write it. Throws a Failure that tells each mistake with its line and column. */
+export function readManifest(file: string): Manifest {
+  const lineCounter = new LineCounter()
+  const document = parseDocument(textIn(file), { schema: "failsafe", lineCounter, prettyErrors: false })
+  const at = (offset = 0): string => {
+    const { line, col } = lineCounter.linePos(offset)
+    return `${file}:${line}:${col}`
+  }
+  refuse(document.errors.slice(0, 1).map(({ pos, message }) => `${at(pos[0])}: ${message}`))
+  refuse(
+    [...respell(document.contents, jsonSchema())].map(([offset, problem]) => `${at(offset)}: ${problem}`),
+  )
+  const placeOf: Manifest["placeOf"] = (...path) => at(offsetOf(document, path))
+  const { data, error } = ManifestSchema.safeParse(valueOf(document, file), { error: inWords })
+  if (error !== undefined)
+    throw wrong(
+      error.issues.map(
+        ({ path, message }) => `${placeOf(...path)}: ${path.join(".") || "the manifest"} ${message}`,
+      ),
+    )
+  const manifest = { ...data, folder: dirname(resolve(file)), placeOf }
+  refuse([...contradictions(manifest)])
+  return manifest
+}
+
+/** Throws where there is any. */
+export function refuse(mistakes: ReadonlyArray<string>): void {
+  if (mistakes.length > 0) throw wrong(mistakes)
+}
+
+function wrong(mistakes: ReadonlyArray<string>): Failure {
+  const message = ["the manifest is refused, and nothing was changed.", ...mistakes].join("\n  ")
+  return new Failure("usage", message, "correct it, and run the same command again")
+}
+
+function textIn(file: string): string {
+  const found = statSync(file, { throwIfNoEntry: false })
+  if (found?.isFile() !== true)
+    throw new Failure(
+      "usage",
+      `there is no manifest ${file}.`,
+      "write one (docs/guides/deploy.md), or name yours with --manifest",
+    )
+  if (found.size > BYTES_MAX) throw wrong([`${file}: it has ${found.size} bytes, and may have ${BYTES_MAX}`])
+  const text = textOf(readFileSync(file))
+  if (text === undefined) throw wrong([`${file}: its encoding is neither UTF-8 nor UTF-16: save it as UTF-8`])
+  return text.replaceAll(/\r\n?/g, "\n").replaceAll("\u00A0", " ")
+}
+
+function valueOf(document: Document, file: string): unknown {
+  try {
+    return document.toJS()
+  } catch (cause) {
+    throw wrong([`${file}: ${reasonOf(cause)}`]) // an alias of nothing, or too many
+  }
+}
+
+/** Gives `max_bytes` and `MaxBytes` the spelling of the schema. Yields keys that it does not have. */
+function* respell(
+  node: unknown,
+  schema: unknown,
+): Generator<readonly [offset: number | undefined, problem: string]> {
+  const { properties, items } = (schema ?? {}) as z.core.JSONSchema.BaseSchema // a part of ours
+  if (isSeq(node)) for (const item of node.items) yield* respell(item, items)
+  if (!isMap(node) || properties === undefined) return
+  const [names, seen] = [Object.keys(properties), new Set<string>()]
+  for (const { key, value } of node.items) {
+    if (!isScalar(key)) continue
+    const written = String(key.value)
+    const name = names.find((known) => known.toLowerCase() === written.toLowerCase().replaceAll(/[-_ ]/g, ""))
+    if (name === undefined)
+      yield [key.range?.[0], `there is no setting ${JSON.stringify(written)} here, only ${names.join(", ")}`]
+    else if (seen.has(name)) yield [key.range?.[0], `${name} stands here twice`]
+    else {
+      seen.add((key.value = name))
+      yield* respell(value, properties[name])
+    }
+  }
+}
+
+function offsetOf(document: Document, path: ReadonlyArray<PropertyKey>): number | undefined {
+  const node = document.getIn(path, true)
+  if (isNode(node)) return node.range?.[0]
+  return path.length === 0 ? 0 : offsetOf(document, path.slice(0, -1))
+}
+
+function inWords(issue: z.core.$ZodRawIssue): string | undefined {
+  if (issue.code !== "invalid_type") return undefined
+  if (issue.input === undefined) return "is missing"
+  if (issue.expected === "array") return "must be a list, such as [a, b]"
+  return issue.expected === "object"
+    ? "must be a map of settings, such as { name: value }"
+    : "must be one value"
+}
+
+/** What is wrong whatever the classes are. */
+function* contradictions({ log, replicas, callers, tls, placeOf }: Manifest): Generator<string> {
+  const { servers, copies } = log
+  const addresses = [
+    ...servers.flatMap(({ host, port, routePort }) => [`${host} port ${port}`, `${host} port ${routePort}`]),
+    ...replicas.flatMap(({ host, healthPort }) =>
+      healthPort === undefined ? [] : `${host} port ${healthPort}`,
+    ),
+  ]
+  for (const name of repeated(servers.map((one) => one.name)))
+    yield `${placeOf("log", "servers")}: two servers are called ${name}`
+  for (const name of repeated(replicas.map((one) => one.name)))
+    yield `${placeOf("replicas")}: two replicas are called ${name}`
+  for (const name of repeated(callers)) yield `${placeOf("callers")}: two callers are called ${name}`
+  for (const address of repeated(addresses))
+    yield `${placeOf("log", "servers")}: ${address} is used twice: give each its own port, routePort or healthPort`
+  if (copies > servers.length)
+    yield `${placeOf("log", "copies")}: ${copies} copies need as many servers, and there are ${servers.length}`
+  const open = servers.findIndex(({ host }) => !isLoopback(host))
+  if (tls === undefined && open >= 0)
+    yield `${placeOf("log", "servers", open, "host")}: a server off loopback needs TLS: add tls: { ca: ca.pem }`
+}
+
+/** Some file systems tell no letter case apart. */
+function repeated(names: ReadonlyArray<string>): ReadonlySet<string> {
+  return new Set(names.map((name) => name.toLowerCase()).filter((name, i, all) => all.indexOf(name) < i))
+}

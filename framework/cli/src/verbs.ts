@@ -1,0 +1,2 @@
+/** In the order in which they are needed. Each has a folder, whose `command.ts` says how it is called. */
+export const VERBS = [] as const

@@ -1,0 +1,107 @@
+import { Query, Replicated, stateMachine } from "lockstep"
+import { describe, expect, it } from "vitest"
+import { loadClasses, weaknesses } from "../src/manifest/classes.ts"
+import { readManifest } from "../src/manifest/read.ts"
+import { jsonSchema } from "../src/manifest/schema.ts"
+import { Project } from "./program.ts"
+
+const CLEAN = `group: bank
+actors: dist/actors.js
+partitions: 4
+log:
+  copies: 3
+  maxBytes: 50GiB
+  servers:
+    - { name: n0, host: n0.example, zone: a }
+    - { name: n1, host: n1.example, zone: b }
+    - { name: n2, host: n2.example, zone: no }
+replicas:
+  - { name: r0, host: n0.example, zone: a }
+  - { name: r1, host: n1.example, zone: b }
+  - { name: r2, host: n2.example, zone: no }
+callers: [shop, backoffice]
+tls: { ca: ca.pem }
+`
+
+function read(text: string | Uint8Array) {
+  using project = new Project({ "lockstep.yaml": text })
+  return readManifest(project.path("lockstep.yaml"))
+}
+
+describe("a manifest", () => {
+  it("says what runs", () => {
+    const { partitions, log } = read(CLEAN)
+    expect([partitions, log.maxBytes]).toEqual([4, 50 * 2 ** 30])
+    expect(log.servers[2]).toEqual({
+      name: "n2",
+      host: "n2.example",
+      zone: "no",
+      port: 4222,
+      routePort: 6222,
+    })
+  })
+
+  it.each(
+    Object.entries({
+      "a byte-order mark and CRLF": `\uFEFF${CLEAN.replaceAll("\n", "\r\n")}`,
+      "UTF-16": Buffer.from(`\uFEFF${CLEAN}`, "utf16le"),
+      "other letter case": CLEAN.replace("maxBytes", "MAX_BYTES").replaceAll("host: n", "Host: N"),
+      "a tab after a colon": CLEAN.replace(": 4", ":\t4"),
+      "a quoted number": CLEAN.replace("4", '"4"'),
+      "50G": CLEAN.replace("50GiB", "50G"),
+      "50 gb": CLEAN.replace("50GiB", "50 gb"),
+    }),
+  )("says the same with %s", (_, text) => {
+    expect(read(text)).toEqual({ ...read(CLEAN), folder: expect.any(String), placeOf: expect.any(Function) })
+  })
+
+  it.each([
+    ["  copies", "\tcopies", "5:1: Tabs are not allowed"],
+    ["partitions: 4", "partitions: yes", "3:13: partitions must be a whole number"],
+    ["{ ca: ca.pem }", "yes", "16:6: tls must be a map"],
+    ["50GiB", "50", "6:13: log.maxBytes must be a size"],
+    ["copies", "copys", '5:3: there is no setting "copys" here, only copies'],
+    ["partitions: 4", "Group: b", "3:1: group stands here twice"],
+    ["name: r1, ", "", "13:5: replicas.1.name is missing"],
+    ["name: r1", "name: R0", "12:3: two replicas are called r0"],
+    ["n1.example", "n0.example", "8:5: n0.example port 4222 is used twice"],
+    ["copies: 3", "copies: 5", "5:11: 5 copies need as many servers"],
+    ["tls: { ca: ca.pem }", "", "8:25: a server off loopback needs TLS"],
+  ])("is refused with line and column where %j is %j", (right, wrong, told) => {
+    expect(() => read(CLEAN.replace(right, wrong))).toThrow(`lockstep.yaml:${told}`)
+  })
+
+  it("is refused in a legacy code page, and without its module", async () => {
+    expect(() => read(Buffer.from(`${CLEAN}data: /bücher`, "latin1"))).toThrow("save it as UTF-8")
+    await expect(loadClasses(read(CLEAN))).rejects.toThrow("2:9: dist/actors.js cannot be loaded")
+  })
+
+  it("has a JSON Schema", () => {
+    expect(jsonSchema()).toMatchObject({
+      required: ["group", "actors", "log", "replicas"],
+      properties: { partitions: { type: "integer" } },
+    })
+  })
+})
+
+const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
+
+@Replicated({ name: "Account", version: 1, mode })
+class Account {
+  @Query()
+  balance(): number {
+    return 0
+  }
+}
+
+describe("what a class promises", () => {
+  it.each([
+    ["", "", []],
+    [/ {2}- \{ name: r2.*\n/, "", ["Account needs 3 replicas, and there are 2"]],
+    [/zone: b/g, "zone: A", ["zone a holds 2 replicas", "zone a may hold 2 of the log's 3 copies"]],
+    ["copies: 3", "copies: 1", ["a log with 1 of 3 copies"]],
+  ])("is held against a manifest in which %s is %j", (right, wrong, told) => {
+    const found = weaknesses(read(CLEAN.replace(right, wrong)), { actors: [Account], mode })
+    expect(found).toEqual(told.map((text) => expect.stringContaining(text)))
+  })
+})

@@ -1,0 +1,45 @@
+import { spawn } from "node:child_process"
+import { once } from "node:events"
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { dirname, join } from "node:path"
+
+export const PROGRAM = join(import.meta.dirname, "../dist/main.js")
+
+/** A user's folder, in which `lockstep` is this clone as it was built last. */
+export class Project implements Disposable {
+  readonly folder = mkdtempSync(join(tmpdir(), "lockstep-project-"))
+
+  constructor(files: Record<string, string | Uint8Array> = {}) {
+    symlinkSync(join(import.meta.dirname, "../../../node_modules"), this.path("node_modules"))
+    for (const [name, text] of Object.entries({ "package.json": '{ "type": "module" }', ...files }))
+      this.write(name, text)
+  }
+
+  path(name: string): string {
+    return join(this.folder, name)
+  }
+
+  write(name: string, text: string | Uint8Array): void {
+    mkdirSync(dirname(this.path(name)), { recursive: true })
+    writeFileSync(this.path(name), text)
+  }
+
+  /** `lockstep …` as a process. `output` grows while it runs. */
+  start(...args: ReadonlyArray<string>) {
+    const child = spawn(process.execPath, [PROGRAM, ...args], { cwd: this.folder })
+    const output = { stdout: "", stderr: "" }
+    for (const name of ["stdout", "stderr"] as const)
+      child[name].setEncoding("utf8").on("data", (text) => (output[name] += text))
+    const ended = once(child, "close").then(() => ({ code: child.exitCode, ...output }))
+    return { child, output, ended, [Symbol.dispose]: () => void child.kill("SIGKILL") }
+  }
+
+  run(...args: ReadonlyArray<string>) {
+    return this.start(...args).ended
+  }
+
+  [Symbol.dispose](): void {
+    rmSync(this.folder, { recursive: true, force: true })
+  }
+}
