@@ -1,6 +1,6 @@
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { openConnection, startServer, stateRoster } from "@lockstep/nats"
-import { changeMembership, MoveRefused } from "lockstep"
+import { changeMembership, crdt, leaderless, MoveRefused, Query, Replicated } from "lockstep"
 import { describe, expect, it } from "vitest"
 import { KnownGroup } from "../../framework/runtime/src/known-group.ts"
 import { HostGroup } from "../groups/hosts.ts"
@@ -68,6 +68,25 @@ describe("a roster with which actors move", { timeout: 120_000 }, () => {
     await expect(refused).rejects.toThrow(MoveRefused)
     await expect(refused).rejects.toMatchObject({ missing: ["r0", "r1", "a"] })
     expect(group.host("r2").status[0]?.roster.epoch).toBe(1)
+  })
+
+  it("may leave out a dead voter where every write needs all owners", async () => {
+    const mode = leaderless({ n: 3, r: 1, w: 3, conflicts: crdt() })
+    @Replicated({ name: "test/Everywhere", version: 1, mode })
+    class Everywhere {
+      @Query()
+      ping(): void {}
+    }
+    await using group = await HostGroup.start([Everywhere])
+    await group.startAll(["a"])
+    await group.stop("r2")
+    const changed = changeMembership({
+      servers: group.server.url,
+      mode,
+      voters: ["r0", "r1", "a"],
+      deadlineMs: 1,
+    })
+    await expect(changed).rejects.toThrow("the membership was changed") // the dead one is waited for, for a minute
   })
 
   it("is completed where an operator left it, and no other follows before that", async () => {

@@ -292,7 +292,7 @@ export class Executor {
 }
 
 const NO_KEYS =
-  "replicas of this mode do not ask each other, so an idempotency key cannot be used: leave it out"
+  "replicas of this mode may execute at the same time, so an idempotency key cannot be used: leave it out"
 
 /** An actor in memory. */
 interface Kept {

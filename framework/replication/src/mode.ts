@@ -68,6 +68,8 @@ export interface ReplicationMode extends Mode {
 export interface Moves {
   /** So many voters may be silent meanwhile. */
   readonly silentMax: number
+  /** And so many when one begins, if those beyond that are removed by it. */
+  readonly silentWithRemovedMax: number
   /** What a replica says of itself in a message to all its peers, at least once a second; undefined for any other message. */
   reportIn(bytes: Uint8Array): MoveReport | undefined
 }

@@ -50,14 +50,14 @@ const UNHEARD = "is not heard of"
 /** An operator's view of a partition whose actors move with the roster. It listens as long as the connection is open. */
 export class Move {
   readonly #partition: Partition
-  readonly #silentMax: number
+  readonly #moves: Moves
   readonly #heard = new Map<string, { readonly report: MoveReport; readonly atMs: number }>()
   /** An operator who was paused has not listened meanwhile. */
   #listenedMs = 0
 
   constructor(connection: Connection, { group, partition }: Log, moves: Moves) {
     this.#partition = partition
-    this.#silentMax = moves.silentMax
+    this.#moves = moves
     connection.subscribe(peersSubject(group, partition), (subject, bytes) => {
       const report = moves.reportIn(bytes)
       if (report !== undefined) this.#heard.set(peer(subject), { report, atMs: this.#listenedMs })
@@ -67,7 +67,7 @@ export class Move {
   /** A roster remembers one epoch before it, so the last move must be complete. Rejects with MoveRefused. */
   async mayBegin(current: Roster, voters: ReadonlyArray<ReplicaId>): Promise<void> {
     const obstacles = await this.#outwait(REPORTS_MS, () => {
-      const found = this.#unfilled(current)
+      const found = this.#unfilled(current, voters)
       for (const replica of voters.filter((voter) => !current.voters.includes(voter))) {
         const report = this.#reportOf(replica)
         if (report?.isReady !== true) found.set(replica, report === undefined ? UNHEARD : "is catching up")
@@ -96,9 +96,11 @@ export class Move {
   }
 
   /** The voters that are not known to hold their actors, but for as many silent ones as may be. */
-  #unfilled({ epoch, voters }: Roster): Map<ReplicaId, string> {
+  #unfilled({ epoch, voters }: Roster, next = voters): Map<ReplicaId, string> {
     const silent = voters.filter(this.#isSilent)
-    const excused = silent.length <= this.#silentMax ? silent : []
+    const staying = silent.filter((voter) => next.includes(voter))
+    const { silentMax, silentWithRemovedMax } = this.#moves
+    const excused = staying.length <= silentMax && silent.length <= silentWithRemovedMax ? silent : []
     const found = new Map<ReplicaId, string>()
     for (const replica of voters.filter((voter) => !excused.includes(voter))) {
       const report = this.#reportOf(replica)

@@ -5,9 +5,11 @@ import { Message } from "./message.ts"
 import type { Rules } from "./rules.ts"
 
 /** An operator follows a move by the heartbeats of replicas. */
-export function movesOf({ n, w }: Rules): Moves {
+export function movesOf({ n, r, w }: Rules): Moves {
   return {
     silentMax: n - w,
+    // all ranges of a removed one move, and are fetched from more former owners than this
+    silentWithRemovedMax: n - Math.min(r, w),
     reportIn(bytes) {
       try {
         const message = decode(Message, bytes)
