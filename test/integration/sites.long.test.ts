@@ -15,6 +15,8 @@ const KILLS = [
 ]
 /** Of each guest in one book. All sites sign the same books, and none grows with the length of the test. */
 const SIGNATURES_PER_BOOK = 20
+/** Between two calls of a guest. One that is in doubt can be retried only until its client has sent 1,024 more. */
+const PAUSE_MS = 100
 
 /** A call whose replica was up from its beginning to its answer. */
 interface Timed {
@@ -57,7 +59,7 @@ class Guest {
   }
 
   async #stay(left: AbortSignal): Promise<void> {
-    for (let isFirst = true; !left.aborted; isFirst = false, await sleep(10)) {
+    for (let isFirst = true; !left.aborted; isFirst = false, await sleep(PAUSE_MS)) {
       const startMs = performance.now()
       await this.#sign()
       if (!left.aborted) this.timed.push({ startMs, ms: performance.now() - startMs, isFirst })
@@ -114,8 +116,10 @@ it("takes writes at every site for a minute in which none reaches another and re
     await replica.start()
     await guest?.arrive()
   }
+  sites.cut() // on one machine any replica may answer first: so each guest finds its own
   await Promise.all(guests.map((guest) => guest.arrive()))
-  await sleep(1000)
+  sites.join()
+  await Promise.all(clients.map((client) => client.converged({ deadlineMs: 60_000 })))
 
   sites.cut()
   const cutAtMs = performance.now()
