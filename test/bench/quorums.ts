@@ -16,18 +16,27 @@ const BLIND = "(3,2,2), r: 1"
 const WRITTEN_BACK = "(3,2,2), linearizable"
 const FIVE = "(3,2,2) on five"
 
-/** Each group, and how it is called, by the names of the rows. */
-const GROUPS: ReadonlyArray<{ quorums: string; replicas: number; ways: Record<string, ActorOptions> }> = [
-  { quorums: "", replicas: 3, ways: { [PRIMARY]: {} } },
-  { quorums: "3,1,1", replicas: 3, ways: { "(3,1,1)": {} } },
-  {
-    quorums: "3,2,2",
-    replicas: 3,
-    ways: { [MAJORITY]: {}, [BLIND]: { r: 1 }, [WRITTEN_BACK]: { reads: "linearizable" } },
-  },
-  { quorums: "3,1,3", replicas: 3, ways: { "(3,1,3)": {} } },
-  { quorums: "3,2,2", replicas: 5, ways: { [FIVE]: {} } },
-  { quorums: "5,3,3", replicas: 5, ways: { "(5,3,3)": {} } },
+/** A group, and how it is called, by the names of the rows. */
+interface Entrant {
+  readonly quorums: string
+  readonly replicas: number
+  readonly ways: Readonly<Record<string, ActorOptions>>
+}
+
+/** The groups of one heat take turns. All at once would be 22 processes, each of which cools down while it waits. */
+const HEATS: ReadonlyArray<ReadonlyArray<Entrant>> = [
+  [
+    { quorums: "", replicas: 3, ways: { [PRIMARY]: {} } },
+    {
+      quorums: "3,2,2",
+      replicas: 3,
+      ways: { [MAJORITY]: {}, [BLIND]: { r: 1 }, [WRITTEN_BACK]: { reads: "linearizable" } },
+    },
+  ],
+  [{ quorums: "3,2,2", replicas: 5, ways: { [FIVE]: {} } }],
+  [{ quorums: "3,1,1", replicas: 3, ways: { "(3,1,1)": {} } }],
+  [{ quorums: "3,1,3", replicas: 3, ways: { "(3,1,3)": {} } }],
+  [{ quorums: "5,3,3", replicas: 5, ways: { "(5,3,3)": {} } }],
 ]
 
 const COLUMNS: Table["columns"] = [
@@ -41,10 +50,32 @@ const COLUMNS: Table["columns"] = [
 
 /** Read and write quorums (n,r,w), beside a synchronous primary. */
 export async function measureQuorums(scale: Scale): Promise<Table> {
-  const [rounds, forMs, calls] = scale === "quick" ? [1, 200, 8000] : [5, 500, 40_000]
+  const [rounds, forMs, calls] = scale === "quick" ? [1, 200, 8000] : [3, 500, 80_000]
+  const rows: Array<Row> = []
+  for (const heat of HEATS) rows.push(...(await run(heat, { rounds, forMs, calls })))
+  return {
+    title: "Quorums (n,r,w)",
+    settings: {
+      rounds,
+      calls: `to ${count(KEYS.length)} registers: p50 of one caller, calls a second of one caller for each`,
+      "CPU/write": "of the busiest replica: with a core for each replica, that bounds writes a second",
+    },
+    columns: COLUMNS,
+    rows,
+    notes: [
+      "Medians of rounds (spread). Each read returned what had been written last.",
+      ...comparisons(rows),
+    ],
+  }
+}
+
+async function run(
+  heat: ReadonlyArray<Entrant>,
+  { rounds, forMs, calls }: Readonly<Record<"rounds" | "forMs" | "calls", number>>,
+): Promise<ReadonlyArray<Row>> {
   await using stack = new AsyncDisposableStack()
   const subjects: Array<Subject> = []
-  for (const { quorums, replicas, ways } of GROUPS) {
+  for (const { quorums, replicas, ways } of heat) {
     const env = { [QUORUMS_VARIABLE]: quorums }
     const group = stack.use(
       await BenchGroup.start({ module: "quorum-register.ts", checkpointEveryBatches: 1000, replicas, env }),
@@ -61,24 +92,10 @@ export async function measureQuorums(scale: Scale): Promise<Table> {
       )
   }
   const measured = subjects.map(() => Array<Figures>())
-  for (const subject of subjects) await subject.measure(4 * forMs, calls) // for the compiler
+  for (const subject of subjects) await subject.measure(2 * forMs, 3 * calls) // for the compiler
   for (let round = 0; round < rounds; round++)
     for (const [i, subject] of subjects.entries()) measured[i]?.push(await subject.measure(forMs, calls))
-  const rows = subjects.map(({ name }, i) => rowOf(name, measured[i] ?? []))
-  return {
-    title: "Quorums (n,r,w)",
-    settings: {
-      rounds,
-      calls: `to ${count(KEYS.length)} registers: p50 of one caller, calls a second of one caller for each`,
-      "CPU/write": "of the busiest replica: with a core for each replica, that bounds writes a second",
-    },
-    columns: COLUMNS,
-    rows,
-    notes: [
-      "Medians of rounds (spread). Each read returned what had been written last.",
-      ...comparisons(rows),
-    ],
-  }
+  return subjects.map(({ name }, i) => rowOf(name, measured[i] ?? []))
 }
 
 type Figures = Readonly<Record<"writeMs" | "writes" | "busiestUs" | "readMs" | "reads", number>>
@@ -104,7 +121,7 @@ class Subject {
     await sleep(200) // owners that nobody waits for do their work, too
     const busiestMs = Math.max(...this.#cpuMs().map((ms, i) => ms - (before[i] ?? 0)))
     const { p50Ms: readMs } = await callFor({ forMs, open: 1 }, (i) => this.#read(i % KEYS.length))
-    const reads = await this.#perSecond(calls, (key) => this.#read(key))
+    const reads = await this.#perSecond(calls / 2, (key) => this.#read(key))
     return { writeMs, writes, busiestUs: (1000 * busiestMs) / calls, readMs, reads }
   }
 
