@@ -56,6 +56,8 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
    * each machine bundles the code itself, and where a class reads a configuration while it is loaded.
    */
   readonly build?: string
+  /** The default of `drain`'s `deadlineMs`, which operators can read. Default: 10 000. */
+  readonly drainMs?: number
   /** Spans of commands name the actor's key. Default: false, because a key may be personal data. */
   readonly traceKeys?: boolean
   /** What it throws is an uncaught exception of the process, and does not stop the replica. */

@@ -24,6 +24,7 @@ import { actorBytesFor } from "./room.ts"
 import { RosterWatch } from "./roster-watch.ts"
 import { ReplicaHost } from "./replica-host.ts"
 import type { StartedReplica } from "./replica-parts.ts"
+import { answerSurveys, type ReplicaReport, reportOf } from "./replica-report.ts"
 import { checkMarginEntries } from "./truncate.ts"
 import type { TimeAhead } from "./time-ahead.ts"
 import { admitTelemetry } from "./telemetry/in-commands.ts"
@@ -46,6 +47,8 @@ export interface Host extends AsyncDisposable {
   readonly live: boolean
   /** It has executed all that was in the log when it started. */
   readonly caughtUp: boolean
+  /** What it tells operators of itself, fit for JSON. */
+  report(): ReplicaReport
   /**
    * Asks that another replica become the primary: of one partition, or of all. Does nothing where this replica is not the primary itself. What comes of
    * it is in `status`, and an event.
@@ -91,7 +94,7 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
   const connection = await openReplicaConnection(options, replica, onEvent)
   let watch: LogWatch | undefined
   let rosters: RosterWatch | undefined
-  const drain: Host["drain"] = async ({ deadlineMs = CLIENT_LIMITS.deadlineMs } = {}) => {
+  const drain: Host["drain"] = async ({ deadlineMs = options.drainMs ?? CLIENT_LIMITS.deadlineMs } = {}) => {
     watch?.close()
     rosters?.close()
     await Promise.all(hosted.map(({ replicaHost }) => replicaHost.close(deadlineMs)))
@@ -114,7 +117,9 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     for (const detail of warningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
     if (!needsLog(options)) rosters = watchRosters(all, hosted)
     watch = new LogWatch(connection, group, (event) => tell(hosted[event.partition]?.onEvent, event))
-    return hostOf({ group, replica, build, watch, replicaHosts: hosted.map((one) => one.replicaHost), drain })
+    const running = hostOf({ ...all, watch, replicaHosts: hosted.map((one) => one.replicaHost), drain })
+    answerSurveys(connection, running)
+    return running
   } catch (cause) {
     await drain()
     throw cause
@@ -146,7 +151,9 @@ function hostOf({
   watch,
   replicaHosts,
   drain,
+  options,
 }: Pick<Host, "group" | "replica" | "build" | "drain"> & {
+  readonly options: HostOptions
   readonly watch: LogWatch
   readonly replicaHosts: ReadonlyArray<ReplicaHost>
 }): Host {
@@ -165,6 +172,9 @@ function hostOf({
     },
     get caughtUp() {
       return replicaHosts.every(({ status }) => status.caughtUp)
+    },
+    report() {
+      return reportOf(this, options)
     },
     handOver({ to, partition }) {
       const next = ReplicaId(to)
@@ -189,6 +199,7 @@ function openReplicaConnection(
       // what it does only where it may is nothing that it lacks
       const isOptional =
         (truncateMarginEntries === undefined && subject.startsWith(PURGE)) ||
+        subject.startsWith("status.") ||
         (subject === SETTINGS_SUBJECT && environment === "development")
       if (!isOptional) onEvent({ event: "forbidden", detail })
     },

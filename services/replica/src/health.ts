@@ -16,7 +16,7 @@ export function serveHealth(
     const ok = request.url === "/ready" ? isReady : replica.live
     const known = ["/live", "/ready", "/status"].includes(request.url ?? "")
     response.writeHead(known ? (ok ? 200 : 503) : 404, { "content-type": "application/json" })
-    response.end(JSON.stringify(known ? report(replica) : { error: "ask for /live, /ready or /status" }))
+    response.end(JSON.stringify(known ? replica.report() : { error: "ask for /live, /ready or /status" }))
   })
   const listen = Effect.callback<string, Error>((resume) => {
     server.once("error", (error) =>
@@ -34,74 +34,4 @@ export function serveHealth(
     server.close()
   })
   return Effect.acquireRelease(listen, () => close)
-}
-
-function report(replica: Host) {
-  return {
-    replica: replica.replica,
-    group: replica.group.group,
-    build: replica.build.digest.slice(0, 8),
-    engine: replica.build.parts.get("Node"),
-    live: replica.live,
-    caughtUp: replica.caughtUp,
-    partitions: partitionsOf(replica),
-  }
-}
-
-function partitionsOf(replica: Host) {
-  return replica.status.map(
-    (
-      {
-        applied,
-        chain,
-        caughtUp,
-        halted,
-        actors,
-        sessions,
-        executed,
-        stable,
-        durable,
-        roster,
-        role,
-        onProbation,
-        schema,
-        waits,
-        lostLog,
-        build,
-        repeated,
-        malformed,
-        term,
-        reign,
-        quorums,
-      },
-      partition,
-    ) => ({
-      partition,
-      // of the nats-servers: how full it is, and whose copy has lost entries
-      log: replica.logs[partition],
-      applied,
-      chain,
-      caughtUp,
-      halted,
-      actors,
-      sessions,
-      executed,
-      stable,
-      durable,
-      epoch: roster.epoch,
-      role,
-      onProbation,
-      schema: schema.number,
-      waits,
-      lostLog,
-      // which build executes, where the log states one
-      build: build && { ...build, stated: build.stated.slice(0, 8), own: build.own?.slice(0, 8) },
-      repeated,
-      malformed,
-      quorums: quorums?.(),
-      // by how much each backup is behind: a Map is nothing in JSON
-      term: term && { ...term, lag: Object.fromEntries(term.lag) },
-      reign: reign && { ...reign, lag: Object.fromEntries(reign.lag) },
-    }),
-  )
 }

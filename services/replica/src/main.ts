@@ -58,6 +58,7 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
       ? {}
       : { truncateMarginEntries: config.truncateMarginEntries }),
     ...(determinism === undefined ? {} : { determinism }),
+    ...(config.drainMs === undefined ? {} : { drainMs: config.drainMs }),
     ...(config.build === undefined ? {} : { build: config.build }),
     ...(config.traceKeys === undefined ? {} : { traceKeys: config.traceKeys }),
     ...(user === undefined ? {} : { user, password: password ?? "" }),

@@ -8,28 +8,8 @@ import { serveHealth } from "../src/health.ts"
 
 /** As much of a host as the health server looks at. */
 function hosting(state: { readonly live: boolean; readonly caughtUp: boolean }, isFull = false): Host {
-  const partition = {
-    applied: 7,
-    chain: "c0ffee",
-    caughtUp: state.caughtUp,
-    malformed: 2,
-    roster: { epoch: 3 },
-    schema: { number: 4 },
-    waits: "for the next build",
-    role: "voter",
-    term: { epoch: 2, primary: "r1", inSync: ["r0", "r1"], lag: new Map([["r0", 5]]) },
-    stateDigest: () => "",
-  }
-  const build = { digest: "0123456789", parts: new Map([["Node", "24.0.0"]]) }
-  const logs = isFull ? [{ isFull }] : []
-  return {
-    replica: "r0",
-    group: { group: "main" },
-    build,
-    status: [partition],
-    logs,
-    ...state,
-  } as unknown as Host
+  const report = () => ({ replica: "r0", ...state, partitions: [{ log: { isFull } }] })
+  return { status: [state], logs: [{ isFull }], report, ...state } as unknown as Host
 }
 
 const get = (url: string) =>
@@ -60,27 +40,7 @@ describe("the health server", () => {
       const paths = Object.keys(expected)
       const answers = yield* Effect.forEach(paths, (path) => get(`${url}${path}`))
       expect(Object.fromEntries(paths.map((path, i) => [path, answers[i]?.status]))).toEqual(expected)
-      expect(answers[2]?.body).toEqual({
-        replica: "r0",
-        group: "main",
-        build: "01234567",
-        engine: "24.0.0",
-        ...state,
-        partitions: [
-          {
-            partition: 0,
-            applied: 7,
-            chain: "c0ffee",
-            caughtUp: state.caughtUp,
-            malformed: 2,
-            epoch: 3,
-            schema: 4,
-            waits: "for the next build",
-            role: "voter",
-            term: { epoch: 2, primary: "r1", inSync: ["r0", "r1"], lag: { r0: 5 } },
-          },
-        ],
-      })
+      expect(answers[2]?.body).toEqual(hosting(state).report())
     }),
   )
 
