@@ -1,5 +1,5 @@
 import type { GroupName, Partition } from "@lockstep/core"
-import { createInbox, type Msg } from "@nats-io/transport-node"
+import type { Msg } from "@nats-io/transport-node"
 import type { Connection } from "./connection.ts"
 import { patienceWith } from "./patience.ts"
 import { entrySubject, streamName, type Writer } from "./subjects.ts"
@@ -37,7 +37,7 @@ export function openAppender(
   const { nats } = connection
   const stream = streamName(log.group, log.partition)
   const subject = entrySubject(log.group, log.partition, log.writer)
-  const inbox = `${createInbox()}.`
+  const inbox = `${connection.inbox()}.`
   const patience = patienceWith(connection, stream)
   const acks = nats.subscribe(`${inbox}*`, {
     callback: (error, message) => {

@@ -1,4 +1,3 @@
-import { createInbox } from "@nats-io/transport-node"
 import type { Connection } from "./connection.ts"
 
 /** Sends messages, and tells where nobody listened. */
@@ -11,7 +10,7 @@ export interface Asker {
 /** With one subscription for all that is not heard: the server answers by itself where a subject has no listener. */
 export function openAsker(connection: Connection, onUnheard: (token: number) => void): Asker {
   const { nats } = connection
-  const inbox = `${createInbox()}.`
+  const inbox = `${connection.inbox()}.`
   const subscription = nats.subscribe(`${inbox}*`, {
     callback: (error, message) => {
       const token = Number(message.subject.slice(inbox.length))

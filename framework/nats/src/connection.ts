@@ -1,21 +1,22 @@
 import {
   AuthorizationError,
+  createInbox,
   hasWsProtocol,
   type NatsConnection,
   PermissionViolationError,
   RequestError,
 } from "@nats-io/transport-node"
 import { addressesIn } from "./addresses.ts"
+import type { Key } from "./key.ts"
 import { type Line, openLine } from "./line.ts"
+import { loginOf, type LoginOptions } from "./login.ts"
 import { isNewEnough, SERVER_VERSION_MIN } from "./server-version.mjs"
 
-export interface ConnectionOptions {
+export interface ConnectionOptions extends LoginOptions {
   /** NATS servers, such as `"nats://127.0.0.1:4222"`: a list, or one text with commas. */
   readonly servers: string | ReadonlyArray<string>
   /** Shown in the servers' connection lists. */
   readonly name: string
-  readonly user?: string
-  readonly password?: string
 }
 
 /** Told, once for each kind of subject, where the user may not publish or subscribe: what is said there is lost. */
@@ -25,6 +26,10 @@ export type ForbiddenListener = (detail: string, subject: string) => void
 export interface Connection extends AsyncDisposable {
   /** @internal The client library's own connection. */
   readonly nats: NatsConnection
+  /** What it was opened with. */
+  readonly key: Key | undefined
+  /** A new subject on which it may be answered. */
+  inbox(): string
   /** Core NATS: at most once. Never throws. */
   publish(subject: string, bytes: Uint8Array): void
   /** The same for an answer. A long one is lost where the connection is congested: whoever needs it asks again. */
@@ -104,12 +109,13 @@ export async function openConnection(
   onForbidden: ForbiddenListener = () => undefined,
   needs: "log" | "messages" = "log",
 ): Promise<Connection> {
-  const { servers, name, user, password } = options
+  const { servers, name } = options
   const addresses = [...addressesIn(servers)]
   if (addresses.length === 0) throw new LogUnavailable(servers, "no server was named")
   if (hasWsProtocol({ servers: addresses }))
     throw new LogUnavailable(servers, "web sockets are not supported")
-  const login = { servers: addresses, name, ...(user !== undefined && { user, pass: password ?? "" }) }
+  const { key, login: who } = loginOf(options)
+  const login = { ...who, servers: addresses, name }
   let opened: { readonly nats: NatsConnection; readonly line: Line }
   try {
     opened = await openLine(login)
@@ -130,7 +136,7 @@ export async function openConnection(
     await nats.close()
     throw cause
   }
-  return connectionOf(opened, login, onForbidden)
+  return connectionOf(opened, { login, key }, onForbidden)
 }
 
 /** Rejects with {@link LogUnavailable} where nobody here has JetStream. */
@@ -141,9 +147,10 @@ export async function checkServesLogs({ nats }: Pick<Connection, "nats">): Promi
 }
 
 function remedyFor(cause: unknown): string | undefined {
-  if (cause instanceof AuthorizationError) return "Give the right `user` and `password`."
+  if (cause instanceof AuthorizationError)
+    return "Give the right `user` and `password`. Or a `keyFile` that the servers know: they learn of a new key at a reload."
   return cause instanceof Error && /certificate/i.test(cause.message)
-    ? "Renew the server's certificate, or trust who signed it: NODE_EXTRA_CA_CERTS names a file."
+    ? "Renew the server's certificate, or trust who signed it: `tls.caFile` or NODE_EXTRA_CA_CERTS names a file. Where it asks for yours, give `tls.certFile`."
     : undefined
 }
 
@@ -164,7 +171,7 @@ const CLOSE_MS_MAX = 2000
 
 function connectionOf(
   { nats, line }: { readonly nats: NatsConnection; readonly line: Line },
-  login: Parameters<typeof openLine>[0],
+  { login, key }: { readonly login: Parameters<typeof openLine>[0]; readonly key: Key | undefined },
   onForbidden: ForbiddenListener,
 ): Connection {
   const onReconnect = new Set<() => void>()
@@ -175,6 +182,8 @@ function connectionOf(
   }
   return {
     nats,
+    key,
+    inbox: () => createInbox(login.inboxPrefix),
     publish,
     offer(subject, bytes) {
       if (bytes.length < LONG_BYTES_MIN || line.waitingBytes < WAITING_BYTES_MAX) publish(subject, bytes)
@@ -199,7 +208,7 @@ function connectionOf(
     leave() {
       if (!nats.isClosed() && !nats.isDraining()) line.leave()
     },
-    beside: async () => connectionOf(await openLine(login, line), login, () => undefined),
+    beside: async () => connectionOf(await openLine(login, line), { login, key }, () => undefined),
     get isLate() {
       return line.isLate
     },

@@ -1,4 +1,4 @@
-import { createInbox, nuid } from "@nats-io/transport-node"
+import { nuid } from "@nats-io/transport-node"
 import type { Connection } from "./connection.ts"
 
 /** A push consumer of one copy, in the memory of one server. It begins to deliver when somebody listens to its inbox. */
@@ -129,7 +129,7 @@ export class Consumers {
   }
 
   async #create(fromSeq: number, unheardMs: number): Promise<Consumer> {
-    const [name, inbox] = [nuid.next(), createInbox()]
+    const [name, inbox] = [nuid.next(), this.#connection.inbox()]
     const request = {
       stream_name: this.#stream,
       config: {

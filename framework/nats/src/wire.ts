@@ -1,5 +1,5 @@
 import type { Socket } from "node:net"
-import type { ServerInfo } from "@nats-io/transport-node"
+import type { ConnectionOptions, Server, ServerInfo } from "@nats-io/transport-node"
 import { NodeTransport } from "@nats-io/transport-node/lib/node_transport.js"
 import type { Greeting } from "./greeting.ts"
 
@@ -15,6 +15,12 @@ export class Wire extends NodeTransport {
   /** Bytes that came from the server, also those of a message that is not complete. */
   get readBytes(): number {
     return this.socket?.bytesRead ?? 0
+  }
+
+  /** The library would check the certificate of a server that has an address and no name against "localhost". */
+  override connect(server: Server, options: ConnectionOptions): Promise<void> {
+    const tls = options.tls && { ...options.tls, host: server.hostname }
+    return super.connect(server, { ...options, ...(tls && { tls }) })
   }
 
   override dial(): Promise<Socket> {

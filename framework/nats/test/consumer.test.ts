@@ -19,7 +19,7 @@ function clusterOf(places: ReadonlyArray<string>, limit = Number.POSITIVE_INFINI
       return Promise.resolve({ json: () => ({ cluster: { leader } }) })
     },
   }
-  return { connection: { nats } as unknown as Connection, hosts: () => [...held.values()] } // what is used of it
+  return { connection: { nats, inbox: String } as unknown as Connection, hosts: () => [...held.values()] } // what is used of it
 }
 
 describe("the consumers of a log", () => {

@@ -191,10 +191,9 @@ function openReplicaConnection(
   replica: ReplicaId,
   onEvent: (event: HostEvent) => void,
 ): Promise<Connection> {
-  const { servers, user, password, environment = currentEnvironment(), truncateMarginEntries } = options
-  const login = { ...(user !== undefined && { user }), ...(password !== undefined && { password }) }
+  const { environment = currentEnvironment(), truncateMarginEntries } = options
   return openConnection(
-    { servers, name: `lockstep-replica-${replica}`, ...login },
+    { ...options, name: `lockstep-replica-${replica}` },
     (detail, subject) => {
       // what it does only where it may is nothing that it lacks
       const isOptional =

@@ -47,6 +47,10 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
     traceKeys: optional("TRACE_KEYS", Config.Boolean("TRACE_KEYS")),
     user: optional("USER", Config.String("USER")),
     password: optional("PASSWORD", Config.String("PASSWORD")),
+    keyFile: optional("KEY_FILE", Config.String("KEY_FILE")),
+    tlsCaFile: optional("TLS_CA_FILE", Config.String("TLS_CA_FILE")),
+    tlsCertFile: optional("TLS_CERT_FILE", Config.String("TLS_CERT_FILE")),
+    tlsKeyFile: optional("TLS_KEY_FILE", Config.String("TLS_KEY_FILE")),
   })
 })
 
@@ -92,6 +96,10 @@ const SETTINGS = {
   TRACE_KEYS: "true, where spans of commands may name the key of the actor; it may be personal data",
   USER: "the user to connect to the servers as",
   PASSWORD: "the user's password",
+  KEY_FILE: "the file of this replica's key, in place of a user and a password",
+  TLS_CA_FILE: "the PEM file of the authority that signed the servers' certificates",
+  TLS_CERT_FILE: "the PEM file of this replica's certificate, where the servers ask for one",
+  TLS_KEY_FILE: "the PEM file of that certificate's key",
 }
 
 type Name = keyof typeof SETTINGS

@@ -38,7 +38,7 @@ const program = Effect.gen(function* () {
 })
 
 function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): HostOptions {
-  const { servers, group, replica, standby, accept, dataDir, determinism, user, password } = config
+  const { servers, group, replica, standby, accept, dataDir, determinism } = config
   const { createReplicas: replicas, createPartitions: partitions = 1, createCopies } = config
   const log = createCopies === undefined ? {} : { copies: createCopies }
   const every = config.createCheckpointEveryBatches
@@ -61,8 +61,22 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
     ...(config.drainMs === undefined ? {} : { drainMs: config.drainMs }),
     ...(config.build === undefined ? {} : { build: config.build }),
     ...(config.traceKeys === undefined ? {} : { traceKeys: config.traceKeys }),
-    ...(user === undefined ? {} : { user, password: password ?? "" }),
+    ...loginOf(config),
     ...(replicas === undefined ? {} : { create: { replicas, partitions, log, ...checkpoints } }),
+  }
+}
+
+function loginOf(config: ReplicaConfig): Pick<HostOptions, "user" | "password" | "keyFile" | "tls"> {
+  const { user, password = "", keyFile, tlsCaFile, tlsCertFile, tlsKeyFile } = config
+  const tls = {
+    ...(tlsCaFile !== undefined && { caFile: tlsCaFile }),
+    ...(tlsCertFile !== undefined && { certFile: tlsCertFile }),
+    ...(tlsKeyFile !== undefined && { keyFile: tlsKeyFile }),
+  }
+  return {
+    ...(user !== undefined && { user, password }),
+    ...(keyFile !== undefined && { keyFile }),
+    ...(Object.keys(tls).length > 0 && { tls }),
   }
 }
 

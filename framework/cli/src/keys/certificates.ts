@@ -1,0 +1,58 @@
+import { createPrivateKey, X509Certificate } from "node:crypto"
+import { existsSync } from "node:fs"
+import { isIP } from "node:net"
+import { Failure } from "../failure.ts"
+import { authorityFile, type Holder, keyFile, type Manifest, type Server } from "../manifest/manifest.ts"
+import { inKeys, type KeyFile, missing, readKeyFile } from "./files.ts"
+import type { Certified } from "./x509.ts"
+
+/** What is to be written, so that each server has a certificate for its host. */
+export async function planCertificates(
+  manifest: Manifest,
+  rotate: Holder | undefined,
+): Promise<ReadonlyArray<KeyFile>> {
+  const [caFile, caKeyFile] = [authorityFile(manifest), inKeys(manifest, "ca.key")]
+  if (caFile === undefined) return []
+  const { servers } = manifest.log
+  const pemOf = ({ name }: Server): string => keyFile(manifest, `server-${name}`, "pem")
+  const isFirst = !existsSync(caFile)
+  if (isFirst && servers.some((server) => existsSync(pemOf(server))))
+    throw new Failure("refused", missing(caFile).message, "put there who signed the servers' certificates")
+  const lacking = servers.filter((one) => rotate === `server-${one.name}` || !isCertified(one, pemOf(one)))
+  if (lacking.length === 0) return []
+  const { makeAuthority, certifyServer } = await import("./x509.ts")
+  const ca = isFirst ? await makeAuthority(manifest.group) : readAuthority(caFile, caKeyFile)
+  if (ca === undefined)
+    throw new Failure(
+      "refused",
+      `servers need certificates, and ${caKeyFile} is not a P-256 key of ${caFile}. Nothing was changed.`,
+      `have your authority issue ${lacking.map(pemOf).join(", ")} for server and client use, each with its .key beside it`,
+    )
+  const files = isFirst ? filesOf(ca, caKeyFile, caFile) : []
+  for (const server of lacking) {
+    const key = keyFile(manifest, `server-${server.name}`, "key")
+    files.push(...filesOf(await certifyServer(ca, server), key, pemOf(server)))
+  }
+  return files
+}
+
+function isCertified({ host }: Server, file: string): boolean {
+  const certificate = readKeyFile(file, (text) => new X509Certificate(text))
+  const key = readKeyFile(file.replace(/pem$/, "key"), createPrivateKey)
+  if (certificate === undefined || (key !== undefined && !certificate.checkPrivateKey(key))) return false
+  return (isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)) !== undefined
+}
+
+function readAuthority(caFile: string, caKeyFile: string): Certified | undefined {
+  const certificate = readKeyFile(caFile, (text) => new X509Certificate(text))
+  const key = readKeyFile(caKeyFile, createPrivateKey)
+  if (key?.asymmetricKeyDetails?.namedCurve !== "prime256v1") return undefined
+  return certificate?.checkPrivateKey(key) ? { key, pem: certificate.toString() } : undefined
+}
+
+function filesOf({ key, pem }: Certified, keyPath: string, pemPath: string): Array<KeyFile> {
+  return [
+    { path: keyPath, text: key.export({ format: "pem", type: "pkcs8" }).toString() },
+    { path: pemPath, text: `${pem}\n` },
+  ]
+}

@@ -1,0 +1,53 @@
+import {
+  chmodSync,
+  existsSync,
+  globSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  statSync,
+  writeFileSync,
+} from "node:fs"
+import { dirname, resolve } from "node:path"
+import { Failure, reasonOf } from "../failure.ts"
+import type { Manifest } from "../manifest/manifest.ts"
+
+/** A file that is to be written. Those that end with `.key` are secret. */
+export interface KeyFile {
+  readonly path: string
+  readonly text: string
+}
+
+export function inKeys({ folder, keys }: Manifest, name: string): string {
+  return resolve(folder, keys, name)
+}
+
+/** Undefined where there is no such file. Throws a Failure where `parse` throws. */
+export function readKeyFile<Value>(path: string, parse: (text: string) => Value): Value | undefined {
+  try {
+    return existsSync(path) ? parse(readFileSync(path, "utf8")) : undefined
+  } catch (cause) {
+    const message = `${path} cannot be used: ${reasonOf(cause)}. Nothing was changed.`
+    throw new Failure("refused", message, "restore it from your backup")
+  }
+}
+
+export function missing(path: string): Failure {
+  return new Failure("refused", `there is no ${path}. Nothing was changed.`, "lockstep keys")
+}
+
+/** In their order, each whole or not at all. Keeps all secrets from git and from other users. */
+export function writeKeyFiles(manifest: Manifest, files: ReadonlyArray<KeyFile>): void {
+  const [folder, ignore] = [inKeys(manifest, "."), inKeys(manifest, ".gitignore")]
+  mkdirSync(folder, { recursive: true, mode: 0o700 })
+  const ignored = readKeyFile(ignore, String) ?? ""
+  if (!/^\*\.key\*$/m.test(ignored)) writeFileSync(ignore, `${ignored}\n*.key*\n`.trimStart())
+  for (const { path, text } of files) {
+    const draft = `${path}.${process.pid}`
+    mkdirSync(dirname(path), { recursive: true })
+    writeFileSync(draft, text, { mode: path.endsWith(".key") ? 0o600 : 0o644, flush: true })
+    renameSync(draft, path)
+  }
+  for (const path of globSync("*.key", { cwd: folder }).map((name) => inKeys(manifest, name)))
+    if ((statSync(path).mode & 0o077) !== 0) chmodSync(path, 0o600)
+}

@@ -1,0 +1,18 @@
+import { existsSync } from "node:fs"
+import { authorityFile, keyFile, type Manifest, urlOf } from "../manifest/manifest.ts"
+import { missing } from "./files.ts"
+
+/** How the operator connects. */
+export interface Operator {
+  readonly servers: ReadonlyArray<string>
+  readonly keyFile: string
+  readonly tls?: { readonly caFile: string }
+}
+
+/** Throws a Failure where its files are not there. */
+export function operatorOf(manifest: Manifest): Operator {
+  const [key, caFile] = [keyFile(manifest, "operator", "key"), authorityFile(manifest)]
+  for (const file of [key, caFile]) if (file !== undefined && !existsSync(file)) throw missing(file)
+  const servers = manifest.log.servers.map(urlOf)
+  return { servers, keyFile: key, ...(caFile !== undefined && { tls: { caFile } }) }
+}

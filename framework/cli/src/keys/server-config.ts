@@ -1,0 +1,43 @@
+import { isIP } from "node:net"
+import { isLoopback, type Manifest, type Server, urlOf } from "../manifest/manifest.ts"
+import { accountsOf } from "./permissions.ts"
+
+/** Where a server finds its files on its machine. Without TLS it has a store only. */
+export interface ServerPaths {
+  readonly store: string
+  readonly ca?: string | undefined
+  readonly cert?: string | undefined
+  readonly key?: string | undefined
+}
+
+/** A nats-server's configuration, as JSON. It holds no secret. Throws a Failure where keys are not there. */
+export function serverConfig(manifest: Manifest, server: Server, paths: ServerPaths): string {
+  const { servers } = manifest.log
+  const tls = manifest.tls && { ca_file: paths.ca, cert_file: paths.cert, key_file: paths.key, timeout: 5 }
+  const host = isLoopback(server.host) ? server.host : "0.0.0.0"
+  // as its certificate names it
+  const address = (port: number): string => urlOf({ host: server.host, port }).replace("nats://", "")
+  // routes always ask for a certificate; whose it is, nats-server can check by names only
+  const areNamed = servers.every((one) => isIP(one.host) === 0)
+  const cluster = {
+    name: "lockstep",
+    host,
+    port: server.routePort,
+    advertise: address(server.routePort),
+    routes: servers.map((one) => urlOf({ host: one.host, port: one.routePort })),
+    tls: tls && { ...tls, verify_cert_and_check_known_urls: areNamed },
+  }
+  const config = {
+    server_name: server.name,
+    host,
+    port: server.port,
+    client_advertise: address(server.port),
+    tls,
+    jetstream: { store_dir: paths.store, sync_interval: "always" },
+    ...(servers.length > 1 && { cluster }),
+    max_payload: 1024 ** 2,
+    write_timeout: "retry",
+    ...accountsOf(manifest),
+  }
+  return `${JSON.stringify(config, undefined, 2)}\n`
+}

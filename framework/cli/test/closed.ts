@@ -1,0 +1,70 @@
+import { basename } from "node:path"
+import { freePorts, startServer } from "@lockstep/nats"
+import { makeKeys } from "../src/keys/keys.ts"
+import { operatorOf } from "../src/keys/operator.ts"
+import { serverConfig } from "../src/keys/server-config.ts"
+import { authorityFile, type Holder, keyFile } from "../src/manifest/manifest.ts"
+import { readManifest } from "../src/manifest/read.ts"
+import { Project } from "./program.ts"
+
+export const REPLICAS = ["r0", "r1", "r2"]
+
+/** With a server for each two ports. */
+export function manifestText(ports: ReadonlyArray<number>, host = "127.0.0.1"): string {
+  const servers = Array.from({ length: ports.length / 2 }, (_, i) => ({
+    name: `n${i}`,
+    host,
+    port: ports[2 * i],
+    routePort: ports[2 * i + 1],
+  }))
+  return JSON.stringify({
+    group: "main",
+    actors: "actors.js",
+    log: { copies: servers.length, servers },
+    replicas: REPLICAS.map((name) => ({ name, host })),
+    callers: ["shop", "office"],
+    tls: { ca: "ca.pem" },
+  })
+}
+
+/** Servers with the keys, permissions and TLS that a manifest makes. */
+export async function startClosed({ count = 1, host = "127.0.0.1", edit = (config: string) => config } = {}) {
+  const project = new Project({ "lockstep.yaml": manifestText(await freePorts(2 * count), host) })
+  const manifest = readManifest(project.path("lockstep.yaml"))
+  await makeKeys(manifest)
+  const render = (): void => {
+    for (const server of manifest.log.servers) {
+      const [cert, key] = (["pem", "key"] as const).map((kind) =>
+        keyFile(manifest, `server-${server.name}`, kind),
+      )
+      const paths = { store: project.path(server.name), ca: authorityFile(manifest), cert, key }
+      project.write(`${server.name}.conf`, edit(serverConfig(manifest, server, paths)))
+    }
+  }
+  render()
+  const servers = await Promise.all(
+    manifest.log.servers.map(({ name, port }) => {
+      // the server runs with a copy of this, in a temporary folder beside the project
+      project.write(`${name}.start`, `include "../${basename(project.folder)}/${name}.conf"`)
+      return startServer({ port, configFile: project.path(`${name}.start`) })
+    }),
+  )
+  return {
+    project,
+    manifest,
+    as: (holder: Holder) => ({
+      ...operatorOf(manifest),
+      keyFile: keyFile(manifest, holder, "key"),
+      name: holder,
+    }),
+    async reload(changes: Parameters<typeof makeKeys>[1]): Promise<void> {
+      await makeKeys(manifest, changes)
+      render()
+      for (const { pid } of servers) process.kill(pid, "SIGHUP")
+    },
+    async [Symbol.asyncDispose](): Promise<void> {
+      await Promise.all(servers.map((server) => server.stop()))
+      project[Symbol.dispose]()
+    },
+  }
+}

@@ -1,0 +1,37 @@
+import { createPublicKey, type KeyObject, sign, verify } from "node:crypto"
+
+/**
+ * An authority's word that an Ed25519 key is a holder's: its signature, the public key, and the holder's name, which is `operator`,
+ * `replica-<name>` or `caller-<name>`.
+ */
+export function issueCredential(authority: KeyObject, holder: string, key: KeyObject): Buffer {
+  const claim = Buffer.concat([Buffer.from(publicKeyOf(key), "base64url"), Buffer.from(holder)])
+  return Buffer.concat([sign(null, Buffer.concat([PURPOSE, claim]), authority), claim])
+}
+
+/** What a credential says. */
+export interface Identity {
+  readonly holder: string
+  readonly key: KeyObject
+}
+
+/** Undefined where the authority with this public key has not issued it. */
+export function identityIn(credential: Buffer, authority: string): Identity | undefined {
+  const [signature, claim] = [credential.subarray(0, SIGNATURE_BYTES), credential.subarray(SIGNATURE_BYTES)]
+  if (claim.length <= KEY_BYTES) return undefined
+  if (!verify(null, Buffer.concat([PURPOSE, claim]), keyOf(authority), signature)) return undefined
+  return { holder: claim.toString("utf8", KEY_BYTES), key: keyOf(claim.toString("base64url", 0, KEY_BYTES)) }
+}
+
+/** The public half of a key, in base64url. */
+export function publicKeyOf(key: KeyObject): string {
+  return key.export({ format: "jwk" }).x ?? ""
+}
+
+function keyOf(x: string): KeyObject {
+  return createPublicKey({ format: "jwk", key: { kty: "OKP", crv: "Ed25519", x } })
+}
+
+export const SIGNATURE_BYTES = 64
+const KEY_BYTES = 32
+const PURPOSE = Buffer.from("lockstep credential\0")
