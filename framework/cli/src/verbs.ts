@@ -1,4 +1,6 @@
+import { doctor } from "./doctor/command.ts"
 import { keys } from "./keys/command.ts"
+import { render, truncate } from "./render/command.ts"
 
 /** In the order in which they are needed. Each has a folder, whose `command.ts` says how it is called. */
-export const VERBS = [keys] as const
+export const VERBS = [keys, render, doctor, truncate] as const

@@ -10,6 +10,7 @@ const host = z
     "must be a host name or an address, without a port",
   )
   .toLowerCase()
+const namespace = z.string().regex(/^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/, "must be small letters, digits and -")
 const line = z.string().regex(/^[^\p{Cc}]+$/u, "must be one line of text")
 const zone = line
   .toLowerCase()
@@ -58,7 +59,7 @@ export const ManifestSchema = z.strictObject({
   actors: line.describe("The module that exports `actors`, from the manifest's folder."),
   partitions: whole(1, 256).default(1),
   log: z.strictObject({
-    copies: whole(1, 5).default(3),
+    copies: z.preprocess(numberIn, z.literal([1, 3, 5], "must be 1, 3 or 5")).default(3),
     maxBytes: size.prefault("10GiB").describe("Of each partition's log, on each server that has a copy."),
     servers: z.array(server).min(1, "must name a server"),
   }),
@@ -77,7 +78,7 @@ export const ManifestSchema = z.strictObject({
     .describe("Where OTLP goes."),
   drainMs: whole(0, 3_600_000).default(10_000).describe("How long a replica that ends waits for commands."),
   kubernetes: z
-    .strictObject({ image: line, storage: size.prefault("10Gi"), namespace: name.optional() })
+    .strictObject({ image: line, storage: size.prefault("10Gi"), namespace: namespace.optional() })
     .optional(),
 })
 

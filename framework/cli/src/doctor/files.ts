@@ -1,0 +1,83 @@
+import { X509Certificate } from "node:crypto"
+import { existsSync, globSync, readFileSync, statSync } from "node:fs"
+import { resolve } from "node:path"
+import { reasonOf } from "../failure.ts"
+import { authorityFile, keyFile, type Manifest } from "../manifest/manifest.ts"
+import { isFor } from "../render/credentials.ts"
+import { killSeconds } from "../render/replica.ts"
+import type { Finding } from "./finding.ts"
+
+const DAY_MS = 86_400_000
+const NOTICE_DAYS = 30
+
+/** Of the keys, and of their rendered copies. */
+export function* keyModes({ folder, keys }: Manifest, out: string): Generator<Finding> {
+  for (const file of [...filesIn(resolve(folder, keys), "*.key"), ...filesIn(out, "**/*.key")]) {
+    const { mode, uid } = statSync(file)
+    // Kubernetes gives a secret to root, and lets the pod's group read it
+    const isMounted = uid === 0 && (mode & 0o777) === 0o440
+    if ((mode & 0o077) !== 0 && !isMounted)
+      yield {
+        found: `${file} has mode ${(mode & 0o777).toString(8)}, so it is not its owner's alone`,
+        remedy: "chmod 600 it, and replace the key if others may have read it",
+      }
+  }
+}
+
+export function* certificates(manifest: Manifest, nowMs: number): Generator<Finding> {
+  const authority = authorityFile(manifest)
+  if (authority === undefined) return
+  const renewal = "run `lockstep keys`, render again, and reload the servers"
+  const fault = faultOf(authority, nowMs)
+  if (fault !== undefined)
+    yield {
+      found: `${authority} ${fault}`,
+      remedy: existsSync(authority)
+        ? `give everybody a new authority; or remove it and the servers' certificates, ${renewal}`
+        : "lockstep keys",
+    }
+  for (const { name, host } of manifest.log.servers) {
+    const file = keyFile(manifest, `server-${name}`, "pem")
+    const own = faultOf(file, nowMs, host)
+    if (own !== undefined)
+      yield {
+        found: `${file} ${own}`,
+        remedy: existsSync(file)
+          ? `lockstep keys --rotate server-${name}, render again, and reload that server`
+          : "lockstep keys",
+      }
+  }
+}
+
+function faultOf(file: string, nowMs: number, host?: string): string | undefined {
+  try {
+    const certificate = new X509Certificate(readFileSync(file))
+    const end = certificate.validToDate
+    if (end.getTime() - nowMs < NOTICE_DAYS * DAY_MS)
+      return `${end.getTime() < nowMs ? "ended" : "ends"} on ${end.toISOString().slice(0, 10)}`
+    return host === undefined || isFor(certificate, host) ? undefined : `is not for ${host}`
+  } catch (cause) {
+    return `cannot be read: ${reasonOf(cause)}`
+  }
+}
+
+/** When a replica that ends is killed: the shortest time in what was rendered, and else what would be. */
+export function killMs(manifest: Manifest, out: string): number {
+  const settings = [
+    [`*/lockstep-${manifest.group}-replica-*.service`, /^TimeoutStopSec=(\d+)s?$/gm],
+    ["compose/compose.yaml", /^ {2}replica-.*?stop_grace_period: (\d+)s$/gms],
+    ["kubernetes/group.yaml", /terminationGracePeriodSeconds: (\d+)/g],
+  ] as const
+  const seconds = settings
+    .flatMap(([pattern, setting]) =>
+      filesIn(out, pattern).flatMap((file) => Array.from(readFileSync(file, "utf8").matchAll(setting))),
+    )
+    .map(([, number]) => Number(number))
+  return 1000 * (seconds.length === 0 ? killSeconds(manifest) : Math.min(...seconds))
+}
+
+function filesIn(cwd: string, pattern: string): ReadonlyArray<string> {
+  return globSync(pattern, { cwd })
+    .map((file) => resolve(cwd, file))
+    .filter((file) => existsSync(file))
+}

@@ -1,0 +1,69 @@
+import { type Connection, isNewEnough, SERVER_VERSION_MIN } from "@lockstep/nats"
+import * as z from "zod"
+import type { Manifest } from "../manifest/manifest.ts"
+import type { Finding } from "./finding.ts"
+
+/** What a server with JetStream says of itself. */
+export interface ServerReport {
+  readonly name: string
+  readonly version: string
+  readonly syncsAlways: boolean
+  /** What it lets all its streams grow to. By default, three quarters of the disk that was free at its start. */
+  readonly storeBytesMax: number
+  /** At least; negative where it is behind ours. */
+  readonly clockAheadMs: number
+}
+
+const Answer = z.object({
+  server: z.object({ name: z.string(), ver: z.string(), time: z.string().transform(Date.parse) }),
+  data: z.object({ config: z.object({ max_storage: z.number(), sync_always: z.boolean().default(false) }) }),
+})
+
+export async function askServers(
+  { nats }: Connection,
+  { log }: Manifest,
+): Promise<ReadonlyArray<ServerReport>> {
+  const reports: Array<ServerReport> = []
+  const [askedMs, silent] = [Date.now(), new Set(log.servers.map(({ name }) => name))]
+  for await (const answer of await nats.requestMany("lockstep.settings", "{}", { maxWait: 2000 })) {
+    const { data: said } = Answer.safeParse(answer.json())
+    if (said === undefined) continue
+    const [{ name, ver: version, time }, { config }] = [said.server, said.data]
+    const clockAheadMs = Math.max(0, time - Date.now()) + Math.min(0, time - askedMs)
+    reports.push({
+      name,
+      version,
+      syncsAlways: config.sync_always,
+      storeBytesMax: config.max_storage,
+      clockAheadMs,
+    })
+    if (silent.delete(name) && silent.size === 0) break
+  }
+  return reports
+}
+
+export function* silentServers({ log }: Manifest, heard: ReadonlyArray<ServerReport>): Generator<Finding> {
+  for (const { name, host } of log.servers)
+    if (!heard.some((one) => one.name === name))
+      yield {
+        found: `server ${name} does not answer`,
+        remedy: `start it on ${host}, and let the others reach its routePort`,
+      }
+}
+
+export const UPGRADE = `install nats-server ${SERVER_VERSION_MIN} or newer, one server at a time`
+
+export function* versions(servers: ReadonlyArray<ServerReport>): Generator<Finding> {
+  for (const { name, version } of servers)
+    if (!isNewEnough(version))
+      yield { found: `server ${name} has version ${version}, which may lose streams`, remedy: UPGRADE }
+}
+
+export function* fsync(servers: ReadonlyArray<ServerReport>): Generator<Finding> {
+  for (const { name, syncsAlways } of servers)
+    if (!syncsAlways)
+      yield {
+        found: `server ${name} acknowledges entries before they are on its disk`,
+        remedy: "restart it with jetstream { sync_interval: always }, as `lockstep render` writes",
+      }
+}

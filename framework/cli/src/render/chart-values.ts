@@ -1,0 +1,81 @@
+import { SERVER_VERSION_MIN } from "@lockstep/nats"
+import { accountsOf } from "../keys/permissions.ts"
+import { type Manifest, urlOf } from "../manifest/manifest.ts"
+import { AUTHORITY } from "./credentials.ts"
+import {
+  CONFINED_CONTAINER,
+  CONFINED_POD,
+  labelsOf,
+  nameOf,
+  namespaceOf,
+  numbering,
+  PATIENT,
+  placement,
+  POD_INDEX,
+  quantity,
+} from "./pods.ts"
+
+/** For NATS' own Helm chart, in which `<< … >>` stands in the configuration without quotes. */
+export function chartValues(manifest: Manifest): object {
+  const { servers } = manifest.log
+  const [name, labels, { own }] = [nameOf(manifest, "nats"), labelsOf(manifest, "nats"), numbering(servers)]
+  return {
+    fullnameOverride: name,
+    namespaceOverride: namespaceOf(manifest),
+    tlsCA: { enabled: true, secretName: name, key: AUTHORITY, dir: CERTIFICATES },
+    config: config(manifest),
+    container: {
+      image: { tag: `${SERVER_VERSION_MIN}-alpine` },
+      // the chart sorts them, and each knows only those before it; a server reads them as configuration, hence the quotes
+      env: {
+        POD_INDEX,
+        SELF: `"${own}"`,
+        SELF_CERT: `"${CERTIFICATES}/server-${own}.pem"`,
+        SELF_KEY: `"${CERTIFICATES}/server-${own}.key"`,
+      },
+      merge: {
+        ...CONFINED_CONTAINER,
+        // the chart's own probes would kill a server that catches up for long, and call one ready whose copies are behind
+        startupProbe: { httpGet: { path: "/healthz?js-enabled-only=true" }, ...PATIENT },
+        readinessProbe: { httpGet: { path: "/healthz" } },
+      },
+    },
+    reloader: { merge: { ...CONFINED_CONTAINER, args: reloaderArguments(manifest) } },
+    podTemplate: {
+      merge: { metadata: { labels }, spec: { ...CONFINED_POD, ...placement(servers, labels) } },
+    },
+    natsBox: { enabled: false },
+  }
+}
+
+const CERTIFICATES = "/etc/nats-certs"
+/** Beside the logs, a server's disk holds its consensus' own. */
+const SPARE_BYTES = 1024 ** 3
+
+/** The chart would take the variables for the names of files. */
+function reloaderArguments({ log }: Manifest): ReadonlyArray<string> {
+  const certificates = [AUTHORITY, ...log.servers.map(({ name }) => `server-${name}.pem`)]
+  const watched = ["/etc/nats-config/nats.conf", ...certificates.map((file) => `${CERTIFICATES}/${file}`)]
+  return ["-pid", "/var/run/nats/nats.pid", ...watched.flatMap((file) => ["-config", file])]
+}
+
+function config(manifest: Manifest): object {
+  const { servers, maxBytes } = manifest.log
+  const certificate = { cert_file: "<< $SELF_CERT >>", key_file: "<< $SELF_KEY >>", timeout: 5 }
+  return {
+    nats: { port: servers[0]?.port, tls: { enabled: true, merge: certificate } },
+    cluster: {
+      enabled: servers.length > 1,
+      replicas: servers.length,
+      port: servers[0]?.routePort,
+      tls: { enabled: true, merge: { ...certificate, verify_cert_and_check_known_urls: true } },
+      merge: { routes: servers.map(({ host, routePort }) => urlOf({ host, port: routePort })) }, // by the names that are certified
+    },
+    jetstream: {
+      enabled: true,
+      fileStore: { pvc: { size: quantity(1.25 * manifest.partitions * maxBytes + SPARE_BYTES) } },
+      merge: { sync_interval: "always" },
+    },
+    merge: { server_name: "<< $SELF >>", write_timeout: "retry", ...accountsOf(manifest) },
+  }
+}

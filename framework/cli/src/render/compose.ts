@@ -1,0 +1,158 @@
+import { isIP } from "node:net"
+import { join, relative } from "node:path"
+import { SERVER_VERSION_MIN } from "@lockstep/nats"
+import { serverConfig } from "../keys/server-config.ts"
+import { isLoopback, type Manifest, type Replica, type Server } from "../manifest/manifest.ts"
+import { refuse } from "../manifest/read.ts"
+import { authority, certificateOf, keyOf, operatorFiles, tlsPaths } from "./credentials.ts"
+import { type File, inFolder, NOTICE, type Places, type Rendered, yamlFile } from "./files.ts"
+import { containerEnvironment, imageFiles, INSIDE, LOCKSTEP, moduleOf, READINESS, USER_ID } from "./image.ts"
+import { killSeconds } from "./replica.ts"
+
+const SERVER_IMAGE = `nats:${SERVER_VERSION_MIN}-alpine`
+const MONITOR = "127.0.0.1:8222"
+/** Containers run as whoever renders, who alone can read the keys; but never as root. */
+const OWNER = process.getuid?.() || USER_ID
+
+const CONFINED = {
+  user: `${OWNER}:${OWNER}`,
+  read_only: true,
+  tmpfs: ["/tmp"],
+  cap_drop: ["ALL"],
+  security_opt: ["no-new-privileges:true"],
+}
+
+/** The whole group on one machine, in a network in which the servers have the manifest's host names. Each service has a folder. */
+export function render(manifest: Manifest, { out }: Places): Rendered {
+  refuse([...misfits(manifest)])
+  const folder = join(out, "compose")
+  const build = {
+    context: relative(folder, manifest.folder),
+    dockerfile: relative(manifest.folder, join(folder, "Containerfile")),
+  }
+  const lasting = [
+    ...manifest.log.servers.map((server) => serverService(manifest, server)),
+    ...manifest.replicas.map((replica) => replicaService(manifest, replica, build)),
+  ]
+  const all = [...lasting, operatorService(manifest, build)]
+  const names = lasting.map(({ name }) => name)
+  const compose = yamlFile("compose.yaml", {
+    services: {
+      ...Object.fromEntries(all.map(({ name, settings }) => [name, settings])),
+      volumes: givingVolumes(names),
+    },
+    volumes: Object.fromEntries(names.map((name) => [name, {}])),
+    networks: { default: { name: `lockstep-${manifest.group}` } },
+  })
+  const files = inFolder("compose", [
+    { ...compose, text: compose.text.replaceAll("$", "$$$$") }, // none is a variable
+    { path: ".env", text: `COMPOSE_PROJECT_NAME=lockstep-${manifest.group.toLowerCase()}\n` },
+    rollout(names),
+    ...imageFiles(manifest, out),
+    ...all.flatMap(({ name, files: own }) =>
+      [...own, ...authority(manifest)].map(({ path, text }) => ({
+        path: join(name, path),
+        text,
+        owner: OWNER,
+      })),
+    ),
+  ])
+  const next = `Callers join the network lockstep-${manifest.group}.
+Next, in ${folder}: docker compose up -d && docker compose run --rm operator apply
+Later, to restart one at a time: sh rollout.sh`
+  return { files, next }
+}
+
+function* misfits({ log: { servers }, placeOf }: Manifest): Generator<string> {
+  for (const [i, { name, host }] of servers.entries())
+    if (isLoopback(host) || isIP(host) !== 0 || servers.findIndex((one) => one.host === host) < i)
+      yield `${placeOf("log", "servers", i, "host")}: in a container ${name} needs a host name of its own, such as nats-${i}, for its certificate too`
+}
+
+interface Service {
+  readonly name: string
+  readonly settings: object
+  readonly files: ReadonlyArray<File>
+}
+
+function serverService(manifest: Manifest, server: Server): Service {
+  const name = `server-${server.name.toLowerCase()}`
+  const config = serverConfig(manifest, server, { store: INSIDE.data, ...tlsPaths(server, INSIDE.keys) })
+  const settings = {
+    image: SERVER_IMAGE,
+    command: ["nats-server", "-c", `${INSIDE.keys}/server.conf`],
+    networks: { default: { aliases: [server.host] } },
+    stop_grace_period: "60s",
+    ...supervised(name, ["wget", "-qO-", `http://${MONITOR}/healthz`]), // all its copies are current
+  }
+  return {
+    name,
+    settings,
+    files: [
+      { path: "server.conf", text: JSON.stringify({ ...JSON.parse(config), http: MONITOR }, undefined, 2) },
+      ...certificateOf(manifest, server),
+    ],
+  }
+}
+
+function replicaService(manifest: Manifest, replica: Replica, build: object): Service {
+  const name = `replica-${replica.name.toLowerCase()}`
+  const settings = {
+    build,
+    environment: containerEnvironment(manifest, replica.name),
+    stop_grace_period: `${killSeconds(manifest)}s`,
+    ...supervised(name, READINESS),
+  }
+  return { name, settings, files: [{ ...keyOf(manifest, `replica-${replica.name}`), path: "replica.key" }] }
+}
+
+/** It truncates the logs. Other verbs run there too: only this network knows the servers' names. */
+function operatorService(manifest: Manifest, build: object): Service {
+  const settings = {
+    build,
+    restart: "unless-stopped",
+    entrypoint: LOCKSTEP,
+    command: ["truncate"],
+    working_dir: INSIDE.keys,
+    volumes: [`./operator:${INSIDE.keys}:ro`],
+    ...CONFINED,
+  }
+  return { name: "operator", settings, files: operatorFiles(manifest, moduleOf(manifest)) }
+}
+
+/** None waits for another's health, which needs a quorum. Compose restarts what ends, never what is unhealthy. */
+function supervised(name: string, readiness: ReadonlyArray<string>): object {
+  return {
+    ...CONFINED,
+    restart: "unless-stopped",
+    depends_on: { volumes: { condition: "service_completed_successfully" } },
+    volumes: [`${name}:${INSIDE.data}`, `./${name}:${INSIDE.keys}:ro`],
+    healthcheck: { test: ["CMD", ...readiness], interval: "5s", timeout: "10s", start_period: "1h" },
+  }
+}
+
+/** New volumes are root's. */
+function givingVolumes(names: ReadonlyArray<string>): object {
+  return {
+    image: SERVER_IMAGE,
+    entrypoint: ["chown", CONFINED.user, ...names.map((name) => `/volumes/${name}`)],
+    network_mode: "none",
+    volumes: names.map((name) => `${name}:/volumes/${name}`),
+  }
+}
+
+function rollout(names: ReadonlyArray<string>): File {
+  const text = `${NOTICE}
+# \`docker compose up\` restarts all that has changed at once. This restarts one, and only while all are healthy.
+set -eu
+cd "$(dirname "$0")"
+services="${names.join(" ")}"
+docker compose build
+for service in $services; do
+  docker compose up -d --wait --no-deps --no-recreate $services
+  docker compose up -d --wait --no-deps "$service"
+done
+docker compose up -d --no-deps operator
+`
+  return { path: "rollout.sh", text }
+}

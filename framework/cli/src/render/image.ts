@@ -1,0 +1,65 @@
+import { posix, relative, resolve } from "node:path"
+import type { Manifest } from "../manifest/manifest.ts"
+import { refuse } from "../manifest/read.ts"
+import { AUTHORITY } from "./credentials.ts"
+import { type File, NOTICE } from "./files.ts"
+import { CLI_PROGRAM, REPLICA_PROGRAM, replicaEnvironment } from "./replica.ts"
+
+/** Where things are in a container. */
+export const INSIDE = { project: "/app", keys: "/etc/lockstep", data: "/data" } as const
+export const USER_ID = 1000
+export const HEALTH_PORT = 8080
+export const LOCKSTEP = ["node", `${INSIDE.project}/${CLI_PROGRAM}`]
+
+/** Caught up and not divergent: `/ready` alone is content with a replica on probation, which does not vote. */
+export const READINESS = [
+  "node",
+  "-e",
+  "fetch('http://127.0.0.1:' + process.env.LOCKSTEP_HEALTH_PORT + '/ready').then(async (answer) => process.exit(answer.ok && !(await answer.json()).partitions.some((one) => one.onProbation) ? 0 : 1))",
+]
+
+const CONTAINERFILE = `${NOTICE}
+# All replicas need the same Node: pin BASE by its digest. BUILDER needs npm, and whatever your build does.
+ARG BASE=node:24-slim
+ARG BUILDER=$BASE
+
+FROM $BUILDER AS build
+WORKDIR ${INSIDE.project}
+COPY . .
+RUN npm ci && npm run build --if-present && npm prune --omit=dev && rm -f .npmrc && chmod -R a+rX .
+
+FROM $BASE
+WORKDIR ${INSIDE.project}
+COPY --from=build ${INSIDE.project} .
+ENV NODE_ENV=production
+USER ${USER_ID}:${USER_ID}
+CMD ["node", "${REPLICA_PROGRAM}"]
+`
+
+/** They build the manifest's folder into an image that holds no key. */
+export function imageFiles({ folder, keys, data }: Manifest, out: string): ReadonlyArray<File> {
+  const own = [keys, data, out]
+    .map((path) => relative(folder, resolve(folder, path)))
+    .filter((path) => path !== "" && !path.startsWith(".."))
+    .map((path) => `/${path.replaceAll(/[*?[\]\\]/g, String.raw`\$&`)}`)
+  const ignored = [NOTICE, "**/*.key", "**/.env*", "**/node_modules", ".git", ".lockstep", ...own]
+  return [
+    { path: "Containerfile", text: CONTAINERFILE },
+    { path: "Containerfile.dockerignore", text: `${ignored.join("\n")}\n` },
+  ]
+}
+
+export function containerEnvironment(manifest: Manifest, name: string): Record<string, string> {
+  const [key, ca] = [`${INSIDE.keys}/replica.key`, `${INSIDE.keys}/${AUTHORITY}`]
+  return {
+    ...replicaEnvironment(manifest, { name, module: moduleOf(manifest), data: INSIDE.data, key, ca }),
+    LOCKSTEP_HEALTH_PORT: String(HEALTH_PORT),
+  }
+}
+
+export function moduleOf({ folder, actors, placeOf }: Manifest): string {
+  const path = relative(folder, resolve(folder, actors))
+  if (path.startsWith(".."))
+    refuse([`${placeOf("actors")}: an image holds only what is in the manifest's folder`])
+  return posix.join(INSIDE.project, path)
+}

@@ -1,0 +1,156 @@
+import { join, relative, resolve } from "node:path"
+import { Failure } from "../failure.ts"
+import { serverConfig } from "../keys/server-config.ts"
+import type { Manifest, Replica, Server } from "../manifest/manifest.ts"
+import { AUTHORITY, authority, certificateOf, keyOf, operatorFiles, tlsPaths } from "./credentials.ts"
+import { type File, inFolder, NOTICE, type Places, type Rendered } from "./files.ts"
+import { CLI_PROGRAM, killSeconds, REPLICA_PROGRAM, replicaEnvironment } from "./replica.ts"
+
+/** Several, so that a replica can touch neither the log's files nor another role's key. */
+const USERS = { server: "lockstep-server", replica: "lockstep-replica", operator: "lockstep-operator" }
+const SYSUSERS = {
+  path: "users.conf",
+  text: [NOTICE, ...Object.values(USERS).map((user) => `u ${user} -`), ""].join("\n"),
+}
+/** No host has such a name. */
+const OPERATOR = "_operator"
+
+/** A folder for each host, with its units, its servers' configurations, and its own keys. */
+export function render(manifest: Manifest, { out, root }: Places): Rendered {
+  const { log, replicas } = manifest
+  const outThere = resolve(root, relative(manifest.folder, out))
+  if (/\p{Cc}|[\\ ]$/u.test(root) || /\p{Cc}/u.test(outThere))
+    throw new Failure(
+      "usage",
+      `a unit cannot name the folder ${JSON.stringify(outThere)}. Nothing was changed.`,
+      "name a plainer one with --root or --out",
+    )
+  const hosts = new Set([...log.servers, ...replicas].map(({ host }) => host))
+  const files = [...hosts].flatMap((host) => {
+    const places = { root, out: join(outThere, host) }
+    const isHere = (one: Server | Replica): boolean => one.host === host
+    return inFolder(host, [
+      ...log.servers.filter(isHere).flatMap((server) => serverFiles(manifest, server, places)),
+      ...replicas.filter(isHere).flatMap((replica) => replicaFiles(manifest, replica, places)),
+      ...authority(manifest),
+      SYSUSERS,
+    ])
+  })
+  const next = `Each host needs node, nats-server, the built project in ${root} without its keys, and its own folder in ${outThere}.
+${OPERATOR} truncates the logs: it is for one host that you trust with the operator's key.
+Next, as root in each folder: systemd-sysusers "$PWD/users.conf" && systemctl enable --now "$PWD"/*.service
+Then, here: lockstep apply`
+  const truncation = truncationFiles(manifest, { root, out: join(outThere, OPERATOR) })
+  return { files: [...files, ...inFolder(OPERATOR, truncation)], next }
+}
+
+function truncationFiles(manifest: Manifest, { out, root }: Places): ReadonlyArray<File> {
+  return [
+    unit(manifest, { name: "truncation", user: USERS.operator }, [
+      `WorkingDirectory=${root.replaceAll("%", "%%")}`,
+      `ExecStartPre=${give(USERS.operator, join(out, "operator.key"))}`,
+      `ExecStart=${command("node", CLI_PROGRAM, "truncate", "--manifest", join(out, "lockstep.yaml"))}`,
+    ]),
+    ...operatorFiles(manifest, resolve(root, manifest.actors)),
+    ...authority(manifest),
+    SYSUSERS,
+  ]
+}
+
+function serverFiles(manifest: Manifest, server: Server, { out, root }: Places): ReadonlyArray<File> {
+  const name = `server-${server.name}`
+  const paths = { store: resolve(root, manifest.data, manifest.group, name), ...tlsPaths(server, out) }
+  const ownKey = manifest.tls === undefined ? [] : [give(USERS.server, paths.key)]
+  return [
+    unit(manifest, { name, user: USERS.server, data: paths.store }, [
+      ...ownKey.map((line) => `ExecStartPre=${line}`),
+      `ExecStart=${command("nats-server", "-c", join(out, `${name}.conf`))}`,
+      ...[...ownKey, "/bin/kill -HUP $MAINPID"].map((line) => `ExecReload=${line}`),
+      "TimeoutStopSec=60",
+      "LimitNOFILE=65536",
+    ]),
+    { path: `${name}.conf`, text: serverConfig(manifest, server, paths) },
+    ...certificateOf(manifest, server),
+  ]
+}
+
+function replicaFiles(manifest: Manifest, replica: Replica, { out, root }: Places): ReadonlyArray<File> {
+  const name = `replica-${replica.name}` as const
+  const [data, key] = [resolve(root, manifest.data, manifest.group, name), join(out, `${name}.key`)]
+  const environment = {
+    ...replicaEnvironment(manifest, {
+      name: replica.name,
+      module: manifest.actors,
+      data,
+      key,
+      ca: join(out, AUTHORITY),
+    }),
+    LOCKSTEP_HEALTH_PORT: String(replica.healthPort ?? 0),
+  }
+  return [
+    unit(manifest, { name, user: USERS.replica, data }, [
+      `WorkingDirectory=${root.replaceAll("%", "%%")}`,
+      ...Object.entries(environment).map((pair) => `Environment=${word(pair.join("="))}`),
+      `ExecStartPre=${give(USERS.replica, key)}`,
+      `ExecStart=${command("node", REPLICA_PROGRAM)}`,
+      `TimeoutStopSec=${killSeconds(manifest)}`,
+    ]),
+    keyOf(manifest, name),
+  ]
+}
+
+/** It is started again without end, so units may start in any order, and before there is a group. A halted replica does not end. */
+function unit(
+  { group }: Manifest,
+  { name, user, data }: { readonly name: string; readonly user: string; readonly data?: string },
+  lines: ReadonlyArray<string>,
+): File {
+  const folder =
+    data === undefined
+      ? []
+      : [
+          `ExecStartPre=+${command("install", "-d", "-m", "0700", "-o", user, data)}`,
+          `ReadWritePaths=${word(`-${data}`)}`,
+        ]
+  const text = `${NOTICE}
+[Unit]
+Description=Lockstep group ${group}, ${name}
+Wants=network-online.target
+After=network-online.target
+StartLimitIntervalSec=0
+
+[Service]
+Type=exec
+User=${user}
+${[...folder, ...lines].join("\n")}
+Restart=always
+RestartSec=2
+UMask=0077
+NoNewPrivileges=yes
+CapabilityBoundingSet=
+PrivateDevices=yes
+ProtectSystem=strict
+ReadWritePaths=/tmp
+
+[Install]
+WantedBy=multi-user.target
+`
+  return { path: `lockstep-${group}-${name}.service`, text }
+}
+
+/** With `+` a command runs as root. */
+function give(user: string, file: string): string {
+  return `+${command("chown", "-h", user, file)}`
+}
+
+/** Only in commands does systemd replace variables. */
+function command(...words: ReadonlyArray<string>): string {
+  return ["/usr/bin/env", ...words].map((text) => word(text.replaceAll("$", "$$$$"))).join(" ")
+}
+
+/** As systemd.syntax(7) quotes, and without specifiers. */
+function word(text: string): string {
+  return /^[\w/.,:=-]+$/.test(text)
+    ? text
+    : `"${text.replaceAll(/["\\]/g, String.raw`\$&`).replaceAll("%", "%%")}"`
+}

@@ -1,0 +1,188 @@
+import { execFile } from "node:child_process"
+import { X509Certificate } from "node:crypto"
+import { once } from "node:events"
+import { existsSync, globSync, readFileSync, statSync } from "node:fs"
+import { createServer } from "node:http"
+import type { AddressInfo } from "node:net"
+import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { parseAllDocuments } from "yaml"
+import { makeKeys } from "../src/keys/keys.ts"
+import { readManifest } from "../src/manifest/read.ts"
+import { checker } from "./checkers.ts"
+import { Project } from "./program.ts"
+import { ACTORS, readUnit, writeManifest } from "./supervisor.ts"
+
+const ODD = `a "b" %h $HOME $(POD_INDEX) ; it's: ü`
+const hostOf = (i: number): string => `bank-nats-${i}.bank-nats-headless.no.svc`
+const three = (prefix: string) =>
+  [0, 1, 2].map((i) => ({ name: `${prefix}${i}`, host: hostOf(i), zone: `z${i}` }))
+const SETTINGS = {
+  actors: `${ODD}.js`,
+  data: `/srv/${ODD}`,
+  drainMs: 40_000,
+  log: { servers: three("n") },
+  replicas: three("r"),
+  kubernetes: { image: "registry.example/bank:1", namespace: "no" },
+}
+const [systemd, compose, validate] = [
+  checker("systemd-analyze"),
+  checker("docker-compose"),
+  checker("kubernetes-validate"),
+]
+
+const project = new Project()
+const read = (path: string): string => readFileSync(project.path(path), "utf8")
+const found = (pattern: string) => globSync(pattern, { cwd: project.folder }).toSorted()
+const documents = (path: string) =>
+  parseAllDocuments(read(`deploy/${path}`), { version: "1.1" }).map((one) => one.toJS())
+const object = (kind: string) => documents("kubernetes/group.yaml").find((one) => one.kind === kind).spec
+const container = () => object("StatefulSet").template.spec.containers[0]
+
+async function prepare(own: Project, changes: object = {}): Promise<void> {
+  own.write(SETTINGS.actors, ACTORS)
+  await writeManifest(own, { ...SETTINGS, ...changes })
+  await makeKeys(readManifest(own.path("lockstep.yaml")))
+}
+
+const ended: Array<unknown> = []
+beforeAll(async () => {
+  await prepare(project)
+  for (const target of ["systemd", "compose", "kubernetes"])
+    ended.push(await project.run("render", target, "--root", `/opt/${ODD}`))
+}, 120_000)
+afterAll(() => project[Symbol.dispose]())
+
+describe("lockstep render", () => {
+  it("lists its files on stdout, and what to do next on stderr", () => {
+    const well = {
+      code: 0,
+      stdout: expect.stringMatching(/^(deploy\/.+\n)+$/),
+      stderr: expect.stringContaining("Next"),
+    }
+    expect(ended).toEqual([well, well, well])
+  })
+
+  it("puts secrets only into key files of mode 0600, and gives a host its own only", () => {
+    const files = found("deploy/**/*").filter((file) => statSync(project.path(file)).isFile())
+    const secret = files.filter((file) => /SU[A-Z2-7]{56}|PRIVATE KEY/.test(read(file)))
+    expect(secret).toEqual(found("deploy/**/*.key"))
+    expect(new Set(secret.map((file) => statSync(project.path(file)).mode & 0o777))).toEqual(new Set([0o600]))
+    expect(found(`deploy/${hostOf(1)}/*.key`).map((file) => file.split("/")[2])).toEqual([
+      "replica-r1.key",
+      "server-n1.key",
+    ])
+  })
+
+  it("keeps people's text as it is", () => {
+    expect(readUnit(project.path(`deploy/${hostOf(0)}/lockstep-bank-replica-r0.service`))).toMatchObject({
+      cwd: `/opt/${ODD}`,
+      env: { LOCKSTEP_DATA_DIR: `/srv/${ODD}/bank/replica-r0` },
+    })
+    expect(read("deploy/_operator/lockstep-bank-truncation.service")).toContain(
+      String.raw`--manifest "/opt/a \"b\" %%h $$HOME`,
+    )
+    expect(container().env).toContainEqual({
+      name: "LOCKSTEP_MODULE",
+      value: `/app/a "b" %h $$HOME $$(POD_INDEX) ; it's: ü.js`,
+    })
+    expect(documents("kubernetes/kustomization.yaml")[0].namespace).toBe("no")
+    expect(readManifest(project.path("deploy/kubernetes/lockstep.yaml")).actors).toBe(`/app/${ODD}.js`)
+  })
+
+  it.each([
+    ["systemd", { replicas: three("r").slice(1) }, 2, "Counter needs 3 replicas"],
+    ["systemd", {}, 3, "Next: lockstep keys"],
+    ["compose", {}, 2, "n0 needs a host name of its own"],
+    ["kubernetes", {}, 2, "must be its pod, bank-nats-0.bank-nats-headless.default.svc"],
+    ["kubernetes", { replicas: three("r").toReversed() }, 2, "replicas need names in a row"],
+  ])("refuses what %s could not run, and writes nothing (%#)", async (target, changes, code, told) => {
+    using own = new Project({ "actors.js": ACTORS })
+    await writeManifest(own, changes)
+    expect(await own.run("render", target)).toEqual({
+      code,
+      stdout: "",
+      stderr: expect.stringContaining(told),
+    })
+    expect(existsSync(own.path("deploy"))).toBe(false)
+  })
+
+  it("removes what is no longer rendered, and touches nobody else's file", async () => {
+    using own = new Project({ "deploy/compose/compose.yaml": "mine" })
+    for (const prefix of ["old", "new"]) {
+      await prepare(own, { replicas: three(prefix) })
+      expect(await own.run("render", "systemd")).toMatchObject({ code: 0 })
+    }
+    expect(globSync("deploy/*/*old*", { cwd: own.folder })).toEqual([])
+    expect(await own.run("render", "compose")).toMatchObject({ code: 3 })
+    expect(readFileSync(own.path("deploy/compose/compose.yaml"), "utf8")).toBe("mine")
+  })
+})
+
+describe("rendered files", () => {
+  it("pass systemd-analyze, which must also be silent: it ends with 0 after a mistake", ({ skip }) => {
+    skip(systemd.isMissing, "systemd-analyze is not installed")
+    const units = found("deploy/*/*.service")
+    expect(units).toHaveLength(7)
+    expect(systemd.run(project.folder, "verify", ...units)).toEqual({ code: 0, stdout: "", stderr: "" })
+  })
+
+  it("pass docker-compose", ({ skip }) => {
+    skip(compose.isMissing, "docker-compose is not installed")
+    expect(compose.run(project.path("deploy/compose"), "config")).toEqual({
+      code: 0,
+      stdout: expect.stringContaining("$$HOME"),
+      stderr: "",
+    })
+  })
+
+  it("pass Kubernetes' schemas", ({ skip }) => {
+    skip(validate.isMissing, "kubernetes-validate is not installed")
+    const { code, stdout } = validate.run(project.path("deploy/kubernetes"), "--strict", "group.yaml")
+    expect({ code, stdout }).toEqual({ code: 0, stdout: expect.stringMatching(/^(INFO .+\n){6}$/) })
+  })
+})
+
+describe("pods", () => {
+  it("start together, stop one at a time, and have time to drain", () => {
+    expect(object("StatefulSet")).toMatchObject({
+      replicas: 3,
+      podManagementPolicy: "Parallel",
+      updateStrategy: { type: "RollingUpdate" },
+      template: { spec: { terminationGracePeriodSeconds: 60 } },
+    })
+    expect(object("PodDisruptionBudget").maxUnavailable).toBe(1)
+  })
+
+  it("of servers are reached by certified names, and ready only with current copies", () => {
+    const [values] = documents("kubernetes/nats-values.yaml")
+    const certified = [0, 1, 2].map(
+      (i) => new X509Certificate(read(`deploy/kubernetes/server-n${i}.pem`)).subjectAltName,
+    )
+    expect(values.config.cluster.merge.routes.map((url: string) => `DNS:${new URL(url).hostname}`)).toEqual(
+      certified,
+    )
+    expect(values.container.merge.readinessProbe.httpGet.path).toBe("/healthz")
+  })
+
+  it("of replicas live while their port is open, replaying or halted", () => {
+    const open = { tcpSocket: { port: 8080 } }
+    expect(container()).toMatchObject({ startupProbe: open, livenessProbe: open })
+  })
+
+  it.each([
+    [200, false, 0],
+    [200, true, 1],
+    [503, false, 1],
+  ])(
+    "with /ready at %i and probation %s end their readiness probe with %i",
+    async (status, onProbation, code) => {
+      await using server = createServer((_, response) =>
+        response.writeHead(status).end(JSON.stringify({ partitions: [{ onProbation }] })),
+      )
+      await once(server.listen(0, "127.0.0.1"), "listening")
+      const env = { LOCKSTEP_HEALTH_PORT: String((server.address() as AddressInfo).port) }
+      const probe = execFile(process.execPath, container().readinessProbe.exec.command.slice(1), { env })
+      expect(await once(probe, "exit")).toEqual([code, null])
+    },
+  )
+})

@@ -1,0 +1,110 @@
+import { spawnSync } from "node:child_process"
+import { chmodSync, readFileSync } from "node:fs"
+import { Command, connect, createGroup, Replicated, stateMachine } from "lockstep"
+import { afterAll, describe, expect, it } from "vitest"
+import { operatorOf } from "../src/keys/operator.ts"
+import { readManifest } from "../src/manifest/read.ts"
+import { READINESS } from "../src/render/image.ts"
+import { survey } from "../src/status/survey.ts"
+import { Project } from "./program.ts"
+import { ACTORS, Supervisor, writeManifest } from "./supervisor.ts"
+
+@Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
+class Counter {
+  value = 0
+
+  @Command()
+  add(amount: number, _ballast: string): number {
+    return (this.value += amount)
+  }
+}
+
+const PATIENCE = { timeout: 90_000, interval: 500 }
+const project = new Project({ "actors.js": ACTORS.replace("add(amount)", "add(amount, _ballast)") })
+const supervisor = new Supervisor(project.path("deploy"))
+const { replicas } = await writeManifest(project, { data: 'da ta "%h" $HOME' })
+const operator = () => ({ ...operatorOf(readManifest(project.path("lockstep.yaml"))), group: "bank" })
+const caller = () => connect({ ...operator(), keyFile: project.path("keys/caller-shop.key") })
+const doctor = () => project.run("doctor")
+const edit = (path: string, from: RegExp, to: string) =>
+  project.write(path, readFileSync(project.path(path), "utf8").replace(from, to))
+
+async function ready({ healthPort }: (typeof replicas)[number]): Promise<void> {
+  await expect
+    .poll(async () => (await fetch(`http://127.0.0.1:${healthPort}/ready`)).status, PATIENCE)
+    .toBe(200)
+  const env = { LOCKSTEP_HEALTH_PORT: String(healthPort) }
+  await expect.poll(() => spawnSync(process.execPath, READINESS.slice(1), { env }).status, PATIENCE).toBe(0)
+}
+
+afterAll(async () => {
+  await supervisor[Symbol.asyncDispose]()
+  project[Symbol.dispose]()
+})
+
+describe("a group of rendered units, step by step", () => {
+  it("starts cold, all at once, before there is a group", async () => {
+    expect(await project.run("keys")).toMatchObject({ code: 0 })
+    expect(await project.run("render", "systemd")).toMatchObject({ code: 0 })
+    supervisor.start()
+    await expect.poll(() => supervisor.output["replica-r0"], PATIENCE).toContain("UnknownGroup")
+    const log = { copies: 3, maxBytes: 8 * 1024 ** 2, maxEntryBytes: 256 * 1024 } as const
+    await createGroup({ ...operator(), replicas: replicas.map(({ name }) => name), log })
+    for (const replica of replicas) await ready(replica)
+    await expect
+      .poll(doctor, PATIENCE)
+      .toEqual({ code: 0, stdout: expect.stringMatching(/^(ok .+\n){11}$/), stderr: "" })
+  })
+
+  it("shows no secret to ps, in arguments or environment, or in its logs", () => {
+    const pids = Object.keys(supervisor.output).map((name) => supervisor.process(name).pid)
+    const { stdout } = spawnSync("ps", ["eww", "-p", pids.join(",")], { encoding: "utf8" })
+    expect(stdout).toContain("LOCKSTEP_KEY_FILE")
+    expect(stdout + JSON.stringify(supervisor.output)).not.toMatch(/\bSU[A-Z2-7]{56}|PRIVATE KEY/)
+  })
+
+  it("truncates its log", async () => {
+    await using client = await caller()
+    for (let i = 0; i < 40; i++) await client.actor(Counter, "large").add(1, "x".repeat(100_000))
+    const firstSeq = async () => (await survey(operator())).logs[0]?.firstSeq
+    expect(await firstSeq()).toBe(1)
+    supervisor.start("truncation")
+    await expect.poll(firstSeq, PATIENCE).toBeGreaterThan(1)
+    expect(await supervisor.stop("truncation")).toBe(0)
+  })
+
+  it("answers throughout a rollout that waits for readiness", async () => {
+    await using client = await caller()
+    for (const [i, replica] of replicas.entries()) {
+      expect(await supervisor.stop(`replica-${replica.name}`)).toBe(0)
+      expect(await client.actor(Counter, "rolled").add(1, "")).toBe(i + 1) // by the vote of the one before
+      supervisor.start()
+      await ready(replica)
+    }
+  })
+
+  it("fails the doctor while a copy of the log is not current", async () => {
+    await supervisor.stop("server-n2")
+    const stdout = expect.stringMatching(/server n2 does not answer.*2 of 3 copies of log 0 are current/s)
+    await expect.poll(doctor, PATIENCE).toMatchObject({ code: 1, stdout })
+  })
+
+  it("fails the doctor for what was changed by hand", async () => {
+    edit("deploy/localhost/server-n2.conf", /"always"/, '"2m", "max_file_store": 33554432')
+    edit("deploy/localhost/lockstep-bank-replica-r0.service", /TimeoutStopSec=\d+/, "TimeoutStopSec=10")
+    chmodSync(project.path("keys/caller-shop.key"), 0o644)
+    supervisor.start()
+    await supervisor.stop("replica-r1")
+    const told = [
+      "caller-shop.key has mode 644",
+      "n2 acknowledges",
+      "ok +copies",
+      "r1 does not answer",
+      "n2 has room for 32 MiB",
+      "killed after 10 s",
+    ]
+    await expect
+      .poll(doctor, PATIENCE)
+      .toMatchObject({ code: 1, stdout: expect.stringMatching(new RegExp(told.join(".*"), "s")) })
+  })
+})

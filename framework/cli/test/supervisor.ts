@@ -1,0 +1,144 @@
+import { type ChildProcess, spawn } from "node:child_process"
+import { once } from "node:events"
+import { existsSync, globSync, readFileSync } from "node:fs"
+import { join } from "node:path"
+import { endWithUs, findServer, freePorts } from "@lockstep/nats"
+import { stringify } from "yaml"
+import { CLI_PROGRAM, REPLICA_PROGRAM } from "../src/render/replica.ts"
+import { PROGRAM, type Project } from "./program.ts"
+
+/** For `actors.js`: a class that needs three replicas. */
+export const ACTORS = `import { Command, Replicated, stateMachine } from "lockstep"
+export class Counter {
+  value = 0
+  add(amount) {
+    return (this.value += amount)
+  }
+}
+Command()(Counter.prototype, "add", Object.getOwnPropertyDescriptor(Counter.prototype, "add"))
+Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })(Counter)
+export const actors = [Counter]
+`
+
+/** Writes `lockstep.yaml`: three servers and three replicas with TLS, on free loopback ports. To change it, pass what it yields in again. */
+export async function writeManifest(project: Pick<Project, "write">, changes: object = {}) {
+  const ports = await freePorts(9)
+  const [host, zones] = ["localhost", ["a", "b", "c"]]
+  const servers = zones.map((zone, i) => ({
+    name: `n${i}`,
+    host,
+    zone,
+    port: ports[i],
+    routePort: ports[3 + i],
+  }))
+  const manifest = {
+    group: "bank",
+    actors: "actors.js",
+    log: { maxBytes: "64MiB", servers },
+    replicas: zones.map((zone, i) => ({ name: `r${i}`, host, zone, healthPort: ports[6 + i] })),
+    data: "data",
+    callers: ["shop"],
+    tls: { ca: "ca.pem" },
+    ...changes,
+  }
+  project.write("lockstep.yaml", stringify(manifest))
+  return manifest
+}
+
+/** Runs rendered units as plain processes of this user, and starts again what ends. Units are called `server-n0`, `replica-r0`, `truncation`. */
+export class Supervisor implements AsyncDisposable {
+  /** What each has written, in all its lives. */
+  readonly output: Record<string, string> = {}
+  readonly #out: string
+  readonly #running = new Map<string, ChildProcess>()
+
+  /** `out`: where `lockstep render systemd` writes. */
+  constructor(out: string) {
+    this.#out = out
+  }
+
+  /** These, or all servers and replicas that are rendered now. Leaves alone what runs, and waits for nothing. */
+  start(...names: ReadonlyArray<string>): void {
+    const units = this.#units()
+    for (const name of names.length > 0 ? names : [...units.keys()].filter((one) => one !== "truncation")) {
+      const file = units.get(name)
+      if (file === undefined) throw new Error(`no unit of ${name} is in ${this.#out}`)
+      if (!this.#running.has(name)) this.#spawn(name, readUnit(file))
+    }
+  }
+
+  /** It stays down. Yields its exit code. */
+  async stop(name: string, signal: NodeJS.Signals = "SIGTERM"): Promise<number | null> {
+    const child = this.process(name)
+    this.#running.delete(name)
+    if (child.kill(signal)) await once(child, "exit")
+    return child.exitCode
+  }
+
+  /** Every server reads its configuration again. */
+  reload(): void {
+    for (const [name, child] of this.#running) if (name.startsWith("server-")) child.kill("SIGHUP")
+  }
+
+  process(name: string): ChildProcess {
+    const child = this.#running.get(name)
+    if (child === undefined) throw new Error(`${name} is not started`)
+    return child
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await Promise.all([...this.#running.keys()].map((name) => this.stop(name, "SIGKILL")))
+  }
+
+  #units(): ReadonlyMap<string, string> {
+    const files = globSync("*/*.service", { cwd: this.#out })
+    return new Map(
+      files.map((file) => [
+        /-((?:server|replica)-[^/]+|truncation)\.service$/.exec(file)?.[1] ?? file,
+        join(this.#out, file),
+      ]),
+    )
+  }
+
+  #spawn(name: string, unit: ReturnType<typeof readUnit>): void {
+    const { command, cwd, env, restartMs } = unit
+    const [program = "", ...args] = command.map((word) => onThisMachine(word, cwd))
+    const child = spawn(program, args, { cwd, env, stdio: ["ignore", "pipe", "pipe"] })
+    endWithUs(child)
+    this.#running.set(name, child)
+    for (const stream of [child.stdout, child.stderr])
+      stream
+        .setEncoding("utf8")
+        .on("data", (text: string) => (this.output[name] = (this.output[name] ?? "") + text))
+    const restart = (): void => void (this.#running.get(name) === child && this.#spawn(name, unit))
+    child.once("exit", () => setTimeout(restart, restartMs).unref())
+  }
+}
+
+export function readUnit(file: string) {
+  const lines = readFileSync(file, "utf8").replaceAll("%%", "%").split("\n")
+  const values = (key: string) =>
+    lines.filter((line) => line.startsWith(`${key}=`)).map((line) => line.slice(key.length + 1))
+  const words = (key: string) =>
+    values(key)
+      .flatMap((value) => value.match(/"(\\.|[^"\\])*"|\S+/g) ?? [])
+      .map((word): string => (word.startsWith('"') ? JSON.parse(word) : word))
+  const env: Record<string, string> = Object.fromEntries(
+    words("Environment").map((pair) => pair.split(/=(.*)/)),
+  )
+  return {
+    command: words("ExecStart").map((word) => word.replaceAll("$$", "$")),
+    cwd: values("WorkingDirectory")[0] ?? "/",
+    env,
+    restartMs: 1000 * Number(values("RestartSec")[0]),
+  }
+}
+
+/** In place of what a host has installed. */
+function onThisMachine(word: string, cwd: string): string {
+  if (word === "node") return process.execPath
+  if (word === "nats-server") return findServer()
+  if (word === CLI_PROGRAM && !existsSync(join(cwd, word))) return PROGRAM
+  const isOfClone = word === REPLICA_PROGRAM && !existsSync(join(cwd, word))
+  return isOfClone ? join(import.meta.dirname, "../../../services/replica/dist/main.js") : word
+}

@@ -1,0 +1,33 @@
+// Installs the outside programs that tests use, where they are missing: the checkers of rendered files, and a browser.
+// Debian's packages need root; kubernetes-validate goes into .cache/checkers. Says on stderr what it cannot get, and
+// ends with 0 all the same: those tests are skipped. Runs on Node 20.
+import { spawnSync } from "node:child_process"
+import { join } from "node:path"
+import { fileURLToPath } from "node:url"
+
+const PACKAGES = { "systemd-analyze": "systemd", "docker-compose": "docker-compose", chromium: "chromium" }
+const VALIDATOR = "kubernetes-validate==1.37.0"
+const venv = fileURLToPath(new URL("../../.cache/checkers", import.meta.url))
+
+const missing = Object.entries(PACKAGES).filter(([program]) => !succeeds(program, "--version"))
+const mayInstall = missing.length > 0 && process.getuid?.() === 0 && succeeds("apt-get", "update")
+for (const [program, name] of missing)
+  tell(program, mayInstall && succeeds("apt-get", "install", "-y", "--no-install-recommends", name))
+
+if (!succeeds(join(venv, "bin/kubernetes-validate"), "--help"))
+  tell(
+    VALIDATOR,
+    succeeds("python3", "-m", "venv", "--clear", venv) &&
+      succeeds(join(venv, "bin/pip"), "install", VALIDATOR),
+  )
+
+function succeeds(program, ...args) {
+  const env = { ...process.env, DEBIAN_FRONTEND: "noninteractive" }
+  return spawnSync(program, args, { env, stdio: "ignore", timeout: 180_000 }).status === 0
+}
+
+function tell(program, isInstalled) {
+  process.stderr.write(
+    `${program}: ${isInstalled ? "installed" : "cannot be installed here; its tests are skipped"}\n`,
+  )
+}
