@@ -152,7 +152,7 @@ const ATTEMPTS = 5
 const MOVE_MS = 120_000
 
 /** What an operator asks of each partition. */
-interface Wish {
+interface Change {
   readonly wanted: Membership
   readonly mode: ReplicationMode
 }
@@ -161,7 +161,7 @@ interface Wish {
 async function changeVotes(
   connection: Connection,
   logs: ReadonlyArray<Log>,
-  { wanted, mode, rosters }: Wish & Pick<GroupDescriptor, "rosters">,
+  { wanted, mode, rosters }: Change & Pick<GroupDescriptor, "rosters">,
 ): Promise<void> {
   const { quorum } = mode
   const known = await Promise.all(
@@ -182,7 +182,7 @@ async function changeVotes(
 async function moveActors(
   connection: Connection,
   logs: ReadonlyArray<Log>,
-  { wanted, mode, moves, deadlineMs }: Wish & { readonly moves: Moves; readonly deadlineMs: number },
+  { wanted, mode, moves, deadlineMs }: Change & { readonly moves: Moves; readonly deadlineMs: number },
 ): Promise<void> {
   const checked = await Promise.all(
     logs.map(async (log) => {
@@ -281,7 +281,7 @@ function isFit(report: PeerReport | undefined, lastSeq: number): boolean {
 async function change(
   connection: Connection,
   log: Log,
-  asked: Wish & { readonly known: Roster },
+  asked: Change & { readonly known: Roster },
 ): Promise<void> {
   const { wanted, known, mode } = asked
   const { quorum } = mode

@@ -78,7 +78,7 @@ export class SimulationFailed extends Error {
  * history must be linearizable (where no command that is called takes its context); every invariant must hold. In a state machine replicas also
  * lie, and every command runs twice and must come to the same.
  *
- * Of a leaderless class no answers are judged: its owners must converge, its callers be served, and its invariants hold after each command.
+ * Where state merges, no answers are judged: replicas must converge, callers be served, and invariants hold after each command.
  *
  * A class that is executed once may be asynchronous and use the outside world: there is none in a simulated world. So only such a class is
  * taken whose methods are synchronous, and look at nothing but their arguments, the actor and the context.

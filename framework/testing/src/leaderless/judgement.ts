@@ -25,8 +25,7 @@ export function judgeLeaderless(run: LeaderlessRun): Judgement {
   const last = model === undefined ? new Map<string, View>() : lastLook(world)
   findings.found("no invariant of the framework is broken", brokenInvariants(world))
   findings.found("every command may be replicated", refused(records))
-  for (const [name, member] of run.broken)
-    findings.found(`the class's own invariant: ${name}`, [`after ${member}`])
+  run.invariants.judge(findings)
   findings.found(
     "nobody halts",
     replicas.flatMap(({ replica, halts }) => halts.map(({ detail }) => `${replica}: ${detail}`)),

@@ -1,15 +1,15 @@
-import { type ActorDefinition, define, defineAll, type Execution } from "@lockstep/actor"
+import { define, type Execution } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 import type { ReplicaProtocol } from "@lockstep/replication"
 import { actorId } from "@lockstep/replication/leaderless"
 import type { CallerOptions } from "../caller.ts"
 import { SimulatedExecutor } from "../executor.ts"
 import type { Fault } from "../faults.ts"
+import { Invariants } from "../invariants.ts"
 import type { Happen, ModeRun } from "../mode.ts"
 import { MultiMasterRun } from "../multi-master/run.ts"
 import { Random } from "../random.ts"
 import type { Attendant } from "../surroundings.ts"
-import { watchedBuild } from "../workload.ts"
 import type { World } from "../world.ts"
 import { Attempts } from "./attempts.ts"
 import { Chronicle } from "./chronicle.ts"
@@ -27,8 +27,7 @@ export class LeaderlessRun implements ModeRun {
   readonly operator: Operator
   readonly chronicle = new Chronicle()
   readonly losses: Losses
-  /** Invariants of the class that did not hold, with the first command after which that was so. */
-  readonly broken = new Map<string, string>()
+  readonly invariants = new Invariants()
   readonly logSkewMs = 0
   /** Its judge waits until the replicas have converged. */
   readonly quietMs = 0
@@ -71,7 +70,7 @@ export class LeaderlessRun implements ModeRun {
   attend(replica: ReplicaId, index: number): Attendant {
     const { scenario, schedule, disks, mode } = this.world
     const clocked = this.#multiMaster.attend(replica, index)
-    const definitions = this.#build()
+    const definitions = this.invariants.watching(this.world.workload)
     const running = new Map<number, Execution>()
     const executor = new SimulatedExecutor({
       schedule,
@@ -125,14 +124,6 @@ export class LeaderlessRun implements ModeRun {
 
   heal(): void {
     this.#multiMaster.heal()
-  }
-
-  #build(): ReadonlyMap<string, ActorDefinition> {
-    const { actorClass, invariants } = this.world.workload
-    return watchedBuild(defineAll([actorClass]), (actor, member) => {
-      for (const [name, holds] of invariants)
-        if (!this.broken.has(name) && !holds(actor)) this.broken.set(name, member)
-    })
   }
 
   /** The protocol, for the step in which it is told what this execution came to. */

@@ -20,6 +20,7 @@ export function judgeMultiMaster(run: MultiMasterRun): Judgement {
   const { records, workload } = world
   const findings = new Findings()
   findings.found("no invariant of the framework is broken", brokenInvariants(world))
+  run.invariants.judge(findings)
   findings.found("every command may be replicated", refused(records))
   findings.found("nobody halts", halted(run))
   findings.found("everybody is served after the last fault", checkTail(finalCalls(world)))

@@ -1,8 +1,8 @@
-import { defineAll } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 import type { CallerOptions } from "../caller.ts"
 import { SimulatedExecutor } from "../executor.ts"
 import { type Fault, ROBS } from "../faults.ts"
+import { Invariants } from "../invariants.ts"
 import type { Happen, ModeRun } from "../mode.ts"
 import { Random } from "../random.ts"
 import type { Attendant } from "../surroundings.ts"
@@ -27,6 +27,7 @@ export class MultiMasterRun implements ModeRun {
   /** No leader of a log matters here. */
   readonly logSkewMs = 0
   readonly calm: Calm
+  readonly invariants = new Invariants()
   /** What actors were when their replicas woke them last, by replica and key. */
   readonly rows: ReadonlyArray<Map<string, Uint8Array | undefined>>
   /** Of clocks that are wrong, by replica. */
@@ -53,7 +54,7 @@ export class MultiMasterRun implements ModeRun {
     const { lingering, conflicts } = scenario.setting
     // any two are right enough for each other, as a rule
     const skewMs = new Random(`clock ${scenario.seed}/${index}`).real() * conflicts.clockErrorMs
-    const classes = defineAll([workload.actorClass])
+    const classes = this.invariants.watching(workload)
     const definitions = lingering > 0 ? lingeringBuild(classes) : classes
     const executor = new SimulatedExecutor({
       schedule,

@@ -1,0 +1,21 @@
+import { Command, Replicated } from "@lockstep/actor"
+import { crdt, multiMaster, PNCounter } from "@lockstep/replication"
+import { simulate } from "@lockstep/testing"
+import { expect, it } from "vitest"
+
+@Replicated({ name: "Likes", version: 1, mode: multiMaster({ conflicts: crdt() }) })
+class Likes {
+  readonly count = new PNCounter()
+
+  @Command()
+  like(): void {
+    this.count.add()
+  }
+}
+
+it("tells a class whose replicas all take writes which of its invariants a command breaks", () => {
+  const invariants = { "few like it": ({ count }: Likes) => count.value < 3 }
+  expect(() => simulate(Likes, { commands: [(likes) => likes.like()], invariants, seeds: 1 })).toThrow(
+    "few like it does not hold: after like",
+  )
+})
