@@ -65,6 +65,8 @@ describe("a manifest", () => {
     ["name: r1, ", "", "13:5: replicas.1.name is missing"],
     ["name: r1", "name: R0", "12:3: two replicas are called r0"],
     ["n1.example", "n0.example", "8:5: n0.example port 4222 is used twice"],
+    ["group", "```yaml\ngroup", "1:1: remove the Markdown fence"],
+    ["copies: 3", "copies: 2", "5:11: log.copies must be 1, 3 or 5"],
     ["copies: 3", "copies: 5", "5:11: 5 copies need as many servers"],
     ["tls: { ca: ca.pem }", "", "8:25: a server off loopback needs TLS"],
   ])("is refused with line and column where %j is %j", (right, wrong, told) => {

@@ -1,5 +1,6 @@
 import { spawnSync } from "node:child_process"
 import { chmodSync, readFileSync } from "node:fs"
+import { freePorts } from "@lockstep/nats"
 import { Command, connect, createGroup, Replicated, stateMachine } from "lockstep"
 import { afterAll, describe, expect, it } from "vitest"
 import { operatorOf } from "../src/keys/operator.ts"
@@ -89,7 +90,20 @@ describe("a group of rendered units, step by step", () => {
     await expect.poll(doctor, PATIENCE).toMatchObject({ code: 1, stdout })
   })
 
+  it("has a server pass the containers' readiness probe only with all that it missed", async () => {
+    await using client = await caller()
+    for (let i = 0; i < 20; i++) await client.actor(Counter, "large").add(1, "x".repeat(100_000))
+    const [{ logs }, [port]] = [await survey(operator()), await freePorts(1)]
+    const ask = (path: string) => fetch(`http://127.0.0.1:${port}/${path}`)
+    edit("deploy/localhost/server-n2.conf", /\{/, `{ "http": "127.0.0.1:${port}",`)
+    supervisor.start()
+    await expect.poll(async () => (await ask("healthz")).status, { ...PATIENCE, interval: 5 }).toBe(200)
+    const [, held] = /"last_seq": ?(\d+)/.exec(await (await ask("jsz?streams=true")).text()) ?? []
+    expect(Number(held)).toBeGreaterThanOrEqual(logs[0]?.lastSeq ?? Number.NaN)
+  })
+
   it("fails the doctor for what was changed by hand", async () => {
+    await supervisor.stop("server-n2")
     edit("deploy/localhost/server-n2.conf", /"always"/, '"2m", "max_file_store": 33554432')
     edit("deploy/localhost/lockstep-bank-replica-r0.service", /TimeoutStopSec=\d+/, "TimeoutStopSec=10")
     chmodSync(project.path("keys/caller-shop.key"), 0o644)

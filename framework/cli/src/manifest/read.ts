@@ -55,6 +55,7 @@ function textIn(file: string): string {
   if (found.size > BYTES_MAX) throw wrong([`${file}: it has ${found.size} bytes, and may have ${BYTES_MAX}`])
   const text = textOf(readFileSync(file))
   if (text === undefined) throw wrong([`${file}: its encoding is neither UTF-8 nor UTF-16: save it as UTF-8`])
+  if (text.startsWith("```")) throw wrong([`${file}:1:1: remove the Markdown fence (\`\`\`) around it`])
   return text.replaceAll(/\r\n?/g, "\n").replaceAll("\u00A0", " ")
 }
 

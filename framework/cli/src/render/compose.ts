@@ -148,11 +148,16 @@ set -eu
 cd "$(dirname "$0")"
 services="${names.join(" ")}"
 docker compose build
+docker compose up -d --no-recreate
+# a new replica gets healthy only once the servers know its key
+for server in ${names.filter((name) => name.startsWith("server-")).join(" ")}; do
+  docker compose exec -T "$server" kill -HUP 1
+done
 for service in $services; do
   docker compose up -d --wait --no-deps --no-recreate $services
-  docker compose up -d --wait --no-deps "$service"
+  docker compose up -d --wait --no-deps --force-recreate "$service"
 done
-docker compose up -d --no-deps operator
+docker compose up -d --no-deps --force-recreate operator
 `
   return { path: "rollout.sh", text }
 }
