@@ -37,6 +37,19 @@ export function decodeAsk(bytes: Uint8Array): Ask {
   return ask
 }
 
+/** The client whom a question names. Those of all other modes begin with a version, a kind and the client, and must do so to be signed. */
+export function askerOf(bytes: Uint8Array): ClientId | undefined {
+  try {
+    const reader = new ByteReader(bytes)
+    const version = reader.byte()
+    if (version !== VERSION && version !== VOTE_ONLY) reader.byte()
+    return reader.name(ClientId)
+  } catch (cause) {
+    if (cause instanceof Malformed) return undefined
+    throw cause
+  }
+}
+
 const VERSION = 0x41
 /** Replicas of earlier releases do not answer it. */
 const VOTE_ONLY = 0x42

@@ -9,7 +9,7 @@ export interface Entry {
   readonly timeNs: bigint
   /**
    * Who wrote it: the end of the subject that it was published on, `client.<id>`, `replica.<id>` or `operator`. As trustworthy as the
-   * servers' permissions.
+   * servers' permissions; in a signed group the payload is empty unless that writer signed it.
    */
   readonly source: string
   readonly payload: Uint8Array

@@ -1,8 +1,10 @@
-import type { GroupName, Partition } from "@lockstep/core"
+import type { GroupName, Partition, Signer } from "@lockstep/core"
 import type { Msg } from "@nats-io/transport-node"
 import type { Connection } from "./connection.ts"
 import { patienceWith } from "./patience.ts"
-import { entrySubject, streamName, type Writer } from "./subjects.ts"
+import { signerOf } from "./signed-log.ts"
+import { streamState } from "./stream.ts"
+import { entrySubject, sourceOf, streamName, type Writer } from "./subjects.ts"
 
 /** Why an entry is not taken: there is no room, or it is too large, or the log takes none at all. */
 export type Refusal = "full" | "too-large" | "closed"
@@ -31,7 +33,12 @@ export interface Appender {
  */
 export function openAppender(
   connection: Connection,
-  log: { readonly group: GroupName; readonly partition: Partition; readonly writer: Writer },
+  log: {
+    readonly group: GroupName
+    readonly partition: Partition
+    readonly writer: Writer
+    readonly signer?: Signer | undefined
+  },
   onResult: (token: number, result: AppendResult) => void,
 ): Appender {
   const { nats } = connection
@@ -52,8 +59,9 @@ export function openAppender(
     append(payload, token) {
       if (nats.isClosed()) return onResult(token, { _tag: "Unknown", detail: "the connection is closed" })
       patience.asked(performance.now())
+      const bytes = log.signer?.entry(sourceOf(log.writer), payload) ?? payload
       try {
-        nats.publish(subject, payload, { reply: `${inbox}${token}` })
+        nats.publish(subject, bytes, { reply: `${inbox}${token}` })
       } catch {
         // the one thing that the client library refuses by itself is a payload over the server's max_payload
         onResult(token, { _tag: "Refused", reason: "too-large", detail: TOO_LARGE })
@@ -65,19 +73,26 @@ export function openAppender(
   }
 }
 
-/** Appends one entry, and waits for what the log says of it, for a while: what came to nothing is unknown. */
-export function append(
+/** Appends one entry, signed where the log is, and waits for what the log says of it, for a while: what came to nothing is unknown. */
+export async function append(
   connection: Connection,
   log: { readonly group: GroupName; readonly partition: Partition; readonly writer: Writer },
   payload: Uint8Array,
 ): Promise<AppendResult> {
+  let signer: Signer | undefined
+  try {
+    if (connection.key?.issued !== undefined)
+      signer = signerOf(connection.key, await streamState(connection, streamName(log.group, log.partition)))
+  } catch (cause) {
+    return { _tag: "Unknown", detail: `the log does not say whether it is signed: ${String(cause)}` }
+  }
   return new Promise((resolve) => {
     const end = (result: AppendResult): void => {
       clearTimeout(timer)
       appender.close()
       resolve(result)
     }
-    const appender = openAppender(connection, log, (_, result) => end(result))
+    const appender = openAppender(connection, { ...log, signer }, (_, result) => end(result))
     const timer = setTimeout(() => end({ _tag: "Unknown", detail: "the log said nothing" }), APPEND_MS_MAX)
     appender.append(payload, 0)
   })

@@ -191,16 +191,7 @@ function connectionOf(
     get isCongested() {
       return line.waitingBytes >= WAITING_BYTES_MAX
     },
-    subscribe(subject, onMessage) {
-      const subscription = nats.subscribe(subject, {
-        callback: (error, message) => {
-          if (error === null) apart(() => onMessage(message.subject, message.data))
-        },
-      })
-      return () => {
-        if (!nats.isClosed()) subscription.unsubscribe()
-      }
-    },
+    subscribe: (subject, onMessage) => subscribe(nats, subject, onMessage),
     onReconnect(handler) {
       onReconnect.add(handler)
       return () => void onReconnect.delete(handler)
@@ -227,6 +218,24 @@ function connectionOf(
   function close(): Promise<void> {
     closing ??= disconnect(nats)
     return closing
+  }
+}
+
+function subscribe(
+  nats: NatsConnection,
+  subject: string,
+  onMessage: Parameters<Connection["subscribe"]>[1],
+): () => void {
+  // whoever may read a log can have its entries delivered to any subject, past all permissions: they come under their own
+  const [start = ""] = subject.split(/[*>]/)
+  const subscription = nats.subscribe(subject, {
+    callback: (error, message) => {
+      if (error === null && message.subject.startsWith(start))
+        apart(() => onMessage(message.subject, message.data))
+    },
+  })
+  return () => {
+    if (!nats.isClosed()) subscription.unsubscribe()
   }
 }
 

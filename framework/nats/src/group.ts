@@ -15,6 +15,7 @@ import {
   readSyncSettings,
 } from "./settings.ts"
 import { GENESIS_KEY, genesisOf, rosterOf } from "./roster.ts"
+import { identityMetadata, logIdentityIn } from "./signed-log.ts"
 import { addStream, manager, streamInfo } from "./stream.ts"
 import { streamName } from "./subjects.ts"
 
@@ -28,6 +29,8 @@ export interface GroupDescriptor {
   readonly partitions: number
   /** By partition. */
   readonly logIds: ReadonlyArray<string>
+  /** Of a signed group: the public key that issues the credentials of its callers, replicas and operators. */
+  readonly authority?: string
   /** Bytes of one entry, at most. */
   readonly entryBytesMax: number
   /** Batches from one checkpoint to the next. */
@@ -80,62 +83,76 @@ export async function createGroup(
     readonly log: LogSettings
     readonly environment: Environment
     readonly accept: ReadonlyArray<Acceptance>
+    /** Left out: a new group is not signed, and one that is there may be. */
+    readonly authority?: string | undefined
     /** Left out: a group that is there stays as it is, and nobody is told. */
     readonly adjustment?: Adjustment
   },
 ): Promise<GroupDescriptor> {
   const { group, replicas, partitions, log, adjustment } = options
-  if (!Number.isSafeInteger(partitions) || partitions < 1 || partitions > PARTITIONS_MAX)
-    throw new RangeError(
-      `partitions must be a whole number from 1 to ${PARTITIONS_MAX}, not ${JSON.stringify(partitions)}`,
-    )
-  if (!Number.isSafeInteger(options.checkpointEveryBatches) || options.checkpointEveryBatches < 1)
-    throw new RangeError(
-      `checkpointEveryBatches must be a whole number from 1, not ${JSON.stringify(options.checkpointEveryBatches)}`,
-    )
+  checkCounts(options)
   checkSizes(log)
-  const configs = Array.from({ length: partitions }, (_, index) =>
+  let { authority } = options
+  const configOf = (index: number) =>
     logConfig(group, Partition(index), log, {
-      log_id: randomUUID(),
+      ...identityMetadata({ logId: randomUUID(), ...(authority !== undefined && { authority }) }),
       [GENESIS_KEY]: replicas.join(","),
       [META.partitions]: String(partitions),
       [META.checkpoints]: String(options.checkpointEveryBatches),
       [META.checkpointBytes]: String(checkpointEveryBytes(log)),
-    }),
-  )
+    })
   // what is unsafe is refused whether or not the log is to be had at this moment
-  for (const config of configs) checkLog(config as Parameters<typeof checkLog>[0], options) // what was just made up is complete
-  for (const [index, config] of configs.entries()) {
+  checkLog(configOf(0) as Parameters<typeof checkLog>[0], options) // what was just made up is complete
+  for (let index = 0; index < partitions; index++) {
+    const config = configOf(index)
     const found = await streamInfo(connection, config.name)
     if (found === undefined) await addStream(connection, config)
     else if (adjustment !== undefined) {
-      if (index === 0) checkSame(group, found, replicas, partitions)
+      if (index === 0) checkSame(found, options)
       // first: a log of one copy is to have more where that is asked for
       await adjustLog(connection, found, adjustment, Number(found.config.metadata?.[META.checkpoints]))
     }
     if (index > 0) continue
     // it is there already, or another operator was quicker: where theirs is another group, it gets no log of this one
-    checkSame(group, await awaitLog(connection, group, Partition(0), options), replicas, partitions)
+    const first = await awaitLog(connection, group, Partition(0), options)
+    checkSame(first, options)
+    authority = logIdentityIn(first.config.metadata).authority
   }
   return describeGroup(connection, group, options)
+}
+
+type Wanted = Parameters<typeof createGroup>[1]
+
+function checkCounts({ partitions, checkpointEveryBatches }: Wanted): void {
+  if (!Number.isSafeInteger(partitions) || partitions < 1 || partitions > PARTITIONS_MAX)
+    throw new RangeError(
+      `partitions must be a whole number from 1 to ${PARTITIONS_MAX}, not ${JSON.stringify(partitions)}`,
+    )
+  if (!Number.isSafeInteger(checkpointEveryBatches) || checkpointEveryBatches < 1)
+    throw new RangeError(
+      `checkpointEveryBatches must be a whole number from 1, not ${JSON.stringify(checkpointEveryBatches)}`,
+    )
 }
 
 /**
  * Throws {@link GroupMismatch} where the group was made with other replicas or partitions. Who has replaced whom since does not
  * matter: a start script goes on saying what it said at first.
  */
-function checkSame(
-  group: GroupName,
-  log: StreamInfo,
-  replicas: ReadonlyArray<ReplicaId>,
-  partitions: number,
-): void {
+function checkSame(log: StreamInfo, { group, replicas, partitions, authority }: Wanted): void {
   const metadata = log.config.metadata ?? {}
   const compare = (what: string, is: string, wanted: string): void => {
     if (is !== wanted) throw new GroupMismatch(group, what, is, wanted)
   }
   compare("replicas", metadata[GENESIS_KEY] ?? "", replicas.join(","))
   compare("partitions", metadata[META.partitions] ?? "", String(partitions))
+  if (authority !== undefined) checkAuthority(group, log, authority)
+}
+
+function checkAuthority(group: GroupName, log: StreamInfo, wanted = "nobody"): void {
+  const { authority = "nobody" } = logIdentityIn(log.config.metadata)
+  const remedy = "that is settled when a group is made, so use the keys of then, or another name"
+  if (authority !== wanted)
+    throw new GroupMismatch(group, "signing keys issued by", authority, wanted, remedy)
 }
 
 /** Reads what the group is, and checks its logs' settings. Rejects with UnknownGroup or UnsafeSetting. */
@@ -158,11 +175,13 @@ export async function describeGroup(
   checkLog(first.config, options)
   const metadata = first.config.metadata ?? {}
   const partitions = Number(metadata[META.partitions])
-  const logIds = [metadata["log_id"] ?? ""]
+  const { logId, ...signed } = logIdentityIn(metadata)
+  const logIds = [logId]
   const rosters = [rosterOf(metadata)]
   for (let index = 1; index < partitions; index++) {
     const log = await awaitLog(connection, group, Partition(index), options)
-    logIds.push(log.config.metadata?.["log_id"] ?? "")
+    checkAuthority(group, log, signed.authority)
+    logIds.push(logIdentityIn(log.config.metadata).logId)
     rosters.push(rosterOf(log.config.metadata))
   }
   return Object.freeze({
@@ -171,6 +190,7 @@ export async function describeGroup(
     rosters,
     partitions,
     logIds,
+    ...signed,
     entryBytesMax: entryBytesMax(connection, first),
     checkpointEveryBatches: Number(metadata[META.checkpoints]),
     checkpointEveryBytes: Number(metadata[META.checkpointBytes] ?? Number.POSITIVE_INFINITY),

@@ -1,8 +1,6 @@
 import {
-  decodeEnvelope,
   encodeReconfiguration,
   type GroupName,
-  Malformed,
   objectionTo,
   OPERATOR,
   type Partition,
@@ -10,6 +8,7 @@ import {
 } from "@lockstep/core"
 import { append, type AppendResult } from "./append.ts"
 import { type Connection, LogUnavailable } from "./connection.ts"
+import { envelopesOn } from "./envelopes.ts"
 import { metadataOf, rosterOf, type StatedRoster } from "./roster.ts"
 import { manager, patiently } from "./stream.ts"
 import { entrySubject, streamName } from "./subjects.ts"
@@ -42,19 +41,14 @@ export async function statedRoster(
 ): Promise<StatedRoster> {
   const stream = streamName(log.group, log.partition)
   let current: StatedRoster = { roster: copy, since: undefined }
-  for (let seq = 1; ;) {
-    const query = { seq, next_by_subj: entrySubject(log.group, log.partition, OPERATOR) }
-    const message = await patiently(connection, `the log ${stream} could not be read`, (streams) =>
-      streams.getMessage(stream, query),
-    )
-    if (message === null) return current
-    seq = message.seq + 1
-    const next = rosterIn(message.data)
-    if (next === undefined) continue
+  const subject = entrySubject(log.group, log.partition, OPERATOR)
+  for await (const { seq, envelope } of envelopesOn(connection, { stream, subject })) {
+    if (envelope._tag !== "Reconfiguration") continue
     const stated = { source: OPERATOR, current: current.roster, quorum }
-    if (objectionTo(next, stated) === undefined)
-      current = { roster: next, since: message.seq, before: current.roster }
+    if (objectionTo(envelope.roster, stated) === undefined)
+      current = { roster: envelope.roster, since: seq, before: current.roster }
   }
+  return current
 }
 
 /** States a roster in the log, in an operator's name. */
@@ -71,14 +65,4 @@ export function copyRoster(connection: Connection, log: Log, stated: StatedRoste
       metadata: { ...config.metadata, ...metadataOf(stated) },
     })
   })
-}
-
-function rosterIn(bytes: Uint8Array): Roster | undefined {
-  try {
-    const envelope = decodeEnvelope(bytes)
-    return envelope._tag === "Reconfiguration" ? envelope.roster : undefined
-  } catch (cause) {
-    if (cause instanceof Malformed) return undefined
-    throw cause
-  }
 }

@@ -2,6 +2,7 @@ import type { GroupName, Partition } from "@lockstep/core"
 import type { StreamConfig } from "@nats-io/jetstream"
 import { type Connection, ServerTooOld } from "./connection.ts"
 import { isNewEnough } from "./server-version.mjs"
+import { logIdentityIn } from "./signed-log.ts"
 import { entriesSubject, streamName } from "./subjects.ts"
 
 /** Where a group runs: production refuses what development accepts. Whatever is not said to be development is held for production. */
@@ -93,7 +94,7 @@ export function checkLog(
     if (!wanted.includes(value))
       throw new UnsafeSetting({ where, setting, found: value, wanted: JSON.stringify(wanted[0]), why })
   }
-  if (!config.metadata?.["log_id"])
+  if (logIdentityIn(config.metadata).logId === "")
     throw new UnsafeSetting({
       where,
       setting: "metadata.log_id",

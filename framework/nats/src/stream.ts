@@ -9,6 +9,7 @@ import { PermissionViolationError } from "@nats-io/transport-node"
 import type { GroupName, Partition, Roster } from "@lockstep/core"
 import { type Connection, LogUnavailable } from "./connection.ts"
 import { copyIn } from "./roster.ts"
+import { logIdentityIn } from "./signed-log.ts"
 import { streamName } from "./subjects.ts"
 
 /** What a stream holds just now, as far as the server that answers knows: another may know more. */
@@ -17,6 +18,7 @@ export async function streamState(
   stream: string,
 ): Promise<{
   readonly logId: string
+  readonly authority?: string
   readonly firstSeq: number
   readonly lastSeq: number
   readonly roster: Roster
@@ -30,8 +32,8 @@ export async function streamState(
   const { first_seq: firstSeq, last_seq: lastSeq } = info.state
   const { metadata } = info.config
   const { roster, since: rosterSince } = copyIn(metadata)
-  const logId = metadata?.["log_id"] ?? ""
-  return { logId, firstSeq, lastSeq, roster, rosterSince, isLed: isLed(info), hosts: hostsOf(info) }
+  const identity = logIdentityIn(metadata)
+  return { ...identity, firstSeq, lastSeq, roster, rosterSince, isLed: isLed(info), hosts: hostsOf(info) }
 }
 
 function hostsOf({ cluster }: StreamInfo): ReadonlyArray<string> {

@@ -1,9 +1,10 @@
-import type { Entry, GroupName, Partition, Roster } from "@lockstep/core"
+import type { Entry, GroupName, Partition, Roster, Verifier } from "@lockstep/core"
 import type { Msg, Subscription } from "@nats-io/transport-node"
 import type { Connection } from "./connection.ts"
 import { type Consumer, Consumers, HEARTBEAT_MS } from "./consumer.ts"
 import { deliveryOf } from "./delivery.ts"
 import { type Patience, patienceWith } from "./patience.ts"
+import { verifierOf } from "./signed-log.ts"
 import { streamState } from "./stream.ts"
 import { streamName } from "./subjects.ts"
 
@@ -88,6 +89,8 @@ class PushTail implements Tail {
   /** The server whose copy was read last. */
   #host: string | undefined
   #found: FoundLog | undefined
+  /** Of a signed log: entries are delivered without their signatures, and forged ones empty. */
+  #verifier: Verifier | undefined
   /** Since when the consumer is heard, if it is. */
   #readingSinceMs: number | undefined
   /** How many deliveries of the consumer arrived. It numbers them from 1, so that one which did not arrive shows. */
@@ -221,6 +224,7 @@ class PushTail implements Tail {
       if (attempt !== this.#attempt) return
       this.#consumers.found(hosts)
       this.#found = found
+      this.#verifier = verifierOf(found)
       this.#lastSeq = found.lastSeq
       this.#handlers.onFound(found)
       if (attempt !== this.#attempt) return
@@ -302,7 +306,8 @@ class PushTail implements Tail {
     this.#arrivedSeq = entry.seq
     this.#reads()
     if (this.#batch.length === 0) queueMicrotask(() => this.#deliver())
-    this.#batch.push(entry)
+    const payload = this.#verifier?.entry(entry.source, entry.payload)
+    this.#batch.push(payload === undefined ? entry : { ...entry, payload })
     if (entry.seq === this.#lastSeq || this.#batch.length >= BATCH_ENTRIES_MAX) this.#deliver()
   }
 

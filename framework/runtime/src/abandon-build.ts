@@ -1,5 +1,12 @@
 import { encodeWaiver, GroupName, OPERATOR, Partition } from "@lockstep/core"
-import { append, type ConnectionOptions, describeGroup, LogUnavailable, openConnection } from "@lockstep/nats"
+import {
+  append,
+  checkKey,
+  type ConnectionOptions,
+  describeGroup,
+  LogUnavailable,
+  openConnection,
+} from "@lockstep/nats"
 
 /** What is given up. */
 export interface AbandonBuildOptions extends Omit<ConnectionOptions, "name"> {
@@ -25,7 +32,9 @@ export async function abandonBuild(options: AbandonBuildOptions): Promise<void> 
   const partition = Partition(options.partition ?? 0)
   const connection = await openConnection({ ...options, name: "lockstep-abandon-build" })
   try {
-    const { partitions } = await describeGroup(connection, group)
+    const descriptor = await describeGroup(connection, group)
+    checkKey(connection.key, descriptor, "operator")
+    const { partitions } = descriptor
     if (partition >= partitions)
       throw new TypeError(`group ${group} has no partition ${partition}: they are 0 to ${partitions - 1}`)
     const result = await append(

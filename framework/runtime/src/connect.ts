@@ -1,6 +1,14 @@
 import { randomBytes } from "node:crypto"
 import { ClientId, genesisRoster, GroupName, type Partition, partitionOf } from "@lockstep/core"
-import { type Connection, type ConnectionOptions, type GroupDescriptor, openConnection } from "@lockstep/nats"
+import {
+  checkKey,
+  type Connection,
+  type ConnectionOptions,
+  type GroupDescriptor,
+  logIdentityOf,
+  openConnection,
+  signerOf,
+} from "@lockstep/nats"
 import {
   CLIENT_LIMITS,
   type ClientCounts,
@@ -41,7 +49,7 @@ export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
 /**
  * Connects to a replica group.
  *
- * Rejects with LogUnavailable, ServerTooOld, UnknownGroup or UnsafeSetting, and with TypeError for what is no name of a baggage entry, or no session:
+ * Rejects with LogUnavailable, ServerTooOld, UnknownGroup or UnsafeSetting, and with TypeError for what is no name of a baggage entry, no session, or no caller's key:
  * nothing was sent then.
  */
 export async function connect(options: ConnectOptions): Promise<Client> {
@@ -51,6 +59,7 @@ export async function connect(options: ConnectOptions): Promise<Client> {
   const connection = await openConnection({ ...options, name }, undefined, "messages")
   try {
     const group = await findGroup(connection, groupName)
+    checkKey(connection.key, group, "caller")
     const bounds = boundsOf(limits)
     bounds.batchBytesMax = Math.min(bounds.batchBytesMax, group.entryBytesMax - ENTRY_OVERHEAD_BYTES)
     const callers = new PartitionClients(connection, group, { ...options, limits: bounds })
@@ -82,7 +91,7 @@ class PartitionClients {
   readonly #connection: Connection
   readonly #group: GroupDescriptor
   readonly #options: Bounded
-  readonly #client = `c${randomBytes(12).toString("hex")}`
+  readonly #client: string
   readonly #all = new Map<string, PartitionClient>()
   /** What the caller was told before. */
   readonly #before: Told
@@ -90,6 +99,8 @@ class PartitionClients {
   constructor(connection: Connection, group: GroupDescriptor, options: Bounded) {
     this.#connection = connection
     this.#group = group
+    const caller = group.authority && connection.key?.issued?.holder.slice("caller-".length)
+    this.#client = `${caller === undefined ? "c" : `${caller}--`}${randomBytes(12).toString("hex")}`
     this.#options = options
     this.#before = decodeSession(options.session ?? "", group)
   }
@@ -122,6 +133,7 @@ class PartitionClients {
     const made = new PartitionClient({
       mode,
       connection: this.#connection,
+      signer: signerOf(this.#connection.key, logIdentityOf(this.#group, partition)),
       onDissent,
       baggage,
       traceKeys,
@@ -155,5 +167,5 @@ function boundsOf(limits: Partial<ClientLimits> = {}) {
   return { ...CLIENT_LIMITS, ...Object.fromEntries(given) }
 }
 
-/** What JetStream counts towards the size of an entry beside its payload: the subject and one header, at most. */
+/** What JetStream counts towards the size of an entry beside its payload: the subject, one header and a signature, at most. */
 const ENTRY_OVERHEAD_BYTES = 512

@@ -23,6 +23,8 @@ export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly checkpointEveryBatches?: number
   readonly log: LogSettings
+  /** Replicas take only what is signed with a key of the same `lockstep keys` as this operator's. For good. Default: false. */
+  readonly signed?: boolean
   /** Default: `"production"`, which refuses unsafe settings. */
   readonly environment?: Environment
   /** Unsafe settings that are knowingly accepted. */
@@ -48,6 +50,11 @@ export async function createGroup(options: CreateGroupOptions): Promise<CreatedG
   const replicas = replicaIds(options.replicas)
   const connection = await openConnection({ ...options, name: "lockstep-create-group" })
   try {
+    const authority = options.signed === true ? connection.key?.issued?.authority : undefined
+    if (options.signed === true && authority === undefined)
+      throw new TypeError(
+        "a signed group needs the operator's `keyFile` from `lockstep keys`. Nothing was changed.",
+      )
     const differences: Array<string> = []
     const created = await create(connection, {
       group: GroupName(group),
@@ -57,6 +64,7 @@ export async function createGroup(options: CreateGroupOptions): Promise<CreatedG
       log,
       environment,
       accept,
+      authority,
       adjustment: {
         how: "grow",
         wanted: { ...log, checkpointEveryBatches: options.checkpointEveryBatches },

@@ -1,4 +1,4 @@
-import { OPERATOR } from "@lockstep/core"
+import { OPERATOR, type Signer } from "@lockstep/core"
 import {
   append,
   type AppendResult,
@@ -43,6 +43,8 @@ export class FollowedLog {
     place: Place,
     options: {
       readonly truncateMarginEntries: number | undefined
+      /** Of a signed group. */
+      readonly signer: Signer | undefined
       /** Of a group that is developed. */
       readonly ahead: TimeAhead | undefined
     },
@@ -59,7 +61,7 @@ export class FollowedLog {
     })
     this.#attestations = openAppender(
       connection,
-      { group: place.group, partition, writer: { replica: place.replica } },
+      { group: place.group, partition, writer: { replica: place.replica }, signer: options.signer },
       (_, result) => this.#attested(result), // the protocol says it again when the log does not show it
     )
     this.#tail = this.#openTail()

@@ -1,6 +1,7 @@
 import { defineAll } from "@lockstep/actor"
 import { type Build, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
+  checkKey,
   type Connection,
   createGroup,
   describeGroup,
@@ -105,6 +106,7 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     const group = await joinGroup(connection, options, (detail) =>
       onEvent({ event: "group-differs", detail }),
     )
+    checkKey(connection.key, group, `replica-${replica}`)
     if (options.standby !== true) checkKnown(group, replica)
     for (const actorClass of options.actors) hostable(actorClass, group)
     const environment = options.environment ?? currentEnvironment()

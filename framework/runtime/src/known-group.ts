@@ -50,6 +50,7 @@ export function decodeGroup(bytes: Uint8Array): GroupDescriptor {
       rosters,
       partitions,
       logIds,
+      ...(typeof given.authority === "string" && { authority: given.authority }),
       entryBytesMax: count(given.entryBytesMax),
       checkpointEveryBatches: count(given.checkpointEveryBatches),
       checkpointEveryBytes: count(given.checkpointEveryBytes ?? Number.POSITIVE_INFINITY), // JSON has no infinity

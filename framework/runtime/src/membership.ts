@@ -9,6 +9,7 @@ import {
   type Roster,
 } from "@lockstep/core"
 import {
+  checkKey,
   type Connection,
   type ConnectionOptions,
   copyRoster,
@@ -132,7 +133,9 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
   if (!(deadlineMs >= 0)) throw new TypeError(`deadlineMs is ${deadlineMs}, and must be a number from 0`)
   const connection = await openConnection({ ...options, name: "lockstep-change-membership" })
   try {
-    const { rosters } = await describeGroup(connection, group)
+    const descriptor = await describeGroup(connection, group)
+    checkKey(connection.key, descriptor, "operator")
+    const { rosters } = descriptor
     const logs = rosters.map((_, index) => ({ group, partition: Partition(index) }))
     if (mode.moves === undefined) await changeVotes(connection, logs, { wanted, mode, rosters })
     else await moveActors(connection, logs, { wanted, mode, moves: mode.moves, deadlineMs })

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import type { ClientId, Partition, ReplicaId } from "@lockstep/core"
+import type { ClientId, Partition, ReplicaId, Signer } from "@lockstep/core"
 import {
   type Appender,
   type AppendResult,
@@ -40,6 +40,8 @@ export class PartitionClient {
   readonly #protocol
   readonly #options: ClientOptions
   readonly #connection: Connection
+  /** In a signed group. */
+  readonly #signer: Signer | undefined
   readonly #onDissent: (dissent: Dissent) => void
   /** Each is opened when the protocol uses it first: not every mode sends entries to the log, or asks replicas. */
   #appender: Appender | undefined
@@ -63,6 +65,7 @@ export class PartitionClient {
     readonly mode: ReplicationMode
     readonly options: ClientOptions
     readonly connection: Connection
+    readonly signer: Signer | undefined
     readonly onDissent: (dissent: Dissent) => void
     readonly baggage: ReadonlyArray<string>
     readonly traceKeys: boolean
@@ -89,6 +92,7 @@ export class PartitionClient {
       margin: () => this.#protocol.margin?.(performance.now()),
     })
     this.#connection = partitionClient.connection
+    this.#signer = partitionClient.signer
     this.#onDissent = partitionClient.onDissent
     this.#protocol = partitionClient.mode.client<Waiting>(partitionClient.options)
     this.#stops = [
@@ -223,9 +227,8 @@ export class PartitionClient {
 
   #openAppender(): Appender {
     const { group, partition, client } = this.#options
-    return openAppender(this.#connection, { group, partition, writer: { client } }, (token, result) =>
-      this.#appended(token, result),
-    )
+    const log = { group, partition, writer: { client }, signer: this.#signer }
+    return openAppender(this.#connection, log, (token, result) => this.#appended(token, result))
   }
 
   #openAsker(): Asker {
@@ -268,8 +271,9 @@ export class PartitionClient {
       case "Ask": {
         const subject = askSubject(this.#options.group, this.#options.partition, output.replica)
         if (output.calls !== undefined) this.#calls.sent(output.calls, this.#nowMs)
-        if (output.token === undefined) return this.#connection.publish(subject, output.bytes)
-        return (this.#asker ??= this.#openAsker()).ask(subject, output.bytes, output.token)
+        const bytes = this.#signer?.question(output.replica, output.bytes) ?? output.bytes
+        if (output.token === undefined) return this.#connection.publish(subject, bytes)
+        return (this.#asker ??= this.#openAsker()).ask(subject, bytes, output.token)
       }
       case "Settle":
         return this.#settle(output)

@@ -1,5 +1,5 @@
-import { invariant, type ReplicaId, type Roster } from "@lockstep/core"
-import type { Connection } from "@lockstep/nats"
+import { invariant, type ReplicaId, type Roster, type Verifier } from "@lockstep/core"
+import { type Connection, logIdentityOf, signerOf, verifierOf } from "@lockstep/nats"
 import type {
   HaltReport,
   ReplicaInput,
@@ -68,11 +68,12 @@ export class ReplicaHost {
     this.#protocol = protocol
     const { applied: seq, actors } = protocol.status
     if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
+    const identity = logIdentityOf(group, partition)
     if (mode.uses.includes("log"))
       this.#log = new FollowedLog(
         connection,
         place,
-        { truncateMarginEntries, ahead: started.ahead },
+        { truncateMarginEntries, ahead: started.ahead, signer: signerOf(connection.key, identity) },
         {
           from: () => this.#protocol.status.from,
           onInput,
@@ -84,12 +85,16 @@ export class ReplicaHost {
     this.#peers = new PeerLine(connection, place, mode.traits, (from, bytes) =>
       this.#step({ _tag: "Peer", from, bytes }),
     )
-    this.#stops = this.#listen(mode, observer)
+    this.#stops = this.#listen(mode, observer, verifierOf(identity))
     this.#tellCaughtUp() // where there is no log to read first
   }
 
   /** To the time, and to callers and operators. Returns what ends that, and all else that is heard. */
-  #listen({ traits, tickMs }: ReplicationMode, observer: Executions): ReadonlyArray<() => void> {
+  #listen(
+    { traits, tickMs }: ReplicationMode,
+    observer: Executions,
+    verifier: Verifier | undefined,
+  ): ReadonlyArray<() => void> {
     const [connection, place] = [this.#connection, this.#place]
     const timer = setInterval(() => {
       this.#step({ _tag: "Tick" })
@@ -103,7 +108,8 @@ export class ReplicaHost {
       () => this.#peers.close(),
       connection.subscribe(asked, (_, bytes) => {
         // where all execute, it is for a vote once more: whoever still needs it asks again
-        if (traits.executes !== "all" || !connection.isCongested) this.#step({ _tag: "Message", bytes })
+        if (traits.executes !== "all" || !connection.isCongested)
+          this.#step({ _tag: "Message", bytes: verifier?.question(place.replica, bytes) ?? bytes })
       }),
       ...(traits.decides === "votes" ? [hearNotices(connection, place, observer)] : []),
       ...(traits.decides === "primary" ? [hearHandOvers(connection, place, this)] : []),

@@ -11,15 +11,16 @@ import {
 } from "@lockstep/core"
 import {
   attestations,
+  checkKey,
   type Connection,
   type ConnectionOptions,
   describeGroup,
   type Log,
   LogUnavailable,
   openConnection,
-  stateSchema,
   statedRoster,
   statedSchemas,
+  stateSchema,
 } from "@lockstep/nats"
 import { cautionOf } from "./hosting.ts"
 import { onReports, REPORTS_MS } from "./reports.ts"
@@ -115,6 +116,7 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
   const connection = await openConnection({ ...options, name: "lockstep-upgrade-schema" })
   try {
     const descriptor = await describeGroup(connection, group)
+    checkKey(connection.key, descriptor, "operator")
     const { holders: needed, quorum } = cautionOf(options.actors, descriptor)
     const { deadlineMs = 60_000 } = options
     // what a replica says that was removed counts no longer, also where the copy of the roster does not say so yet

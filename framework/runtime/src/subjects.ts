@@ -1,13 +1,24 @@
-import type { ClientId, GroupName, Partition, ReplicaId } from "@lockstep/core"
+import { callerOf, type ClientId, type GroupName, type Partition, type ReplicaId } from "@lockstep/core"
 
 /** A replica's votes for a client. Permissions let each replica publish on its own votes only: that authenticates them. */
 export function voteSubject(group: GroupName, replica: ReplicaId, client: ClientId): string {
-  return `vote.${group}.${replica}.${client}`
+  return votesOf(group, replica, client)
 }
 
 /** All replicas' votes for a client. */
 export function votesSubject(group: GroupName, client: ClientId): string {
-  return `vote.${group}.*.${client}`
+  return votesOf(group, "*", client)
+}
+
+/**
+ * In a signed group the caller is a token of its own, so permissions keep others from listening. Not below `vote`: whoever may subscribe to a
+ * last token `*` may subscribe to `>`.
+ */
+function votesOf(group: GroupName, replica: string, client: ClientId): string {
+  const caller = callerOf(client)
+  return caller === undefined
+    ? `vote.${group}.${replica}.${client}`
+    : `answer.${group}.${replica}.${caller}.${client}`
 }
 
 /** Who a message on a vote subject is from. */

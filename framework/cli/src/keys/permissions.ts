@@ -86,7 +86,8 @@ function ofOperator(group: string): Permissions {
 function ofReplica(group: string, name: string): Permissions {
   return {
     publish: [
-      `vote.${group}.${name}.>`,
+      `vote.${group}.${name}.*`,
+      `answer.${group}.${name}.*.*`,
       `peer.${group}.*.${name}`,
       `peer.${group}.*.${name}.*`,
       `reign.${group}.*.${name}`,
@@ -118,6 +119,6 @@ function ofCaller(group: string, name: string): Permissions {
       `dissent.${group}.*`,
       ...DESCRIBE,
     ],
-    subscribe: [`vote.${group}.*.*`, `vote.${group}.*.${name}.*`],
+    subscribe: [`vote.${group}.*.*`, `answer.${group}.*.${name}.*`],
   }
 }

@@ -1,0 +1,114 @@
+import { spawnSync } from "node:child_process"
+import { readFileSync } from "node:fs"
+import { join } from "node:path"
+import { inspect } from "node:util"
+import { type ConnectionOptions, makeKey, openConnection } from "@lockstep/nats"
+import { describe, expect, it } from "vitest"
+import { startClosed } from "./closed.ts"
+
+const PATIENT = { timeout: 30_000 }
+
+/** All that would be printed of the error, or "in". */
+function attempt(options: ConnectionOptions): Promise<string> {
+  return openConnection(options).then(
+    (connection) => connection.close().then(() => "in"),
+    (error: unknown) => inspect(error, { depth: 9 }),
+  )
+}
+
+describe("a server that a manifest makes", { timeout: 60_000 }, () => {
+  it("lets in nobody without its key and TLS, and no error tells a secret", async () => {
+    await using closed = await startClosed()
+    const { keyFile, ...nobody } = closed.as("caller-shop")
+    const [key, stranger] = [readFileSync(keyFile, "utf8"), makeKey()]
+    expect(await attempt({ ...nobody, key: `\uFEFF${key.replaceAll("\n", "\r\n")}` })).toBe("in")
+    for (const [options, told] of [
+      [{}, "Authorization"],
+      [{ key: stranger }, "Authorization"],
+      [{ key, tls: {} }, "tls.caFile"],
+      [{ key: key.slice(0, 57) }, "no intact nkey seed"],
+      [{ key: key.slice(0, -5) }, "credential is damaged"],
+      [{ keyFile: key.slice(0, 58) }, "not its text"],
+      [{ key, tls: { caFile: keyFile } }, "not in PEM format"],
+      [{ key, user: "shop" }, "give one"],
+    ] as const) {
+      const said = await attempt({ ...nobody, ...options })
+      expect(said).toContain(told)
+      for (const secret of [key, stranger]) expect(said).not.toContain(secret.slice(4, 24))
+    }
+  })
+
+  it("may ask for a client's certificate, which the replica program has, too", async () => {
+    await using closed = await startClosed({
+      edit: (config) => config.replace('"timeout"', '"verify": true, "timeout"'),
+    })
+    const [{ project }, r0] = [closed, closed.as("replica-r0")]
+    const tls = {
+      ...r0.tls,
+      certFile: project.path("keys/server-n0.pem"),
+      keyFile: project.path("keys/server-n0.key"),
+    }
+    expect(await attempt(r0)).toContain("tls.certFile")
+    expect(await attempt({ ...r0, tls })).toBe("in")
+    const service = join(import.meta.dirname, "../../../services/replica")
+    const env = {
+      LOCKSTEP_SERVERS: r0.servers.join(),
+      LOCKSTEP_REPLICA: "r0",
+      LOCKSTEP_MODULE: join(service, "test/actors.mjs"),
+      LOCKSTEP_KEY_FILE: r0.keyFile,
+      LOCKSTEP_TLS_CA_FILE: tls.caFile,
+      LOCKSTEP_TLS_CERT_FILE: tls.certFile,
+      LOCKSTEP_TLS_KEY_FILE: tls.keyFile,
+    }
+    const log = spawnSync(process.execPath, [join(service, "dist/main.js")], { env, ...PATIENT }).output.join(
+      "",
+    )
+    expect(log).toContain("UnknownGroup") // so it was let in
+    expect(log).not.toMatch(/SU[A-Z2-7]{56}|PRIVATE KEY/)
+  })
+
+  it("takes a new key and certificate without a disconnect, and drops a key that is retired", async () => {
+    await using closed = await startClosed()
+    const { keyFile, ...nobody } = closed.as("caller-shop")
+    const old = { ...nobody, key: readFileSync(keyFile, "utf8") }
+    await using shop = await openConnection(closed.as("caller-shop"))
+    await using office = await openConnection(closed.as("caller-office"))
+    const reconnected: Array<string> = []
+    shop.onReconnect(() => reconnected.push("shop"))
+    office.onReconnect(() => reconnected.push("office"))
+    await closed.reload({ rotate: "n0" })
+    await closed.reload({ rotate: "shop" })
+    await expect.poll(() => attempt(closed.as("caller-shop")), PATIENT).toBe("in")
+    await Promise.all([shop.flush(), office.flush()])
+    expect([await attempt(old), reconnected]).toEqual(["in", []])
+    await closed.reload({ retire: "shop" })
+    await expect.poll(() => attempt(old), PATIENT).toContain("Authorization")
+    await expect.poll(() => reconnected, PATIENT).toEqual(["shop"]) // with what its file holds now
+    await Promise.all([shop.flush(), office.flush()])
+  })
+
+  it.each([
+    [
+      "replica-r0",
+      "publish",
+      "answer.main.r1.shop.c cmd.main.0.client.c $JS.API.STREAM.PURGE.LOG_main_0 ask.main.0.r1",
+    ],
+    [
+      "caller-shop",
+      "publish",
+      "answer.main.r0.shop.c cmd.main.0.operator peer.main.0.r0 $JS.API.CONSUMER.CREATE.a.b",
+    ],
+    ["operator", "publish", "answer.main.r0.shop.c cmd.main.0.client.c $JS.API.STREAM.DELETE.LOG_main_0"],
+    [
+      "caller-shop",
+      "subscribe",
+      "answer.main.*.office.* answer.main.r0.*.* _INBOX.replica-r0.> _INBOX.> cmd.>",
+    ],
+  ] as const)("does not let %s %s %s", async (holder, verb, list) => {
+    await using closed = await startClosed()
+    const forbidden: Array<string> = []
+    await using connection = await openConnection(closed.as(holder), (_, subject) => forbidden.push(subject))
+    for (const subject of list.split(" ")) connection.nats[verb](subject)
+    await expect.poll(() => forbidden.join(" "), PATIENT).toBe(list)
+  })
+})

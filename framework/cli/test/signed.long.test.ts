@@ -1,0 +1,251 @@
+import { readFileSync } from "node:fs"
+import { encodeReconfiguration, Epoch, ReplicaId } from "@lockstep/core"
+import { type Connection, logIdentityOf, openConnection, signerOf } from "@lockstep/nats"
+import {
+  changeMembership,
+  Command,
+  connect,
+  createGroup,
+  handOver,
+  host,
+  type Host,
+  lastWriteWins,
+  leaderless,
+  multiMaster,
+  primaryBackup,
+  Replicated,
+  stateMachine,
+  truncateLogs,
+} from "lockstep"
+import { assert, describe, expect, it } from "vitest"
+import { REPLICAS, startClosed } from "./closed.ts"
+
+const MODES = {
+  stateMachine: stateMachine({ faults: 1, faultModel: "byzantine" }),
+  primaryBackup: primaryBackup({ replication: "synchronous" }),
+  multiMaster: multiMaster({ conflicts: lastWriteWins() }),
+  leaderless: leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() }),
+}
+const GROUP = {
+  replicas: REPLICAS,
+  log: { copies: 1, maxBytes: 2 ** 30, maxEntryBytes: 2 ** 20 },
+  environment: "development",
+} as const
+const PATIENT = { timeout: 30_000 }
+
+async function startSigned(kind: keyof typeof MODES = "stateMachine") {
+  @Replicated({ name: "Counter", version: 1, mode: MODES[kind] })
+  class Counter {
+    count = 0
+
+    @Command()
+    add(): number {
+      return ++this.count
+    }
+  }
+  await using stack = new AsyncDisposableStack()
+  const { as, project } = stack.use(await startClosed())
+  const group = await createGroup({ ...as("operator"), ...GROUP, checkpointEveryBatches: 10, signed: true })
+  const hosts: Array<Host> = []
+  for (const replica of REPLICAS)
+    hosts.push(
+      stack.use(
+        await host({
+          ...as(`replica-${replica}`),
+          replica,
+          actors: [Counter],
+          dataDir: project.path(replica),
+        }),
+      ),
+    )
+  const client = stack.use(await connect({ ...as("caller-shop"), limits: { deadlineMs: 60_000 } }))
+  const all = stack.move()
+  return {
+    as,
+    hosts,
+    Counter,
+    counter: client.actor(Counter, "a"),
+    open: async (holder: Parameters<typeof as>[0]) => all.use(await openConnection(as(holder))),
+    signer: ({ key }: Connection) => signerOf(key, logIdentityOf(group, 0)) ?? assert.fail("it cannot sign"),
+    /** Waits until the replicas together have passed over so many messages. */
+    garbage: (count: number) =>
+      expect
+        .poll(() => hosts.reduce((sum, { status }) => sum + (status[0]?.malformed ?? 0), 0), PATIENT)
+        .toBe(count),
+    [Symbol.asyncDispose]: () => all.disposeAsync(),
+  }
+}
+
+function unsigned(bytes: Uint8Array): Uint8Array {
+  return bytes.subarray(2 + (bytes[1] ?? 0) + 64)
+}
+
+async function lastBatch({ nats }: Connection): Promise<{ subject: string; bytes: Buffer }> {
+  const answer = await nats.request(
+    "$JS.API.STREAM.MSG.GET.LOG_main_0",
+    '{"last_by_subj":"cmd.main.0.client.*"}',
+    PATIENT,
+  )
+  const { subject, data } = answer.json<{ message: { subject: string; data: string } }>().message
+  return { subject, bytes: Buffer.from(data, "base64") }
+}
+
+describe("a signed group", () => {
+  it("executes no batch in another caller's name, and no replayed one", async () => {
+    await using group = await startSigned()
+    expect(await group.counter.add()).toBe(1)
+    const { subject, bytes } = await lastBatch(await group.open("operator"))
+    const office = await group.open("caller-office")
+    const forged = group.signer(office).entry(subject.slice("cmd.main.0.".length), unsigned(bytes))
+    for (const sent of [bytes, unsigned(bytes), forged]) office.publish(subject, sent)
+    await group.garbage(2 * 3)
+    expect(await group.counter.add()).toBe(2)
+  })
+
+  it.each(["primaryBackup", "multiMaster", "leaderless"] as const)("does the same with %s", async (kind) => {
+    await using group = await startSigned(kind)
+    const heard: Array<{ subject: string; to: ReplicaId; bytes: Uint8Array }> = []
+    const ears = await Promise.all(
+      REPLICAS.map(ReplicaId).map(async (to) => {
+        const ear = await group.open(`replica-${to}`)
+        ear.subscribe(`ask.main.0.${to}`, (subject, bytes) => heard.push({ subject, to, bytes }))
+        return ear
+      }),
+    )
+    await Promise.all(ears.map((ear) => ear.flush()))
+    expect(await group.counter.add()).toBe(1)
+    await Promise.all(ears.map((ear) => ear.close()))
+    expect(heard.some(({ bytes }) => Buffer.from(bytes).includes("Counter"))).toBe(true)
+    const office = await group.open("caller-office")
+    for (const { subject, to, bytes } of heard)
+      for (const sent of [bytes, unsigned(bytes), group.signer(office).question(to, unsigned(bytes))])
+        office.publish(subject, sent)
+    await group.garbage(2 * heard.length)
+    expect(await group.counter.add()).toBe(2)
+  })
+
+  it("takes no roster that the operator has not signed, and nothing through a reply subject", async () => {
+    await using group = await startSigned()
+    const [r0, operator] = [await group.open("replica-r0"), await group.open("operator")]
+    const roster = encodeReconfiguration({
+      epoch: Epoch(2),
+      voters: REPLICAS.map(ReplicaId),
+      standbys: [ReplicaId("x")],
+    })
+    for (const sent of [roster, group.signer(r0).entry("operator", roster)])
+      operator.publish("cmd.main.0.operator", sent)
+    r0.nats.publish("$JS.API.STREAM.NAMES", "", { reply: "cmd.main.0.operator" })
+    await group.garbage(3 * 3)
+    const { rosters } = await changeMembership({
+      ...group.as("operator"),
+      mode: MODES.stateMachine,
+      voters: REPLICAS,
+      standbys: ["r3"],
+    })
+    expect(rosters).toMatchObject([{ epoch: 2, standbys: ["r3"] }])
+    expect(await group.counter.add()).toBe(1)
+  })
+
+  it("hears no entry that a replica has delivered as another's vote", async () => {
+    await using group = await startSigned()
+    await group.counter.add()
+    const [r0, shop] = [await group.open("replica-r0"), await group.open("caller-shop")]
+    const [subject, heard] = ["answer.main.r1.shop.c", new Array<string>()]
+    shop.subscribe("answer.main.*.shop.c", (from) => heard.push(from))
+    const raw = shop.nats.subscribe(subject)
+    await shop.flush()
+    const config = { name: "c", deliver_subject: subject, ack_policy: "none" }
+    await r0.nats.request(
+      "$JS.API.CONSUMER.CREATE.LOG_main_0.c",
+      JSON.stringify({ stream_name: "LOG_main_0", config }),
+      PATIENT,
+    )
+    await expect.poll(() => raw.getReceived(), PATIENT).toBeGreaterThan(1)
+    expect(heard).toEqual([])
+  })
+
+  it("keeps its log where a reply subject or a consumer names a purge or a deletion", async () => {
+    await using group = await startSigned()
+    await group.counter.add()
+    const [office, operator] = [await group.open("caller-office"), await group.open("operator")]
+    for (const verb of ["PURGE", "DELETE"])
+      for (const subject of ["$JS.API.STREAM.NAMES", "ask.main.0.nobody", "cmd.main.0.client.c"])
+        office.nats.publish(subject, "", { reply: `$JS.API.STREAM.${verb}.LOG_main_0` })
+    const r0 = await group.open("replica-r0")
+    for (const name of ["PURGE", "DELETE"]) {
+      const config = { name, deliver_subject: `$JS.API.STREAM.${name}.LOG_main_0`, ack_policy: "none" }
+      await r0.nats.request(
+        `$JS.API.CONSUMER.CREATE.LOG_main_0.${name}`,
+        JSON.stringify({ stream_name: "LOG_main_0", config }),
+        PATIENT,
+      )
+    }
+    await group.garbage(2 * 3)
+    expect(await group.counter.add()).toBe(2)
+    expect((await operator.nats.request("$JS.API.STREAM.INFO.LOG_main_0", "", PATIENT)).json()).toMatchObject(
+      { state: { first_seq: 1 } },
+    )
+  })
+
+  it("tells no caller another's answers, whatever it subscribes to", async () => {
+    await using group = await startSigned()
+    const [office, heard] = [await group.open("caller-office"), new Array<string>()]
+    for (const subject of [">", "vote.main.*.>", "answer.main.>", "answer.main.*.>", "answer.main.*.*.*"])
+      office.subscribe(subject, (from) => heard.push(from))
+    await office.flush()
+    await group.counter.add()
+    await office.flush()
+    expect(heard).toEqual([])
+  })
+
+  it("serves others during a flood of forgeries, and keeps none of it", async () => {
+    await using group = await startSigned()
+    const office = await group.open("caller-office")
+    const forged = group.signer(office).entry("client.office--other", Buffer.alloc(2 ** 17))
+    const beforeKb = process.resourceUsage().maxRSS
+    for (let round = 1; round <= 40; round++) {
+      for (let i = 0; i < 50; i++)
+        for (const subject of ["cmd.main.0.client.office--1", "ask.main.0.r0"])
+          office.publish(subject, forged)
+      expect((await Promise.all([group.counter.add(), office.flush()]))[0]).toBe(round)
+    }
+    // near a gigabyte: the server drops questions for which a replica is too slow
+    for (const replica of group.hosts)
+      await expect.poll(() => replica.status[0]?.malformed, PATIENT).toBeGreaterThanOrEqual(2000)
+    expect(process.resourceUsage().maxRSS - beforeKb).toBeLessThan(400 * 1024)
+  })
+
+  it("lets the operator truncate, and hand over", async () => {
+    await using voting = await startSigned()
+    for (let i = 0; i < 30; i++) await voting.counter.add()
+    const truncate = () =>
+      truncateLogs({ ...voting.as("operator"), mode: MODES.stateMachine, marginEntries: 0 })
+    await expect.poll(async () => (await truncate())[0]?.firstSeq, PATIENT).toBeGreaterThan(10)
+    await using led = await startSigned("primaryBackup")
+    await led.counter.add()
+    await handOver({ ...led.as("operator"), to: "r1", deadlineMs: 30_000 })
+    expect(await led.counter.add()).toBe(2)
+  })
+
+  it("says which key it needs, and is never taken for an unsigned one", async () => {
+    await using group = await startSigned()
+    const operator = group.as("operator")
+    await expect(connect(operator)).rejects.toThrow("the key is of operator")
+    await expect(host({ ...group.as("replica-r0"), replica: "r1", actors: [group.Counter] })).rejects.toThrow(
+      "Give the replica-r1 key",
+    )
+    const { keyFile, ...nobody } = operator
+    const key = readFileSync(keyFile, "utf8").slice(0, 58)
+    await expect(createGroup({ ...nobody, ...GROUP, key, signed: true })).rejects.toThrow("lockstep keys")
+    expect(await createGroup({ ...operator, ...GROUP })).toHaveProperty("authority")
+    expect(await createGroup({ ...operator, ...GROUP, group: "open" })).not.toHaveProperty("authority")
+    await expect(createGroup({ ...operator, ...GROUP, group: "open", signed: true })).rejects.toThrow(
+      "issued by nobody",
+    )
+    // earlier releases refuse a log without it
+    const info = await (
+      await group.open("operator")
+    ).nats.request("$JS.API.STREAM.INFO.LOG_main_0", "", PATIENT)
+    expect(info.json<{ config: { metadata: object } }>().config.metadata).not.toHaveProperty("log_id")
+  })
+})
