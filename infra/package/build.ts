@@ -10,7 +10,7 @@ const dist = join(root, "dist")
 const manifest = readJson(join(root, "package.json")) as Manifest // our own
 
 // `npm ci --omit=dev` has nothing to build with, and runs what was built before
-if (!existsSync(join(root, "node_modules/rolldown"))) process.exit()
+if (!existsSync(join(root, "node_modules/typescript"))) process.exit()
 compile()
 rmSync(dist, { recursive: true, force: true })
 writeLicences(await bundle())

@@ -1,6 +1,8 @@
+import { dev } from "./dev/command.ts"
 import { doctor } from "./doctor/command.ts"
 import { keys } from "./keys/command.ts"
 import { render, truncate } from "./render/command.ts"
+import { status } from "./status/command.ts"
 
 /** In the order in which they are needed. Each has a folder, whose `command.ts` says how it is called. */
-export const VERBS = [keys, render, doctor, truncate] as const
+export const VERBS = [dev, keys, render, status, doctor, truncate] as const

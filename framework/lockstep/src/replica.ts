@@ -84,11 +84,17 @@ export class ReplicaProcess implements AsyncDisposable {
   /** Everything that it logged, over all its starts. */
   readonly log: Array<LogLine> = []
   readonly #env: NodeJS.ProcessEnv
+  readonly #onLine: ((line: LogLine) => void) | undefined
   #child: ChildProcess | undefined
   #health: string | undefined
 
-  /** `env` is added to the environment, for the actors' own use. */
-  constructor(settings: ReplicaSettings, env: Readonly<Record<string, string>> = {}) {
+  /** `env` is added to the environment, for the actors' own use. `onLine` is told each line of its log. */
+  constructor(
+    settings: ReplicaSettings,
+    env: Readonly<Record<string, string>> = {},
+    onLine?: (line: LogLine) => void,
+  ) {
+    this.#onLine = onLine
     this.replica = settings.replica
     this.#env = { ...process.env, ...env, ...variables(settings) }
   }
@@ -139,6 +145,7 @@ export class ReplicaProcess implements AsyncDisposable {
       if (line === undefined) return void process.stderr.write(`${text}\n`)
       this.log.push(line)
       if (line.event === "started") this.#health = String(line["health"])
+      this.#onLine?.(line)
     })
   }
 
@@ -215,9 +222,9 @@ function lineOf(text: string): LogLine | undefined {
   }
 }
 
-/** Beside this file in the package that users install; a workspace of its own in a clone. */
+/** Beside this file or its folder in the package that users install; a workspace of its own in a clone. */
 const PROGRAM = fileURLToPath(
-  ["./main.js", "../../../services/replica/dist/main.js"]
+  ["./main.js", "../main.js", "../../../services/replica/dist/main.js"]
     .map((path) => new URL(path, import.meta.url))
     .find((url) => existsSync(url)) ?? new URL("./main.js", import.meta.url),
 )

@@ -1,0 +1,19 @@
+import { Argument, Command, Flag } from "effect/cli"
+import { portFlag } from "../page/port.ts"
+import { handler } from "../verb.ts"
+
+export const dev = Command.make(
+  "dev",
+  {
+    file: Argument.String("file").pipe(
+      Argument.withDescription("TypeScript or JavaScript that exports `actors`"),
+    ),
+    fresh: Flag.Boolean("fresh").pipe(
+      Flag.withDescription("Delete the state of earlier runs"),
+      Flag.withDefault(false),
+    ),
+    port: portFlag("port", "The port for callers (default: the last one, or a free one)"),
+    pagePort: portFlag("page-port", "The port of the page (default: the last one, or a free one)"),
+  },
+  handler(async (options) => (await import("./dev.ts")).runDev(options)),
+).pipe(Command.withDescription("Run a group on this machine, and reload it when the code changes."))

@@ -1,0 +1,65 @@
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
+import { dirname, join, relative } from "node:path"
+import { Failure } from "../failure.ts"
+
+/** What `dev` keeps of one file of classes, for one process at a time. It is in the project, whose packages the compiled code imports. */
+export class Folder implements Disposable {
+  readonly root: string
+
+  constructor(file: string) {
+    const project = projectOf(dirname(file)) ?? dirname(file)
+    const name = relative(project, file)
+      .replace(/(?<=\w)\.\w+$/, "")
+      .replaceAll(/[\\/]/g, "+")
+    this.root = join(project, ".lockstep", name)
+    mkdirSync(this.root, { recursive: true, mode: 0o700 })
+    writeFileSync(this.path("../.gitignore"), "*\n")
+    const holder = this.read(LOCK)
+    if (holder !== undefined && isAnother(Number(holder)))
+      throw new Failure(
+        "refused",
+        `lockstep dev runs this file already, as process ${holder}. Nothing was changed.`,
+        `end it; if that process is something else, delete ${this.path(LOCK)}`,
+      )
+    if (holder !== undefined) rmSync(this.path(LOCK))
+    writeFileSync(this.path(LOCK), String(process.pid), { flag: "wx" })
+  }
+
+  path(name: string): string {
+    return join(this.root, name)
+  }
+
+  read(name: string): string | undefined {
+    return existsSync(this.path(name)) ? readFileSync(this.path(name), "utf8") : undefined
+  }
+
+  /** Nobody reads half of it. */
+  write(name: string, text: string): void {
+    writeFileSync(this.path(`${name}.part`), text)
+    renameSync(this.path(`${name}.part`), this.path(name))
+  }
+
+  clear(spared: ReadonlyArray<string>): void {
+    for (const name of readdirSync(this.root))
+      if (name !== LOCK && !spared.includes(name)) rmSync(this.path(name), { recursive: true })
+  }
+
+  [Symbol.dispose](): void {
+    rmSync(this.path(LOCK), { force: true })
+  }
+}
+
+const LOCK = "pid"
+
+function projectOf(folder: string): string | undefined {
+  if (existsSync(join(folder, "package.json"))) return folder
+  return dirname(folder) === folder ? undefined : projectOf(dirname(folder))
+}
+
+function isAnother(pid: number): boolean {
+  try {
+    return pid > 0 && pid !== process.pid && process.kill(pid, 0)
+  } catch {
+    return false
+  }
+}

@@ -1,0 +1,111 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import { type LogLine, ReplicaProcess } from "lockstep/replica"
+import { tell } from "../verb.ts"
+import type { Folder } from "./folder.ts"
+
+const START_MS_MAX = 60_000
+const STOP_MS_MAX = 10_000
+/** At the end nothing depends on it, and Ctrl-C has ended the server as well. */
+const END_MS_MAX = 1000
+
+/** The replica processes of `dev`. */
+export class Replicas implements AsyncDisposable {
+  readonly names: ReadonlyArray<string>
+  readonly #servers: string
+  readonly #folder: Folder
+  readonly #signal: AbortSignal
+  readonly #processes = new Map<string, ReplicaProcess>()
+  /** What all replicas say is told once. */
+  #told: ReadonlyArray<string> = []
+
+  constructor(servers: string, folder: Folder, count: number, signal: AbortSignal) {
+    this.names = Array.from({ length: count }, (_, i) => `r${i}`)
+    this.#servers = servers
+    this.#folder = folder
+    this.#signal = signal
+  }
+
+  /** All end before any starts, so that old and new code never answer side by side. */
+  async run(module: string): Promise<void> {
+    await this.stop()
+    this.#signal.throwIfAborted()
+    await Promise.all(this.names.map((name) => this.#start(name, module)))
+  }
+
+  /** Starts those that have ended by themselves, or were killed. */
+  async revive(module: string): Promise<void> {
+    for (const { replica, running } of this.#processes.values()) {
+      if (running) continue
+      tell(`${replica} has ended, and starts again.`)
+      await this.#make(replica, module).spawn()
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop(END_MS_MAX)
+  }
+
+  async #start(name: string, module: string): Promise<void> {
+    const { promise: halted, reject } = Promise.withResolvers<never>()
+    const settled = new AbortController()
+    const signal = AbortSignal.any([settled.signal, this.#signal])
+    const late = sleep(START_MS_MAX, undefined, { signal }).then(() =>
+      Promise.reject(new Error(`${name} is not ready after ${START_MS_MAX / 1000} s`)),
+    )
+    await Promise.race([this.#make(name, module, reject).start(), halted, late]).finally(() =>
+      settled.abort(),
+    )
+  }
+
+  #make(replica: string, module: string, onHalt?: (error: Error) => void): ReplicaProcess {
+    const settings = {
+      servers: this.#servers,
+      replica,
+      module: this.#folder.path(module),
+      dataDir: this.#folder.path(replica),
+      createReplicas: this.names.join(),
+      drainMs: 2000,
+    }
+    const env = {
+      NODE_ENV: "development",
+      NODE_OPTIONS: `${process.env["NODE_OPTIONS"] ?? ""} --enable-source-maps`,
+    }
+    const made = new ReplicaProcess(settings, env, (line) => {
+      if (line.event === "halted") onHalt?.(new Error(String(line["detail"])))
+      // why it does not start is told by whoever waits for that
+      if (line.event !== "failed" || onHalt === undefined || made.health !== undefined)
+        this.#hear(replica, line)
+      made.log.splice(0, made.log.length - LINES_MAX)
+    })
+    this.#processes.set(replica, made)
+    return made
+  }
+
+  #hear(replica: string, { event, error, detail, target, seq }: LogLine): void {
+    if (error === undefined && !NOTABLE.has(event)) return
+    const what = event === "actor-threw" ? `${String(target)} threw at entry ${String(seq)}` : event
+    const text = [what, error ?? detail].filter((part) => typeof part === "string").join(": ")
+    if (this.#told.includes(text)) return
+    this.#told = [...this.#told.slice(-LINES_MAX), text]
+    tell(`${replica}: ${text}`)
+  }
+
+  async stop(patienceMs = STOP_MS_MAX): Promise<void> {
+    const all = [...this.#processes.values()]
+    await Promise.race([
+      Promise.all(all.map((one) => one.stop())),
+      sleep(patienceMs, undefined, { ref: false }),
+    ])
+    await Promise.all(all.map((one) => one.kill()))
+  }
+}
+
+const LINES_MAX = 100
+/** Besides errors. */
+const NOTABLE: ReadonlySet<string> = new Set([
+  "halted",
+  "rejoining",
+  "mode-warning",
+  "log-full",
+  "log-refuses",
+])

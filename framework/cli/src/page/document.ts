@@ -1,0 +1,72 @@
+import type { Overview } from "../status/observer.ts"
+import { type Cell, figuresOf, type Table, tablesOf } from "../status/tables.ts"
+
+/** Whole without its script, which only fetches it again. */
+export function documentOf(overview: Overview): string {
+  const { group, health, problems } = overview
+  const figures = figuresOf(overview).map(
+    ([name, value]) => markup`<div><dt>${name}</dt><dd>${value}</dd></div>`,
+  )
+  return markup`<!doctype html>
+<html lang="en">
+<head>
+  <meta charset="utf-8">
+  <meta name="viewport" content="width=device-width, initial-scale=1">
+  <title>${group}: ${health} · Lockstep</title>
+  <link rel="icon" href="data:,">
+  <link rel="stylesheet" href="page.css">
+  <script type="module" src="page.js"></script>
+</head>
+<body>
+  <header>
+    <h1><small>Lockstep group</small> ${group}</h1>
+    <p role="status"><span class="badge ${health}">${health}</span></p>
+    <label><input type="checkbox" checked> Live updates</label>
+  </header>
+  <main>
+    <ul aria-label="Problems">${problems.map((problem) => markup`<li>${problem}</li>`)}</ul>
+    <dl>${figures}</dl>
+    ${tablesOf(overview).map(sectionOf)}
+  </main>
+</body>
+</html>`.source
+}
+
+/** It scrolls on a narrow screen, so a keyboard can reach it. */
+function sectionOf({ title, columns, rows, empty }: Table): Markup {
+  const head = columns.map((column) => markup`<th scope="col">${column}</th>`)
+  const body = rows.map((row) => markup`<tr>${row.map(cellOf)}</tr>`)
+  const table = markup`<table aria-labelledby="${title}"><thead><tr>${head}</tr></thead><tbody>${body}</tbody></table>`
+  const content = rows.length === 0 ? markup`<p>${empty}</p>` : table
+  return markup`<section tabindex="0" aria-labelledby="${title}"><h2 id="${title}">${title}</h2>${content}</section>`
+}
+
+function cellOf(cell: Cell, column: number): Markup {
+  if (typeof cell === "string")
+    return column === 0 ? markup`<th scope="row">${cell}</th>` : markup`<td>${cell}</td>`
+  if (cell.tone === "code") return markup`<td><code>${cell.text}</code></td>`
+  return markup`<td><span class="badge ${cell.tone}">${cell.text}</span></td>`
+}
+
+/** A class, so that nothing that came as JSON can pass for it. */
+class Markup {
+  readonly source: string
+
+  constructor(source: string) {
+    this.source = source
+  }
+}
+
+/** All that is put in stays text, unless it was made here. */
+function markup(
+  raw: TemplateStringsArray,
+  ...values: ReadonlyArray<string | Markup | ReadonlyArray<Markup>>
+): Markup {
+  return new Markup(String.raw({ raw }, ...values.map((value) => [value].flat().map(sourceOf).join(""))))
+}
+
+function sourceOf(value: string | Markup): string {
+  return value instanceof Markup
+    ? value.source
+    : value.replaceAll(/[&<>"']/g, (sign) => `&#${sign.codePointAt(0)};`)
+}

@@ -1,0 +1,13 @@
+import { Flag } from "effect/cli"
+
+/** 0 where it is not given. */
+export function portFlag(name: string, description: string): Flag.Flag<number> {
+  return Flag.Int(name).pipe(
+    Flag.filter(
+      (port) => port >= 0 && port <= 65_535,
+      () => "a port from 0 to 65535",
+    ),
+    Flag.withDescription(description),
+    Flag.withDefault(0),
+  )
+}

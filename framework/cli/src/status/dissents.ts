@@ -1,0 +1,146 @@
+import { inspect } from "node:util"
+import {
+  decodeEnvelope,
+  decodeOutcomes,
+  decodeStatement,
+  decodeVote,
+  digest,
+  Malformed,
+  splitOutcomes,
+  type Statement,
+} from "@lockstep/core"
+import { type Connection, streamName } from "@lockstep/nats"
+import { byName } from "./survey.ts"
+
+/** Replicas have given different answers to one call. */
+export interface Dissent {
+  readonly heardMs: number
+  readonly partition: number
+  readonly seq: number
+  /** Such as `bank/Account("ada").deposit`, where the entry can be read. */
+  readonly call: string | undefined
+  /** The one with most votes first. */
+  readonly answers: ReadonlyArray<{ readonly replicas: ReadonlyArray<string>; readonly text: string }>
+}
+
+/** The votes on one batch. */
+interface Ballot {
+  readonly statement: Statement
+  readonly heardMs: number
+  readonly votes: Map<string, { readonly outcomes: string; readonly bytes: Buffer }>
+  calls?: Promise<ReadonlyArray<string>>
+}
+
+const BALLOTS_MAX = 2048
+const VOTERS_MAX = 64
+const DISSENTS_MAX = 20
+/** Of longer answers only the digest is shown. */
+const BYTES_MAX = 16 * 1024
+const TEXT_LENGTH_MAX = 500
+
+/** Overhears the votes that callers get, as long as it is connected: no replica knows what the others have answered. */
+export class Dissents {
+  readonly #connection: Connection
+  readonly #ballots = new Map<string, Ballot>()
+  readonly #divided = new Map<string, Ballot>()
+
+  constructor(connection: Connection, group: string) {
+    this.#connection = connection
+    connection.subscribe(`vote.${group}.>`, (subject, bytes) => {
+      unlessMalformed(() => this.#hear(subject, bytes))
+    })
+  }
+
+  /** The latest first. */
+  latest(): Promise<ReadonlyArray<Dissent>> {
+    return Promise.all(
+      [...this.#divided.values()]
+        .toReversed()
+        .map(async (ballot) =>
+          dissentOf(ballot, await (ballot.calls ??= callsAt(this.#connection, ballot.statement))),
+        ),
+    )
+  }
+
+  #hear(subject: string, message: Uint8Array): void {
+    const { replica, bytes, statement: text } = decodeVote(message)
+    const statement = decodeStatement(text)
+    const { group, partition, seq, client, session, number, outcomes } = statement
+    if (!subject.startsWith(`vote.${group}.${replica}.`)) return
+    const key = `${partition} ${seq} ${client} ${session} ${number}`
+    const ballot: Ballot = this.#ballots.get(key) ?? { statement, heardMs: Date.now(), votes: new Map() }
+    if (ballot.votes.has(replica) || ballot.votes.size >= VOTERS_MAX) return
+    ballot.votes.set(replica, { outcomes, bytes: Buffer.from(bytes.length > BYTES_MAX ? [] : bytes) })
+    trim(this.#ballots.set(key, ballot), BALLOTS_MAX)
+    if (outcomes !== ballot.statement.outcomes) trim(this.#divided.set(key, ballot), DISSENTS_MAX)
+  }
+}
+
+function trim(ballots: Map<string, Ballot>, sizeMax: number): void {
+  if (ballots.size > sizeMax) ballots.delete(ballots.keys().next().value ?? "")
+}
+
+/** About the first call of the batch whose answers differ. */
+function dissentOf({ statement, heardMs, votes }: Ballot, calls: ReadonlyArray<string>): Dissent {
+  const { partition, seq, count } = statement
+  const sides = [...Map.groupBy(votes, ([, { outcomes }]) => outcomes)].map(([outcomes, equal]) => {
+    const whole = equal.map(([, { bytes }]) => bytes).find((bytes) => digest(bytes) === outcomes)
+    const parts = whole && unlessMalformed(() => splitOutcomes(whole, count))
+    return { outcomes, parts, replicas: equal.map(([replica]) => replica).toSorted(byName) }
+  })
+  const [first = [], ...others] = sides.flatMap(({ parts }) => (parts === undefined ? [] : [parts]))
+  const index =
+    count === 1 ? 0 : first.findIndex((part, i) => others.some((other) => other[i]?.equals(part) !== true))
+  const answers = sides
+    .toSorted((a, b) => b.replicas.length - a.replicas.length)
+    .map(({ replicas, outcomes, parts }) => ({
+      replicas,
+      text: textOf(parts?.[index]) ?? `an answer with the digest ${outcomes.slice(0, 8)}`,
+    }))
+  return { heardMs, partition, seq, call: calls[index], answers }
+}
+
+function textOf(bytes: Buffer | undefined): string | undefined {
+  const [outcome] = bytes === undefined ? [] : decodeOutcomes(bytes, 1)
+  if (outcome === undefined) return undefined
+  if (outcome._tag === "Returned") return shown(outcome.value)
+  return outcome._tag === "Threw"
+    ? `threw ${shown(outcome.code)} with ${shown(outcome.data)}`
+    : `${outcome.reason}: ${shown(outcome.detail)}`
+}
+
+function shown(value: unknown): string {
+  const text = inspect(value, { depth: 8, breakLength: Number.POSITIVE_INFINITY, compact: true })
+  return text.length > TEXT_LENGTH_MAX ? `${text.slice(0, TEXT_LENGTH_MAX)}…` : text
+}
+
+async function callsAt(
+  { nats }: Connection,
+  { group, partition, seq }: Statement,
+): Promise<ReadonlyArray<string>> {
+  try {
+    const answer = await nats.request(
+      `$JS.API.STREAM.MSG.GET.${streamName(group, partition)}`,
+      JSON.stringify({ seq }),
+    )
+    const batch = decodeEnvelope(
+      Buffer.from(answer.json<{ message: { data: string } }>().message.data, "base64"),
+    )
+    if (batch._tag !== "Batch") return []
+    return batch.commands.map(
+      ({ method, key }) =>
+        `${batch.methods[method]?.type}(${JSON.stringify(key)}).${batch.methods[method]?.member}`,
+    )
+  } catch {
+    return [] // it is truncated, or not for this user to read
+  }
+}
+
+function unlessMalformed<Value>(read: () => Value): Value | undefined {
+  try {
+    return read()
+  } catch (cause) {
+    if (cause instanceof Malformed) return undefined
+    throw cause
+  }
+}

@@ -1,0 +1,94 @@
+import { execFileSync } from "node:child_process"
+import { expect, it } from "vitest"
+import { counterFiles, PATIENTLY, startDev, VOTING } from "./developer.ts"
+import { Project } from "./program.ts"
+
+const WITH_PRIMARY = 'primaryBackup({ replication: "synchronous" })'
+
+it.each([
+  VOTING,
+  WITH_PRIMARY,
+  "multiMaster({ conflicts: crdt() })",
+  "leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() })",
+])("answers the next call with the new code and the old state: %s", async (mode) => {
+  using project = new Project(counterFiles(mode))
+  await using dev = await startDev(project)
+  expect(await dev.counter.add()).toBe(1)
+  const { replicas } = await dev.look()
+  // what calls a second are counted from
+  const executed = replicas.reduce((sum, { partitions }) => sum + (partitions[0]?.executed ?? 0), 0)
+  expect(mode === VOTING ? [2, 3] : [1]).toContain(executed)
+  const lags = replicas.flatMap(({ partitions }) => Object.keys(partitions[0]?.term?.lag ?? {}))
+  expect(lags.length > 0).toBe(mode === WITH_PRIMARY)
+  project.write("step.ts", "export const STEP = 10")
+  await dev.says("Reloading")
+  expect(await dev.counter.add()).toBe(11)
+  await dev.says("Reloaded")
+  await expect.poll(dev.look, PATIENTLY).toMatchObject({ health: "healthy", problems: [] })
+})
+
+it("keeps the old code running after broken edits, and tells where a class threw", async () => {
+  const files = counterFiles()
+  const source = files["actors.ts"]
+  using project = new Project(files)
+  await using dev = await startDev(project)
+  let count = await dev.counter.add()
+  await expect(dev.counter.fail()).rejects.toThrow()
+  await dev.says("actors.ts:8:")
+  for (const [edit, said] of [
+    [`${source}\nconst = 1`, "actors.ts:11:7"],
+    [`${source}\nthrow new Error("while loading")`, "while loading"],
+    [`${source}\nprocess.exit(0)`, "it ends while it is loaded"],
+    [source.replace(VOTING, WITH_PRIMARY), "--fresh"],
+    [source.replace("count = 0", "count = 0; notes = []"), "give the class version 2"],
+    [source.replace("./step.js", "./later.ts"), "later.ts"],
+  ] as const) {
+    project.write("actors.ts", edit)
+    await dev.says("the old code goes on")
+    await dev.says(said)
+    expect(await dev.counter.add()).toBe(++count)
+    expect((await dev.look()).problems[0]).toContain(said)
+  }
+  project.write("later.ts", "export const STEP = 100")
+  await dev.says("Reloaded")
+  expect(await dev.counter.add()).toBe(count + 100)
+})
+
+it("leaves no process when it is killed, and keeps state and addresses until --fresh", async () => {
+  using project = new Project(counterFiles())
+  await using first = await startDev(project)
+  expect(await first.counter.add()).toBe(1)
+  expect(await project.run("dev", "actors.ts", "--fresh")).toMatchObject({ code: 3, stdout: "" })
+  const children = () => processes().filter(({ parent }) => parent === first.child.pid)
+  for (const { pid } of children()
+    .filter(({ line }) => line.endsWith("main.js"))
+    .slice(1))
+    process.kill(pid, "SIGKILL")
+  await first.says("starts again")
+  expect(await first.counter.add()).toBe(2)
+  const pids = children().map(({ pid }) => pid)
+  expect(pids.length).toBeGreaterThanOrEqual(4)
+  first.child.kill("SIGKILL")
+  await expect.poll(() => processes().filter(({ pid }) => pids.includes(pid)), PATIENTLY).toEqual([])
+
+  project.write("step.ts", "export const STEP = 10")
+  await using second = await startDev(project)
+  expect(second.output.stdout).toBe(first.output.stdout)
+  expect(await second.counter.add()).toBe(12)
+  second.child.kill("SIGINT")
+  expect((await second.ended).code).toBe(0)
+
+  await using third = await startDev(project, "--fresh")
+  expect(await third.counter.add()).toBe(10)
+})
+
+/** Those that have not ended. */
+function processes() {
+  return execFileSync("ps", ["-Awwo", "pid=,ppid=,stat=,args="], { encoding: "utf8" })
+    .trim()
+    .split("\n")
+    .flatMap((line) => {
+      const [pid, parent, state] = line.trim().split(/\s+/)
+      return state?.startsWith("Z") === true ? [] : [{ pid: Number(pid), parent: Number(parent), line }]
+    })
+}

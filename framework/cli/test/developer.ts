@@ -1,0 +1,61 @@
+import { pathToFileURL } from "node:url"
+import { connect } from "lockstep"
+import { vi } from "vitest"
+import type { Overview } from "../src/status/observer.ts"
+import type { Project } from "./program.ts"
+
+export const PATIENTLY = { timeout: 60_000, interval: 50 }
+export const VOTING = 'stateMachine({ faults: 1, faultModel: "byzantine" })'
+
+/** A user's files: a counter that grows by what another file says. */
+export function counterFiles(mode = VOTING) {
+  const [field, add] = mode.startsWith("multiMaster")
+    ? ["new PNCounter()", "this.count.add(STEP); return this.count.value"]
+    : ["0", "return (this.count += STEP)"]
+  return {
+    "step.ts": "export const STEP: number = 1",
+    "actors.ts": `
+import { Command, crdt, lastWriteWins, leaderless, multiMaster, PNCounter, primaryBackup, Replicated, stateMachine } from "lockstep"
+import { STEP } from "./step.js"
+@Replicated({ name: "Counter", version: 1, mode: ${mode} })
+export class Counter {
+  count = ${field}
+  @Command() add(): number { ${add} }
+  @Command() fail(): void { throw new Error("by mistake") }
+}
+export const actors = [Counter]`,
+  }
+}
+
+type CounterClass = new () => { add(): number; fail(): void }
+
+/** `lockstep dev actors.ts` once it is ready, and a caller. */
+export async function startDev(project: Project, ...flags: ReadonlyArray<string>) {
+  await using stack = new AsyncDisposableStack()
+  const dev = project.start("dev", "actors.ts", ...flags)
+  stack.defer(async () => void (dev.child.kill(), await dev.ended))
+  let read = 0
+  /** Waits until it says so, after what was waited for last. */
+  const says = (text: string) =>
+    vi.waitFor(() => {
+      const at = dev.output.stderr.indexOf(text, read)
+      if (at < 0) throw new Error(`it does not say "${text}": ${dev.output.stderr}`)
+      read = at + text.length
+    }, PATIENTLY)
+  await says("Ready in")
+  const [servers = "", page = ""] = dev.output.stdout.match(/\w+:\/\/\S+/g) ?? []
+  const module = pathToFileURL(project.path(".lockstep/actors/actors.mjs")).href
+  const { Counter }: { Counter: CounterClass } = await import(module)
+  const client = stack.use(await connect({ servers, limits: { deadlineMs: PATIENTLY.timeout } }))
+  const look = async () => (await (await fetch(`${page}status.json`)).json()) as Overview // its own
+  const kept = stack.move()
+  return {
+    ...dev,
+    servers,
+    page,
+    says,
+    look,
+    counter: client.actor(Counter, "a"),
+    [Symbol.asyncDispose]: () => kept.disposeAsync(),
+  }
+}

@@ -1,0 +1,56 @@
+import { get } from "node:http"
+import { Command, connect, host, Replicated, stateMachine } from "lockstep"
+import { startServer } from "lockstep/develop"
+import { expect, it } from "vitest"
+import { servePage } from "../src/page/server.ts"
+import { observe } from "../src/status/observer.ts"
+import { inLines } from "../src/status/terminal.ts"
+import { PATIENTLY } from "./developer.ts"
+
+function echoOn(replica: string) {
+  @Replicated({ name: "Echo", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
+  class Echo {
+    @Command() say(text: string): string {
+      return replica === "r2" ? text.toUpperCase() : text
+    }
+  }
+  return Echo
+}
+
+it("shows the call of a batch whose answers differ, as text, and to loopback's names only", async () => {
+  await using stack = new AsyncDisposableStack()
+  const { url: servers } = stack.use(await startServer())
+  const replicas = ["r0", "r1", "r2"]
+  for (const replica of replicas)
+    stack.use(await host({ servers, replica, actors: [echoOn(replica)], create: { replicas } }))
+  await using observer = await observe({ servers, group: "main" })
+  using page = await servePage(observer, 0)
+  await using client = await connect({ servers })
+  const Echo = echoOn("caller")
+  await observer.look()
+  await client.actor(Echo, "same").say("1")
+  expect((await observer.look()).dissents).toEqual([])
+
+  await Promise.all([client.actor(Echo, "same").say("1"), client.actor(Echo, "<i>\u009B").say("<b>")])
+  const answers = [
+    { replicas: ["r0", "r1"], text: "'<b>'" },
+    { replicas: ["r2"], text: "'<B>'" },
+  ]
+  await expect
+    .poll(() => observer.look(), PATIENTLY)
+    .toMatchObject({ health: "diverged", dissents: [{ call: 'Echo("<i>\u009B").say', answers }] })
+  expect(inLines(await observer.look())).toMatch(/Echo\("<i> "\)\.say +r2 +dissent +'<B>'/)
+  const html = await (await fetch(page.url)).text()
+  expect(html).toContain("&#60;B&#62;")
+  expect(html).not.toMatch(/<[bi]>/i)
+
+  const statusAs = (name: string) =>
+    new Promise(
+      (resolve) => void get(page.url, { headers: { host: name } }, (got) => resolve(got.resume().statusCode)),
+    )
+  expect(await Promise.all(["localhost:1", "other.example", "localhost.example"].map(statusAs))).toEqual([
+    200, 403, 403,
+  ])
+  expect((await fetch(page.url, { method: "POST" })).status).toBe(405)
+  await expect(servePage(observer, Number(new URL(page.url).port))).rejects.toThrow("EADDRINUSE")
+})

@@ -1,0 +1,99 @@
+import { freePorts, startServer } from "@lockstep/nats"
+import { Command, connect, createGroup, host, Replicated, stateMachine } from "lockstep"
+import { expect, it } from "vitest"
+import { operatorOf } from "../src/keys/operator.ts"
+import { serverConfig } from "../src/keys/server-config.ts"
+import { keyFile } from "../src/manifest/manifest.ts"
+import { readManifest } from "../src/manifest/read.ts"
+import { PATIENTLY } from "./developer.ts"
+import { Project } from "./program.ts"
+
+function counterBy(step: number) {
+  @Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
+  class Counter {
+    count = 0
+    @Command() add(): number {
+      return (this.count += step)
+    }
+  }
+  return Counter
+}
+
+it("follows a group with keys from before it is made until it is down", async () => {
+  const [port = 0] = await freePorts(1)
+  const replicas = ["r0", "r1", "r2"]
+  using project = new Project({
+    "lockstep.yaml": JSON.stringify({
+      group: "bank",
+      actors: "actors.js",
+      log: { copies: 1, servers: [{ name: "n0", host: "127.0.0.1", port }] },
+      replicas: replicas.map((name) => ({ name, host: "127.0.0.1" })),
+      callers: ["shop"],
+    }),
+  })
+  const says = (text: string) => expect.stringContaining(text)
+  expect(await project.run("status", "--page", "--json")).toMatchObject({ code: 2, stdout: "" })
+  expect((await project.run("status")).stderr).toContain("Next: lockstep keys")
+  await project.run("keys")
+  expect(await project.run("status")).toEqual({ code: 1, stdout: "", stderr: says("no NATS server") })
+
+  const manifest = readManifest(project.path("lockstep.yaml"))
+  for (const one of manifest.log.servers)
+    project.write("nats.conf", serverConfig(manifest, one, { store: project.path("log") }))
+  await using server = await startServer({ port, configFile: project.path("nats.conf") })
+  expect(await project.run("status")).toEqual({ code: 1, stdout: "", stderr: says("Next: lockstep apply") })
+
+  const bank = { ...operatorOf(manifest), group: "bank", environment: "development" } as const
+  const log = { copies: 1, maxBytes: 2 ** 26, maxEntryBytes: 2 ** 20 } as const
+  await createGroup({ ...bank, replicas, log, checkpointEveryBatches: 5 })
+  const start = (replica: string, step: number) =>
+    host({
+      ...bank,
+      replica,
+      actors: [counterBy(step)],
+      keyFile: keyFile(manifest, `replica-${replica}`, "key"),
+    })
+  await using _ = await start("r0", 1)
+  await using r1 = await start("r1", 1)
+  await using wrong = await start("r2", 2)
+  const healthy = await project.run("status")
+  expect(healthy).toEqual({ code: 0, stdout: says("bank: healthy"), stderr: "" })
+  expect(healthy.stdout).toMatch(/^r2 +0 +voter +ready .* of 64 MiB +n0 +1 of 1$/ms)
+
+  using page = project.start("status", "--page")
+  await expect.poll(() => page.output.stdout, PATIENTLY).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/\n$/)
+  expect(await (await fetch(page.output.stdout)).text()).toContain("<title>bank: healthy")
+  page.child.kill("SIGINT")
+  expect((await page.ended).code).toBe(0)
+
+  using watch = project.start("status", "--watch", "--json")
+  const looks = () =>
+    watch.output.stdout
+      .split("\n")
+      .slice(0, -1)
+      .map((line) => JSON.parse(line))
+  await expect.poll(() => looks().at(-1), PATIENTLY).toMatchObject({ health: "healthy", callsPerSecond: 0 })
+  await using client = await connect({ ...bank, keyFile: keyFile(manifest, "caller-shop", "key") })
+  const counter = client.actor(counterBy(1), "a")
+  while (wrong.live) await counter.add()
+  const diverged = await project.run("status")
+  expect(diverged).toEqual({
+    code: 5,
+    stdout: says("r2 is halted"),
+    stderr: says("replicas of bank diverge"),
+  })
+  await expect.poll(() => looks().some(({ callsPerSecond }) => callsPerSecond > 0), PATIENTLY).toBe(true)
+
+  await wrong.drain()
+  expect(await project.run("status")).toEqual({
+    code: 0,
+    stdout: says("degraded\n  r2 does not answer"),
+    stderr: "",
+  })
+  await r1.drain()
+  expect(await project.run("status")).toMatchObject({ code: 1, stdout: says("needs 2 votes, and has 1") })
+  await server.kill()
+  await expect.poll(() => looks().at(-1).problems, PATIENTLY).toContainEqual(says("the log cannot be read"))
+  await server.restart()
+  await expect.poll(() => looks().at(-1).silent, PATIENTLY).toEqual(["r1", "r2"])
+})
