@@ -123,15 +123,25 @@ export class Lockstep extends Context.Service<Lockstep, EffectClient>()("lockste
 }
 
 /**
- * What the replica program is configured with, too: `LOCKSTEP_SERVERS`, comma separated, and where they are set `LOCKSTEP_GROUP`, `LOCKSTEP_USER` and
- * `LOCKSTEP_PASSWORD`.
+ * What the replica program is configured with, too: `LOCKSTEP_SERVERS`, comma separated, and where they are set `LOCKSTEP_GROUP`, `LOCKSTEP_USER`,
+ * `LOCKSTEP_PASSWORD`, `LOCKSTEP_KEY_FILE`, and `LOCKSTEP_TLS_CA_FILE`, `_CERT_FILE` and `_KEY_FILE`.
  */
 export const fromEnvironment: Config.Config<runtime.ConnectOptions> = Config.all({
   servers: Config.Array(Schema.Trim.check(Schema.isNonEmpty()), "LOCKSTEP_SERVERS"),
   group: Config.option(Config.String("LOCKSTEP_GROUP")),
   user: Config.option(Config.String("LOCKSTEP_USER")),
   password: Config.option(Config.String("LOCKSTEP_PASSWORD")),
-}).pipe(Config.map(({ servers, ...others }) => Object.assign({ servers }, Record.getSomes(others))))
+  keyFile: Config.option(Config.String("LOCKSTEP_KEY_FILE")),
+  tls: Config.all({
+    caFile: Config.option(Config.String("LOCKSTEP_TLS_CA_FILE")),
+    certFile: Config.option(Config.String("LOCKSTEP_TLS_CERT_FILE")),
+    keyFile: Config.option(Config.String("LOCKSTEP_TLS_KEY_FILE")),
+  }).pipe(Config.map(Record.getSomes)),
+}).pipe(
+  Config.map(({ servers, tls, ...others }) =>
+    Object.assign({ servers }, Record.getSomes(others), Object.keys(tls).length > 0 ? { tls } : {}),
+  ),
+)
 
 /** The group could not be reached, is not there, or is not safe to use: `cause` says which, by its class. Nothing was sent. */
 export class ConnectError extends Error {
