@@ -1,0 +1,12 @@
+import { Command } from "effect/cli"
+import { handler, manifestFlag } from "../verb.ts"
+import { dryRunFlag, timeoutFlag } from "./flags.ts"
+
+export const apply = Command.make(
+  "apply",
+  { manifest: manifestFlag, timeout: timeoutFlag, dryRun: dryRunFlag },
+  handler(async ({ timeout, ...flags }) => {
+    const { applyManifest } = await import("./apply.ts")
+    await applyManifest({ ...flags, timeoutMs: 1000 * timeout })
+  }),
+).pipe(Command.withDescription("Make the group, and move its logs and voters towards the manifest."))

@@ -1,0 +1,103 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import { type Connection, LogUnavailable, openConnection } from "@lockstep/nats"
+import { operatorOf } from "../keys/operator.ts"
+import { type Classes, loadClasses, weaknesses } from "../manifest/classes.ts"
+import type { Manifest } from "../manifest/manifest.ts"
+import { readManifest, refuse } from "../manifest/read.ts"
+import { type Survey, surveyOver } from "../status/survey.ts"
+import { tell } from "../verb.ts"
+
+const LOOK_AGAIN_MS = 200
+/** Whoever waits longer says what for. */
+const QUIET_MS = 3000
+/** A replica that is only busy answers within this time. */
+const SILENT_MS = 4000
+/** Servers that were started just now have so long to listen. */
+const START_MS = 10_000
+
+type Wanted = Pick<Deployment, "manifest" | "classes">
+
+/** A manifest that keeps what its classes promise, and the operator's line to its servers. */
+export class Deployment implements AsyncDisposable {
+  readonly manifest: Manifest
+  readonly classes: Classes
+  readonly connection: Connection
+  /** Subjects that the servers have denied the operator so far. */
+  readonly forbidden: ReadonlySet<string>
+  /** For each step. */
+  readonly timeoutMs: number
+
+  static async read(file: string): Promise<Wanted> {
+    const manifest = readManifest(file)
+    const classes = await loadClasses(manifest)
+    refuse(weaknesses(manifest, classes))
+    return { manifest, classes }
+  }
+
+  static async open({ manifest, classes }: Wanted, timeoutMs: number): Promise<Deployment> {
+    const forbidden = new Set<string>()
+    const connection = await reach(
+      manifest,
+      Math.min(timeoutMs, START_MS),
+      (_, subject) => void forbidden.add(subject),
+    )
+    return new Deployment({ manifest, classes, connection, forbidden, timeoutMs })
+  }
+
+  private constructor(
+    parts: Pick<Deployment, "manifest" | "classes" | "connection" | "forbidden" | "timeoutMs">,
+  ) {
+    this.manifest = parts.manifest
+    this.classes = parts.classes
+    this.connection = parts.connection
+    this.forbidden = parts.forbidden
+    this.timeoutMs = parts.timeoutMs
+  }
+
+  /** Of the manifest's replicas. */
+  get names(): ReadonlyArray<string> {
+    return this.manifest.replicas.map(({ name }) => name)
+  }
+
+  survey(): Promise<Survey> {
+    return surveyOver(this.connection, {
+      group: this.manifest.group,
+      expected: this.names,
+      patienceMs: SILENT_MS,
+    })
+  }
+
+  /** Surveys until nothing is in the way, or the time is up. Yields what is in the way then, in words. */
+  async waitFor(obstaclesIn: (survey: Survey) => ReadonlyArray<string>): Promise<string | undefined> {
+    const beganMs = performance.now()
+    for (let hasTold = false; ; await sleep(LOOK_AGAIN_MS)) {
+      const obstacles = await this.survey().then(obstaclesIn, (cause: unknown) => {
+        if (cause instanceof LogUnavailable) return [cause.detail]
+        throw cause
+      })
+      if (obstacles.length === 0) return undefined
+      const waitedMs = performance.now() - beganMs
+      if (waitedMs >= this.timeoutMs) return obstacles.join("; ")
+      if (hasTold || waitedMs < QUIET_MS) continue
+      tell(`Waiting: ${obstacles.join("; ")}`)
+      hasTold = true
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.connection.close()
+  }
+}
+
+async function reach(
+  manifest: Manifest,
+  patienceMs: number,
+  onForbidden: Parameters<typeof openConnection>[1],
+): Promise<Connection> {
+  for (const deadlineMs = performance.now() + patienceMs; ; await sleep(LOOK_AGAIN_MS))
+    try {
+      return await openConnection({ ...operatorOf(manifest), name: "lockstep-operator" }, onForbidden)
+    } catch (cause) {
+      if (!(cause instanceof LogUnavailable) || performance.now() >= deadlineMs) throw cause
+    }
+}

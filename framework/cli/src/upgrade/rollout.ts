@@ -1,0 +1,77 @@
+import type { Deployment } from "../apply/deployment.ts"
+import { executingBuilds, reportBy, unready } from "../apply/readiness.ts"
+import { Failure } from "../failure.ts"
+import type { Survey } from "../status/survey.ts"
+import { print } from "../verb.ts"
+import { restart } from "./restart.ts"
+
+/** Restarts one replica after the other, each only while all others are ready. */
+export async function roll(
+  deployment: Deployment,
+  { build, template }: { readonly build: string; readonly template: string | undefined },
+): Promise<void> {
+  const restarted: Array<string> = []
+  for (;;) {
+    const { name, obstacles } = await nextTurn(deployment, build, restarted)
+    if (obstacles !== undefined && restarted.length === 0)
+      throw new Failure("refused", `${obstacles}. No replica was restarted.`, "lockstep status")
+    if (obstacles !== undefined) throw await unfinished(deployment, obstacles)
+    if (restarted.length > 0) print(`restart ${restarted.at(-1)}`)
+    if (name === undefined) return
+    restarted.push(name)
+    const fault = await restart(deployment, name, template)
+    if (fault !== undefined) throw await unfinished(deployment, fault)
+  }
+}
+
+/** Who is still to be restarted, in order: first who is of no use as it is, and primaries last. */
+export function outdated(names: ReadonlyArray<string>, build: string, survey: Survey): ReadonlyArray<string> {
+  const rank = (name: string): number => {
+    if (unready([name], survey).length > 0) return -1
+    return reportBy(name, survey)?.partitions.filter(({ term }) => term?.isPrimary === true).length ?? 0
+  }
+  return names.filter((name) => reportBy(name, survey)?.build !== build).toSorted((a, b) => rank(a) - rank(b))
+}
+
+/** No name: all have the build. */
+async function nextTurn(
+  deployment: Deployment,
+  build: string,
+  restarted: ReadonlyArray<string>,
+): Promise<Readonly<Record<"name" | "obstacles", string | undefined>>> {
+  const { names } = deployment
+  let name: string | undefined
+  const obstacles = await deployment.waitFor((survey) => {
+    name = outdated(names, build, survey).find((one) => !restarted.includes(one))
+    const others = names.filter((one) => one !== name)
+    const unchanged = survey.replicas.filter((one) => restarted.includes(one.replica) && one.build !== build)
+    return [
+      ...unchanged.map((one) => `${one.replica} runs build ${one.build}, and not ${build}`),
+      ...unready(others, survey),
+    ]
+  })
+  return { name, obstacles }
+}
+
+async function unfinished(deployment: Deployment, why: string): Promise<Failure> {
+  const state = await deployment.survey().then(
+    (survey) => stateOf(deployment, survey),
+    () => "",
+  )
+  return new Failure(
+    "unfinished",
+    `${why}. No further replica is restarted. ${state}`,
+    "read that replica's log, and run the same command again: with this build to go on, with the old one in its place to go back",
+  )
+}
+
+function stateOf({ names, classes: { mode } }: Deployment, survey: Survey): string {
+  if (mode.traits.decides !== "votes") return ""
+  const { length } = names.filter(
+    (name) => reportBy(name, survey)?.partitions.every(({ build }) => build?.executes) === true,
+  )
+  const builds = [...executingBuilds(survey)].join(" and ")
+  return length >= mode.quorum
+    ? `Build ${builds} answers calls.`
+    : "Too few replicas run one build: calls wait until one more does."
+}

@@ -1,0 +1,150 @@
+import { readFileSync } from "node:fs"
+import { setTimeout as sleep } from "node:timers/promises"
+import { pathToFileURL } from "node:url"
+import { type ActorClass, connect } from "lockstep"
+import { expect } from "vitest"
+import { operatorOf } from "../src/keys/operator.ts"
+import { readManifest } from "../src/manifest/read.ts"
+import { survey } from "../src/status/survey.ts"
+import { Project } from "./program.ts"
+import { Supervisor, writeManifest } from "./supervisor.ts"
+
+interface Counter {
+  add(amount: number): number
+}
+
+/** A build of `actors.js`. */
+export function counter({
+  before = "",
+  fields = "value = 0",
+  add = "return (this.value += amount)",
+  version = "version: 1",
+  mode = 'stateMachine({ faults: 1, faultModel: "byzantine" })',
+} = {}): string {
+  return `import { Command, primaryBackup, Replicated, stateMachine } from "lockstep"
+${before}
+class Counter {
+  ${fields}
+  add(amount) { ${add} }
+}
+Command()(Counter.prototype, "add", Object.getOwnPropertyDescriptor(Counter.prototype, "add"))
+Replicated({ name: "Counter", ${version}, mode: ${mode} })(Counter)
+export const actors = [Counter]
+`
+}
+
+/** A project whose rendered units run on this machine. */
+export class Deployed implements AsyncDisposable {
+  readonly project: Project
+  readonly supervisor: Supervisor
+  /** Replicas, in the order in which an upgrade has had them restarted. */
+  readonly restarts: Array<string> = []
+
+  constructor(actors = counter()) {
+    this.project = new Project({ "actors.js": actors, "old/actors.js": actors })
+    this.supervisor = new Supervisor(this.project.path("deploy"))
+  }
+
+  /** Writes the manifest, its keys and its units. */
+  async render(changes: object = {}) {
+    const manifest = await writeManifest(this.project, changes)
+    await this.succeed("keys")
+    await this.succeed("render", "systemd")
+    // without --old, the gate needs an operator who may hear votes
+    for (const name of ["n0", "n1", "n2"]) {
+      const file = `deploy/localhost/server-${name}.conf`
+      const text = readFileSync(this.project.path(file), "utf8")
+      this.project.write(file, text.replace('"transfer.bank.*.gate.*"', '$&, "answer.bank.*.*.*"'))
+    }
+    return manifest
+  }
+
+  /** Yields stdout. */
+  async succeed(...args: ReadonlyArray<string>): Promise<string> {
+    const { code, stdout, stderr } = await this.project.run(...args)
+    expect({ code, stderr: code === 0 ? "" : stderr }).toEqual({ code: 0, stderr: "" })
+    return stdout
+  }
+
+  /** `lockstep upgrade` to this build. Without `--watch` it compares past calls only. */
+  upgrade(actors: string, ...args: ReadonlyArray<string>) {
+    this.project.write("actors.js", actors)
+    const running = this.project.start(
+      "upgrade",
+      ...(args.includes("--watch") ? [] : ["--watch", "0", "--old", "old/actors.js"]),
+      ...args,
+    )
+    running.child.stderr.on("data", (text: string) => void this.obey(text))
+    return running
+  }
+
+  /** Restarts the replica that this output asks for. */
+  async obey(output: string): Promise<void> {
+    const [, name] = /(?:Restart |restart lockstep-bank-replica-)(r\d)/.exec(output) ?? []
+    if (name === undefined) return
+    this.restarts.push(name)
+    await this.supervisor.stop(`replica-${name}`)
+    this.supervisor.start(`replica-${name}`)
+  }
+
+  survey() {
+    return survey({ ...this.#operator, group: "bank" })
+  }
+
+  async caller() {
+    const module: { actors: [ActorClass & (new () => Counter)] } = await import(
+      pathToFileURL(this.project.path("old/actors.js")).href
+    )
+    const keyFile = this.project.path("keys/caller-shop.key")
+    const client = await connect({
+      ...this.#operator,
+      keyFile,
+      group: "bank",
+      limits: { deadlineMs: 60_000 },
+    })
+    const add = (key: string): Promise<number> => client.actor(module.actors[0], key).add(1)
+    return { add, [Symbol.asyncDispose]: () => client.close() }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.supervisor[Symbol.asyncDispose]()
+    this.project[Symbol.dispose]()
+  }
+
+  get #operator() {
+    return operatorOf(readManifest(this.project.path("lockstep.yaml")))
+  }
+}
+
+/** Four callers that go round 100 counters, and know what each must answer. */
+export class Load implements AsyncDisposable {
+  readonly failures: Array<unknown> = []
+  calls = 0
+  longestMs = 0
+  readonly #loops: Promise<unknown>
+  #hasEnded = false
+
+  constructor(add: (key: string) => Promise<number>) {
+    this.#loops = Promise.all([0, 1, 2, 3].map((caller) => this.#call((key) => add(`k${caller}-${key}`))))
+  }
+
+  /** Until each counter was called once more, about. */
+  async round(): Promise<void> {
+    await expect.poll(() => this.calls, { timeout: 60_000 }).toBeGreaterThan(this.calls + 110)
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#hasEnded = true
+    await this.#loops
+  }
+
+  async #call(add: (key: number) => Promise<number>): Promise<void> {
+    for (let index = 0; !this.#hasEnded; index++, this.calls++) {
+      const beganMs = performance.now()
+      const answer = await add(index % 25).catch((error: unknown) => error)
+      if (answer !== Math.floor(index / 25) + 1) this.failures.push(answer)
+      this.longestMs = Math.max(this.longestMs, performance.now() - beganMs)
+      await sleep(40)
+    }
+  }
+}

@@ -1,0 +1,106 @@
+import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { counter, Deployed, Load } from "./deployed.ts"
+import { writeManifest } from "./supervisor.ts"
+
+const refused = (text: string | RegExp) => ({ code: 3, stderr: expect.stringMatching(text) })
+
+describe("a group that votes", { timeout: 180_000 }, () => {
+  const group = new Deployed()
+  const { project, supervisor } = group
+  const BONUS = counter({ add: "return (this.value += amount + 1)" })
+  let manifest: Awaited<ReturnType<typeof writeManifest>>
+  beforeAll(async () => {
+    manifest = await group.render()
+    supervisor.start()
+  }, 60_000)
+  afterAll(() => group[Symbol.asyncDispose]())
+
+  it("is made once, and not by a dry run", async () => {
+    const step = "create group bank: partitions 1, copies 3, voters r0, r1, r2\n"
+    expect(await group.succeed("apply", "--dry-run")).toBe(step)
+    expect(await group.succeed("apply")).toBe(step)
+    expect(await group.succeed("apply")).toBe("")
+  })
+
+  it("refuses what cannot be applied before its first step, and lets its log grow", async () => {
+    const log = { ...manifest.log, maxBytes: "128MiB" }
+    const renamed = log.servers.map((one) => ({ ...one, name: one.name.replace("2", "3") }))
+    for (const [change, why] of [
+      [{ partitions: 2 }, "partitions is for good"],
+      [{ log: { ...log, maxBytes: "32MiB" } }, "logs only grow"],
+      [{ log: { ...log, servers: renamed } }, "call its replacement n2"],
+      [
+        { replicas: [...manifest.replicas, { name: "r3", host: "localhost", zone: "d" }] },
+        "r3 does not answer",
+      ],
+    ] as const) {
+      await writeManifest(project, { ...manifest, log, ...change })
+      expect(await project.run("apply", "--timeout", "1")).toMatchObject(refused(why))
+    }
+    await writeManifest(project, { ...manifest, log })
+    expect(await group.succeed("apply")).toBe("grow the log: maxBytes from 67108864 to 134217728\n")
+    expect((await group.survey()).logs).toMatchObject([{ bytesMax: 134_217_728 }])
+  })
+
+  it("is not upgraded without evidence, nor to new fields without a version", async () => {
+    expect(await group.upgrade(BONUS).ended).toMatchObject(refused("could compare 0 calls"))
+    const forgotten = counter({ fields: "value = 0; notes = []" })
+    expect(await group.upgrade(forgotten).ended).toMatchObject(refused("also has `notes`"))
+  })
+
+  it("shows a difference in a call of the past, unless that is accepted", async () => {
+    await using caller = await group.caller()
+    await caller.add("ada")
+    expect(await group.upgrade(BONUS, "--watch", "0", "--old", "actors.js").ended).toMatchObject(
+      refused("--old is build"),
+    )
+    expect(await group.upgrade(BONUS).ended).toMatchObject(
+      refused(/"ada"\s+method +add\s+voted +1\s+new +2\n/),
+    )
+    expect(await group.upgrade(BONUS, "--accept", "Counter.add", "--dry-run").ended).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining("1 of 1 differ (accepted)\nrestart r0\n"),
+    })
+    expect(group.restarts).toEqual([])
+  })
+
+  it("stops where the restart command fails", async () => {
+    const { ended } = group.upgrade(counter({ before: "// new" }), "--restart", "exit 7 # {replica}")
+    expect(await ended).toMatchObject({
+      code: 4,
+      stderr: expect.stringContaining("restarts r0 ended with 7"),
+    })
+  })
+
+  it("loses one replica at most to a build that never gets ready, and goes back", async () => {
+    await using caller = await group.caller()
+    const old = (await group.survey()).replicas[0]?.build
+    const broken = counter({ before: "if (process.env.LOCKSTEP_REPLICA) throw new Error('not here')" })
+    expect(await group.upgrade(broken, "--timeout", "6").ended).toMatchObject({
+      code: 4,
+      stderr: expect.stringContaining(`Build ${old} answers calls`),
+    })
+    expect(await caller.add("ada")).toBe(2)
+    expect(await group.upgrade(counter()).ended).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining(`bank runs build ${old}`),
+    })
+    expect(new Set(group.restarts)).toEqual(new Set(["r0"]))
+  })
+})
+
+it("says that a primary has no gate, and restarts it last", { timeout: 180_000 }, async () => {
+  const mode = 'primaryBackup({ replication: "synchronous" })'
+  await using group = new Deployed(counter({ mode }))
+  await group.render()
+  group.supervisor.start()
+  await group.succeed("apply")
+  await using caller = await group.caller()
+  await using load = new Load(caller.add)
+  const primary = (await group.survey()).replicas[0]?.partitions[0]?.term?.primary
+  using upgrade = group.upgrade(counter({ mode, before: "// new" }))
+  expect(await upgrade.ended).toMatchObject({ code: 0, stderr: expect.stringContaining("There is no gate") })
+  await load.round()
+  expect(group.restarts.slice(2)).toEqual([primary])
+  expect(load.failures).toEqual([])
+})
