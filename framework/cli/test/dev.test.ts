@@ -1,4 +1,5 @@
 import { expect, it } from "vitest"
+import { Sources } from "../src/dev/sources.ts"
 import { Project } from "./program.ts"
 
 it.each([
@@ -14,4 +15,19 @@ it.each([
     stdout: "",
     stderr: expect.stringContaining(said),
   })
+})
+
+it("compiles aliases, and types that are imported as tsc allows", async () => {
+  using project = new Project({
+    "tsconfig.json": '{ "compilerOptions": { "paths": { "@/*": ["./lib/*"] } } }',
+    "lib/order.ts": "export interface Order {}; export const NAME = 'from the alias'",
+    "actors.ts": `// Größe 🙂
+      import { ActorContext, Command } from "lockstep"
+      import { NAME, Order as Wish } from "@/order"
+      export class Shop { @Command() buy(count: number, wish: Wish, context: ActorContext) { return NAME } }`,
+  })
+  const code = await new Sources(project.path("actors.ts")).compile(project.path("actors.mjs"))
+  expect(code).toContain('import { Command } from "lockstep"')
+  expect(code).toContain("from the alias")
+  expect(code).toMatch(/design:paramtypes", \[\s*Number,/)
 })

@@ -116,7 +116,8 @@ function partitionOf(status: HostStatus, partition: number, log: LogStatus | und
     durable: status.durable,
     epoch: status.roster.epoch,
     role: status.role,
-    onProbation: status.onProbation,
+    // with a primary, one that has begun anew serves like any other, and nobody ends its probation
+    onProbation: status.onProbation && term === undefined,
     schema: status.schema.number,
     waits: status.waits,
     lostLog: status.lostLog,

@@ -3,6 +3,7 @@ import { dirname, isAbsolute } from "node:path"
 import { stripVTControlCharacters } from "node:util"
 import { build, type Plugin } from "rolldown"
 import { reasonOf } from "../failure.ts"
+import { ELISION } from "./elision.ts"
 
 /** A file of classes with all that it imports of its project. */
 export class Sources {
@@ -34,7 +35,7 @@ export class Sources {
           target: `node${process.versions.node}`,
           decorator: { legacy: true, emitDecoratorMetadata: true },
         },
-        plugins: [PACKAGES, { name: "stamps", load: (id) => this.#note(id) }],
+        plugins: [PACKAGES, ELISION, { name: "stamps", load: (id) => this.#note(id) }],
         write: false,
         output: { file: target, format: "esm", codeSplitting: false, keepNames: true, sourcemap: "inline" },
       })

@@ -46,14 +46,9 @@ export function verdictOn(
 export function hindranceOf(said: PartitionReport): string | undefined {
   const { halted, waits, caughtUp } = said
   if (halted !== undefined) return "halted"
-  if (isOnProbation(said)) return "on probation"
+  if (said.onProbation) return "on probation"
   if (waits !== undefined) return "waiting"
   return caughtUp ? undefined : "catching up"
-}
-
-/** Where there is a primary, one that has begun anew serves like any other: nobody checks what it computes. */
-function isOnProbation({ onProbation, term }: PartitionReport): boolean {
-  return onProbation && term === undefined
 }
 
 function* ofPartition({ replicas, rosters }: Survey, partition: number): Generator<Problem> {
@@ -63,7 +58,7 @@ function* ofPartition({ replicas, rosters }: Survey, partition: number): Generat
       ? [{ ...said, replica }]
       : [],
   )
-  const able = voters.filter((said) => said.halted === undefined && !isOnProbation(said))
+  const able = voters.filter((said) => said.halted === undefined && !said.onProbation)
   if (mode?.decides === "primary" && !able.some(({ replica, term }) => term?.primary === replica))
     yield { health: "down", text: `partition ${partition} has no primary that answers` }
   if (mode?.decides !== "votes") return
@@ -86,7 +81,7 @@ function* ofReplica({ replica, live, partitions }: Surveyed): Generator<Problem>
   for (const said of partitions) {
     const [hindrance, why] = [hindranceOf(said), said.halted?.detail ?? said.waits]
     if (hindrance === undefined) continue
-    const health = isOnProbation(said) || DIVERGENCES.has(said.halted?.reason ?? "") ? "diverged" : "degraded"
+    const health = said.onProbation || DIVERGENCES.has(said.halted?.reason ?? "") ? "diverged" : "degraded"
     yield { health, text: `${replica} is ${hindrance}${why === undefined ? "" : `: ${why}`}` }
   }
 }
