@@ -38,14 +38,17 @@ it("follows a group with keys from before it is made until it is down", async ()
   expect(await project.run("status")).toEqual({ code: 1, stdout: "", stderr: says("no NATS server") })
 
   const manifest = readManifest(project.path("lockstep.yaml"))
-  for (const one of manifest.log.servers)
-    project.write("nats.conf", serverConfig(manifest, one, { store: project.path("log") }))
+  const [config = ""] = manifest.log.servers.map((one) =>
+    serverConfig(manifest, one, { store: project.path("log") }),
+  )
+  // this operator may hear votes
+  project.write("nats.conf", config.replace('"status.bank.*"', '$&, "answer.bank.>"'))
   await using server = await startServer({ port, configFile: project.path("nats.conf") })
   expect(await project.run("status")).toEqual({ code: 1, stdout: "", stderr: says("Next: lockstep apply") })
 
   const bank = { ...operatorOf(manifest), group: "bank", environment: "development" } as const
   const log = { copies: 1, maxBytes: 2 ** 26, maxEntryBytes: 2 ** 20 } as const
-  await createGroup({ ...bank, replicas, log, checkpointEveryBatches: 5 })
+  await createGroup({ ...bank, signed: true, replicas, log, checkpointEveryBatches: 5 })
   const start = (replica: string, step: number) =>
     host({
       ...bank,
@@ -83,6 +86,14 @@ it("follows a group with keys from before it is made until it is down", async ()
     stderr: says("replicas of bank diverge"),
   })
   await expect.poll(() => looks().some(({ callsPerSecond }) => callsPerSecond > 0), PATIENTLY).toBe(true)
+
+  const answers = [
+    { replicas: ["r0", "r1"], text: "1" },
+    { replicas: ["r2"], text: "2" },
+  ]
+  await expect
+    .poll(() => looks().at(-1).dissents.at(-1), PATIENTLY)
+    .toMatchObject({ call: 'Counter("a").add', answers })
 
   await wrong.drain()
   expect(await project.run("status")).toEqual({

@@ -1,6 +1,5 @@
 import { inspect } from "node:util"
 import {
-  decodeEnvelope,
   decodeOutcomes,
   decodeStatement,
   decodeVote,
@@ -9,8 +8,8 @@ import {
   splitOutcomes,
   type Statement,
 } from "@lockstep/core"
-import { type Connection, streamName } from "@lockstep/nats"
-import { byName } from "./survey.ts"
+import { type Connection, envelopesOn, streamName } from "@lockstep/nats"
+import { byName, type Survey } from "./survey.ts"
 
 /** Replicas have given different answers to one call. */
 export interface Dissent {
@@ -44,9 +43,9 @@ export class Dissents {
   readonly #ballots = new Map<string, Ballot>()
   readonly #divided = new Map<string, Ballot>()
 
-  constructor(connection: Connection, group: string) {
+  constructor(connection: Connection, { group, signed }: Survey) {
     this.#connection = connection
-    connection.subscribe(`vote.${group}.>`, (subject, bytes) => {
+    connection.subscribe(`${signed === true ? "answer" : "vote"}.${group}.>`, (subject, bytes) => {
       unlessMalformed(() => this.#hear(subject, bytes))
     })
   }
@@ -66,7 +65,8 @@ export class Dissents {
     const { replica, bytes, statement: text } = decodeVote(message)
     const statement = decodeStatement(text)
     const { group, partition, seq, client, session, number, outcomes } = statement
-    if (!subject.startsWith(`vote.${group}.${replica}.`)) return
+    const [, ofGroup, sender] = subject.split(".")
+    if (ofGroup !== group || sender !== replica) return
     const key = `${partition} ${seq} ${client} ${session} ${number}`
     const ballot: Ballot = this.#ballots.get(key) ?? { statement, heardMs: Date.now(), votes: new Map() }
     if (ballot.votes.has(replica) || ballot.votes.size >= VOTERS_MAX) return
@@ -115,18 +115,18 @@ function shown(value: unknown): string {
 }
 
 async function callsAt(
-  { nats }: Connection,
+  connection: Connection,
   { group, partition, seq }: Statement,
 ): Promise<ReadonlyArray<string>> {
   try {
-    const answer = await nats.request(
-      `$JS.API.STREAM.MSG.GET.${streamName(group, partition)}`,
-      JSON.stringify({ seq }),
-    )
-    const batch = decodeEnvelope(
-      Buffer.from(answer.json<{ message: { data: string } }>().message.data, "base64"),
-    )
-    if (batch._tag !== "Batch") return []
+    const from = {
+      stream: streamName(group, partition),
+      subject: `cmd.${group}.${partition}.>`,
+      fromSeq: seq,
+    }
+    const next = await envelopesOn(connection, from).next()
+    const batch = next.done !== true && next.value.seq === seq ? next.value.envelope : undefined
+    if (batch?._tag !== "Batch") return []
     return batch.commands.map(
       ({ method, key }) =>
         `${batch.methods[method]?.type}(${JSON.stringify(key)}).${batch.methods[method]?.member}`,

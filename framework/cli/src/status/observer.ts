@@ -28,7 +28,7 @@ export async function observe(options: SurveyOptions): Promise<Observer> {
   const { group, expected = [] } = options
   let mayOverhear = true
   const onForbidden = (_: string, subject: string): void =>
-    void (mayOverhear &&= !subject.startsWith("vote."))
+    void (mayOverhear &&= !/^(vote|answer)\./.test(subject))
   const connection = await openConnection({ ...options, name: "lockstep-status" }, onForbidden, "messages")
   let overheard: Dissents | undefined
   let last: Overview | undefined
@@ -48,8 +48,8 @@ export async function observe(options: SurveyOptions): Promise<Observer> {
         return { group, rosters: last?.rosters ?? [], logs: [], ...heard }
       },
     )
-    if (survey.replicas.some(({ mode }) => mode.decides === "votes"))
-      overheard ??= new Dissents(connection, group)
+    if (known.length === 0 && survey.replicas.some(({ mode }) => mode.decides === "votes"))
+      overheard ??= new Dissents(connection, survey)
     const dissents = mayOverhear ? await overheard?.latest() : undefined
     const callsPerSecond = last && rateOf(last, survey)
     return (last = {

@@ -22,6 +22,8 @@ export interface SurveyOptions extends Omit<ConnectionOptions, "name"> {
 /** A group at one moment. */
 export interface Survey {
   readonly group: string
+  /** Whether its commands are signed, where that is known. */
+  readonly signed?: boolean
   /** By partition. */
   readonly rosters: ReadonlyArray<Roster>
   /** Who has answered, in the order of their names. */
@@ -65,11 +67,12 @@ export async function surveyOver(
   connection: Connection,
   { group, expected = [], patienceMs }: Pick<SurveyOptions, "group" | "expected" | "patienceMs">,
 ): Promise<Survey> {
-  const { rosters } = await describeGroup(connection, GroupName(group))
+  const { rosters, authority } = await describeGroup(connection, GroupName(group))
   // before the replicas: what is appended meanwhile is nobody's lag
   const logs = await Promise.all(rosters.map((_, partition) => readLog(connection, group, partition)))
   const names = [...expected, ...rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys])]
-  return { group, rosters, logs, ...(await askReplicas(connection, group, names, patienceMs)) }
+  const signed = authority !== undefined
+  return { group, signed, rosters, logs, ...(await askReplicas(connection, group, names, patienceMs)) }
 }
 
 /** Needs no log. */
