@@ -1,4 +1,3 @@
-import { readFileSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
 import { pathToFileURL } from "node:url"
 import { type ActorClass, connect } from "lockstep"
@@ -21,7 +20,7 @@ export function counter({
   version = "version: 1",
   mode = 'stateMachine({ faults: 1, faultModel: "byzantine" })',
 } = {}): string {
-  return `import { Command, primaryBackup, Replicated, stateMachine } from "lockstep"
+  return `import { Command, lastWriteWins, leaderless, multiMaster, primaryBackup, Replicated, stateMachine } from "lockstep"
 ${before}
 class Counter {
   ${fields}
@@ -50,12 +49,6 @@ export class Deployed implements AsyncDisposable {
     const manifest = await writeManifest(this.project, changes)
     await this.succeed("keys")
     await this.succeed("render", "systemd")
-    // without --old, the gate needs an operator who may hear votes
-    for (const name of ["n0", "n1", "n2"]) {
-      const file = `deploy/localhost/server-${name}.conf`
-      const text = readFileSync(this.project.path(file), "utf8")
-      this.project.write(file, text.replace('"transfer.bank.*.gate.*"', '$&, "answer.bank.*.*.*"'))
-    }
     return manifest
   }
 

@@ -89,6 +89,6 @@ function processes() {
     .split("\n")
     .flatMap((line) => {
       const [pid, parent, state] = line.trim().split(/\s+/)
-      return state?.startsWith("Z") === true ? [] : [{ pid: Number(pid), parent: Number(parent), line }]
+      return state?.[0] === "Z" ? [] : [{ pid: Number(pid), parent: Number(parent), line }]
     })
 }

@@ -50,7 +50,7 @@ describe("a group of rendered units, step by step", () => {
     supervisor.start()
     await expect.poll(() => supervisor.output["replica-r0"], PATIENCE).toContain("UnknownGroup")
     const log = { copies: 3, maxBytes: 8 * 1024 ** 2, maxEntryBytes: 256 * 1024 } as const
-    await createGroup({ ...operator(), replicas: replicas.map(({ name }) => name), log })
+    await createGroup({ ...operator(), replicas: replicas.map(({ name }) => name), log, signed: true })
     for (const replica of replicas) await ready(replica)
     await expect
       .poll(doctor, PATIENCE)

@@ -41,8 +41,7 @@ it("follows a group with keys from before it is made until it is down", async ()
   const [config = ""] = manifest.log.servers.map((one) =>
     serverConfig(manifest, one, { store: project.path("log") }),
   )
-  // this operator may hear votes
-  project.write("nats.conf", config.replace('"status.bank.*"', '$&, "answer.bank.>"'))
+  project.write("nats.conf", config)
   await using server = await startServer({ port, configFile: project.path("nats.conf") })
   expect(await project.run("status")).toEqual({ code: 1, stdout: "", stderr: says("Next: lockstep apply") })
 

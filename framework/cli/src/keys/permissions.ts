@@ -78,6 +78,9 @@ function ofOperator(group: string): Permissions {
       `reign.${group}.*.*`,
       `status.${group}.*`,
       `transfer.${group}.*.${GATE}.*`,
+      // for the gate, and for dissents: whoever reads the log and its checkpoints could compute them anyway
+      `vote.${group}.*.*`,
+      `answer.${group}.*.*.*`,
     ],
   }
 }

@@ -1,0 +1,39 @@
+import { expect, it } from "vitest"
+import { counter, Deployed, Load } from "./deployed.ts"
+import { writeManifest } from "./supervisor.ts"
+
+it("makes a leaderless group, upgrades it, and removes a replica under load", async () => {
+  const mode = "leaderless({ n: 2, r: 2, w: 2, conflicts: lastWriteWins() })"
+  await using group = new Deployed(counter({ mode }))
+  const manifest = await group.render()
+  group.supervisor.start()
+  await group.succeed("apply")
+  using upgrade = group.upgrade(counter({ mode, before: "// new" }))
+  expect(await upgrade.ended).toMatchObject({ code: 0 })
+  await using caller = await group.caller()
+  await using load = new Load(caller.add)
+  await load.round()
+  await writeManifest(group.project, { ...manifest, replicas: manifest.replicas.slice(0, 2) })
+  expect(await group.succeed("apply")).toBe("change the voters: remove r2\n")
+  await group.supervisor.stop("replica-r2")
+  await load.round()
+  expect(load.failures).toEqual([])
+})
+
+it("makes a multi-master group, upgrades it, and refuses other replicas", async () => {
+  const mode = "multiMaster({ conflicts: lastWriteWins() })"
+  await using group = new Deployed(counter({ mode }))
+  const manifest = await group.render()
+  group.supervisor.start()
+  await group.succeed("apply")
+  await using caller = await group.caller()
+  await caller.add("ada")
+  using upgrade = group.upgrade(counter({ mode, before: "// new" }))
+  expect(await upgrade.ended).toMatchObject({ code: 0 })
+  expect(await caller.add("ada")).toBe(2)
+  await writeManifest(group.project, { ...manifest, replicas: manifest.replicas.slice(0, 2) })
+  expect(await group.project.run("apply")).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining("keeps the replicas that it was made with"),
+  })
+})
