@@ -23,8 +23,8 @@ it("compiles aliases, and types that are imported as tsc allows", async () => {
     "lib/order.ts": "export interface Order {}; export const NAME = 'from the alias'",
     "actors.ts": `// Größe 🙂
       import { ActorContext, Command } from "lockstep"
-      import { NAME, Order as Wish } from "@/order"
-      export class Shop { @Command() buy(count: number, wish: Wish, context: ActorContext) { return NAME } }`,
+      import { NAME, Order as Purchase } from "@/order"
+      export class Shop { @Command() buy(count: number, purchase: Purchase, context: ActorContext) { return NAME } }`,
   })
   const code = await new Sources(project.path("actors.ts")).compile(project.path("actors.mjs"))
   expect(code).toContain('import { Command } from "lockstep"')
