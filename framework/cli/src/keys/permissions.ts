@@ -79,8 +79,8 @@ function ofOperator(group: string): Permissions {
       `status.${group}.*`,
       `transfer.${group}.*.${GATE}.*`,
       // for the gate, and for dissents: whoever reads the log and its checkpoints could compute them anyway
-      `vote.${group}.*.*`,
-      `answer.${group}.*.*.*`,
+      `vote.${group}.>`,
+      `answer.${group}.>`,
     ],
   }
 }
