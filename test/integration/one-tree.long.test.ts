@@ -143,6 +143,8 @@ describe.each(SETTINGS)("%s", (name, mode) => {
       await lives.begin(victim)
       if (hasPrimary) await group.inSync()
     }
+    // a caller that has not heard of replicas lately may send nothing, and then has nothing to retry
+    await traced.call(hasty, () => hasty.actor(actor, "late").deposit(1n))
     // nobody answers in time, and then everybody does
     for (const replica of group.replicas) replica.pause()
     const late = traced.call(hasty, () => hasty.actor(actor, "late").deposit(1n))
@@ -165,7 +167,7 @@ describe.each(SETTINGS)("%s", (name, mode) => {
       lives: lives.of,
       outside,
       retries,
-      isVoted: !hasPrimary,
+      isVoted: mode.traits.decides === "votes",
     })
     expect(wrong).toEqual([])
     expect(receiver.refused).toEqual([])
