@@ -5,7 +5,12 @@ import { spawnSync } from "node:child_process"
 import { join } from "node:path"
 import { fileURLToPath } from "node:url"
 
-const PACKAGES = { "systemd-analyze": "systemd", "docker-compose": "docker-compose", chromium: "chromium" }
+const PACKAGES = {
+  "systemd-analyze": "systemd",
+  "docker-compose": "docker-compose",
+  chromium: "chromium",
+  wget: "wget",
+}
 const VALIDATOR = "kubernetes-validate==1.37.0"
 const venv = fileURLToPath(new URL("../../.cache/checkers", import.meta.url))
 

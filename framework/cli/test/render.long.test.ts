@@ -5,6 +5,7 @@ import { existsSync, globSync, readFileSync, statSync } from "node:fs"
 import { createServer } from "node:http"
 import type { AddressInfo } from "node:net"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { serverReadiness } from "../src/render/server-readiness.ts"
 import { parseAllDocuments } from "yaml"
 import { makeKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
@@ -161,7 +162,9 @@ describe("pods", () => {
     expect(values.config.cluster.merge.routes.map((url: string) => `DNS:${new URL(url).hostname}`)).toEqual(
       certified,
     )
-    expect(values.container.merge.readinessProbe.httpGet.path).toBe("/healthz")
+    expect(values.container.patch).toMatchObject([
+      { path: "/readinessProbe", value: { exec: { command: serverReadiness() } } },
+    ])
   })
 
   it("of replicas live while their port is open, replaying or halted", () => {

@@ -6,6 +6,7 @@ import { afterAll, describe, expect, it } from "vitest"
 import { operatorOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { READINESS } from "../src/render/image.ts"
+import { serverReadiness } from "../src/render/server-readiness.ts"
 import { survey } from "../src/status/survey.ts"
 import { Project } from "./program.ts"
 import { ACTORS, Supervisor, writeManifest } from "./supervisor.ts"
@@ -97,7 +98,10 @@ describe("a group of rendered units, step by step", () => {
     const ask = (path: string) => fetch(`http://127.0.0.1:${port}/${path}`)
     edit("deploy/localhost/server-n2.conf", /\{/, `{ "http": "127.0.0.1:${port}",`)
     supervisor.start()
-    await expect.poll(async () => (await ask("healthz")).status, { ...PATIENCE, interval: 5 }).toBe(200)
+    const probe = () =>
+      spawnSync("sh", serverReadiness(`127.0.0.1:${port}`).slice(1), { env: { PATH: process.env["PATH"] } })
+        .status
+    await expect.poll(probe, { ...PATIENCE, interval: 5 }).toBe(0)
     const [, held] = /"last_seq": ?(\d+)/.exec(await (await ask("jsz?streams=true")).text()) ?? []
     expect(Number(held)).toBeGreaterThanOrEqual(logs[0]?.lastSeq ?? Number.NaN)
   })

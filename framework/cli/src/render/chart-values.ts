@@ -14,6 +14,7 @@ import {
   POD_INDEX,
   quantity,
 } from "./pods.ts"
+import { serverReadiness } from "./server-readiness.ts"
 
 /** For NATS' own Helm chart, in which `<< … >>` stands in the configuration without quotes. */
 export function chartValues(manifest: Manifest): object {
@@ -37,8 +38,15 @@ export function chartValues(manifest: Manifest): object {
         ...CONFINED_CONTAINER,
         // the chart's own probes would kill a server that catches up for long, and call one ready whose copies are behind
         startupProbe: { httpGet: { path: "/healthz?js-enabled-only=true" }, ...PATIENT },
-        readinessProbe: { httpGet: { path: "/healthz" } },
       },
+      // a merge would leave the chart's `httpGet` beside it
+      patch: [
+        {
+          op: "replace",
+          path: "/readinessProbe",
+          value: { exec: { command: serverReadiness() }, timeoutSeconds: 10 },
+        },
+      ],
     },
     reloader: { merge: { ...CONFINED_CONTAINER, args: reloaderArguments(manifest) } },
     podTemplate: {

@@ -8,9 +8,9 @@ import { authority, certificateOf, keyOf, operatorFiles, tlsPaths } from "./cred
 import { type File, inFolder, NOTICE, type Places, type Rendered, yamlFile } from "./files.ts"
 import { containerEnvironment, imageFiles, INSIDE, LOCKSTEP, moduleOf, READINESS, USER_ID } from "./image.ts"
 import { killSeconds } from "./replica.ts"
+import { MONITOR, serverReadiness } from "./server-readiness.ts"
 
 const SERVER_IMAGE = `nats:${SERVER_VERSION_MIN}-alpine`
-const MONITOR = "127.0.0.1:8222"
 /** Containers run as whoever renders, who alone can read the keys; but never as root. */
 const OWNER = process.getuid?.() || USER_ID
 
@@ -83,7 +83,7 @@ function serverService(manifest: Manifest, server: Server): Service {
     command: ["nats-server", "-c", `${INSIDE.keys}/server.conf`],
     networks: { default: { aliases: [server.host] } },
     stop_grace_period: "60s",
-    ...supervised(name, ["wget", "-qO-", `http://${MONITOR}/healthz`]), // all its copies are current
+    ...supervised(name, serverReadiness()),
   }
   return {
     name,
