@@ -129,9 +129,11 @@ describe.each(SETTINGS)("%s", (name, mode) => {
     const traced = new Traced()
     const stop = new AbortController()
     await traced.call(hasty, () => hasty.actor(actor, "late").deposit(1n))
+    const open: Array<Promise<void>> = []
     const paying = [0, 1, 2].map(async (i) => {
       const wallet = client.actor(actor, `w${i}`)
-      for (; !stop.signal.aborted; await sleep(15)) await traced.call(client, () => wallet.deposit(1n))
+      for (; !stop.signal.aborted; await sleep(15))
+        await (open[i] = traced.call(client, () => wallet.deposit(1n)))
     })
     await traced.progress(60)
 
@@ -141,6 +143,7 @@ describe.each(SETTINGS)("%s", (name, mode) => {
       await (index === 2 ? victim.stop() : lives.kill(victim))
       await traced.progress(30)
       await lives.begin(victim)
+      await Promise.all(open) // a call to quorums that meets two faults may stay unknown for good
       if (hasPrimary) await group.inSync()
     }
     // a caller that has not heard of replicas lately may send nothing, and then has nothing to retry
