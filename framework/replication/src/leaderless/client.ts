@@ -244,7 +244,9 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
       }
       case "Held":
         attempt.holders = new Set([...(attempt.holders ?? []), ...reply.holders])
-        attempt.isWaived ||= vote.replica === attempt.coordinator && this.#hasLostWitness(attempt)
+        if (attempt.isWaived || vote.replica !== attempt.coordinator || !this.#hasLostWitness(attempt)) return
+        attempt.isWaived = true
+        batch.againAtMs = this.#nowMs
         return
       case "Stranger":
         this.#probeAtMs = this.#nowMs
@@ -264,7 +266,8 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
   #hasLostWitness({ witnesses, fenced, sinceMs }: Attempt): boolean {
     const isLost = ([witness, session]: readonly [ReplicaId, string]): boolean =>
       !fenced.has(witness) && (this.#presence.sessionAt(witness) !== session || !this.#isPresent(witness))
-    return this.#nowMs >= sinceMs + STUCK_MS && witnesses.some(isLost)
+    const areAllGone = witnesses.every(([witness, session]) => this.#presence.sessionAt(witness) !== session)
+    return (areAllGone || this.#nowMs >= sinceMs + STUCK_MS) && witnesses.some(isLost)
   }
 
   /** The attempt never takes effect. Each owner is tried at once, and then they are given time. */

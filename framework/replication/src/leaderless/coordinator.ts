@@ -153,8 +153,9 @@ export class Coordinator {
     const changes = this.#changesOf(run, executed)
     const ids = changes.rows.map(([id]) => id)
     const taken: Taken = { _tag: "Taken", ids, outcomes, holders: new Set(), stage: "idle" }
-    state.sessions.set(question, { _tag: "Proposed" })
-    this.#writes.begin({
+    const proposed: Attempt = { _tag: "Proposed" }
+    state.sessions.set(question, proposed)
+    proposed.waive = this.#writes.begin({
       ...changes,
       route,
       epoch,
@@ -224,7 +225,7 @@ export class Coordinator {
     for (const ids of groups.values()) {
       const route = placement.ring.routeOf(ids[0] ?? "")
       const write = (): void =>
-        this.#writes.begin({
+        void this.#writes.begin({
           ...this.#confirming({ route, epoch }, ledger.rows(ids)),
           onTaken,
           onQuorum,
@@ -252,6 +253,7 @@ export class Coordinator {
       case "Fenced":
         return this.#decline(id, "has not taken it")
       case "Proposed":
+        if (id._tag === "Execute" && id.witnesses.length === 0) known.waive?.()
         return this.#state.reply(client, { _tag: "Held", attempt, holders: [] })
       case "Withheld":
         if (id._tag === "Fence" || id.witnesses.length > 0) return this.#repeat(id, { _tag: "Proposed" })

@@ -15,7 +15,7 @@ export type Attempt =
   /** It will not be executed or taken here. */
   | { readonly _tag: "Fenced" }
   /** It was executed here, and no witness is known to have taken it. */
-  | { readonly _tag: "Proposed" }
+  | { readonly _tag: "Proposed"; waive?: () => void }
   /** No witness has confirmed it in time. These rows are taken only if its caller waives the witnesses. */
   | { readonly _tag: "Withheld"; readonly rows: ReadonlyArray<Update>; readonly taken: Taken }
   | Taken

@@ -69,7 +69,8 @@ export class Writes {
     return this.#rounds.size === 0
   }
 
-  begin(write: Write): void {
+  /** Yields how to go on without its witnesses. */
+  begin(write: Write): () => void {
     const round: Round = {
       write,
       token: this.#state.nextToken(),
@@ -85,6 +86,8 @@ export class Writes {
     this.#rounds.set(round.token, round)
     if (write.proposal === undefined) this.#take(round)
     else for (const witness of write.proposal.witnesses.keys()) this.#send(round, witness)
+    const { token } = round
+    return () => this.#waive(token)
   }
 
   answered(from: ReplicaId, answer: Message<"Written" | "Lacking" | "Rejected">): void {
@@ -118,6 +121,11 @@ export class Writes {
         for (const replica of whom) if (!round.holders.has(replica)) this.#send(round, replica)
       }
     }
+  }
+
+  #waive(token: number): void {
+    const round = this.#rounds.get(token)
+    if (round?.stage === "proposed") this.#take(round)
   }
 
   #take(round: Round): void {

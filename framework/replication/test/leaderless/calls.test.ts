@@ -28,6 +28,20 @@ describe("a command", () => {
     expect(group.asks("get", "a")).toBe(1)
   })
 
+  it("goes on within a second when its only witness dies", () => {
+    const group = new Quorums(Tallies)
+    const [, second, third] = group.of("a")
+    group.stop(third)
+    group.advance(300)
+    group.asks("get", "a")
+    group.restart(third)
+    group.advance(100) // the caller has not heard of that
+    group.stop(second)
+    const call = group.call("add", "a", "x")
+    group.advance(1000)
+    expect(value(call)).toBe(1)
+  })
+
   it("that could not read a quorum was not executed", () => {
     const group = new Quorums(Tallies)
     for (const name of group.of("a").slice(1)) group.stop(name)
