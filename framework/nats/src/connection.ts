@@ -149,6 +149,9 @@ export async function checkServesLogs({ nats }: Pick<Connection, "nats">): Promi
 function remedyFor(cause: unknown): string | undefined {
   if (cause instanceof AuthorizationError)
     return "Give the right `user` and `password`. Or a `keyFile` that the servers know: they learn of a new key at a reload."
+  // the reset may overtake the alert that names the certificate
+  if (cause instanceof Error && /ECONNRESET|EPIPE/.test(cause.message))
+    return "Check that one runs there. If it asks for a certificate, give `tls.certFile`."
   return cause instanceof Error && /certificate/i.test(cause.message)
     ? "Renew the server's certificate, or trust who signed it: `tls.caFile` or NODE_EXTRA_CA_CERTS names a file. Where it asks for yours, give `tls.certFile`."
     : undefined
