@@ -116,7 +116,7 @@ it("takes writes at every site for a minute in which none reaches another and re
     await replica.start()
     await guest?.arrive()
   }
-  sites.cut() // on one machine any replica may answer first: so each guest finds its own
+  sites.cut() // on a busy machine, a guest whose replica answers late would begin at another site
   await Promise.all(guests.map((guest) => guest.arrive()))
   sites.join()
   await Promise.all(clients.map((client) => client.converged({ deadlineMs: 60_000 })))

@@ -28,6 +28,8 @@ export interface Connection extends AsyncDisposable {
   readonly nats: NatsConnection
   /** What it was opened with. */
   readonly key: Key | undefined
+  /** The name of the server that it is connected to, or was last. */
+  readonly server: string | undefined
   /** A new subject on which it may be answered. */
   inbox(): string
   /** Core NATS: at most once. Never throws. */
@@ -186,6 +188,9 @@ function connectionOf(
   return {
     nats,
     key,
+    get server() {
+      return nats.info?.server_name
+    },
     inbox: () => createInbox(login.inboxPrefix),
     publish,
     offer(subject, bytes) {

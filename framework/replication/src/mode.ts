@@ -183,8 +183,8 @@ export type ReplicaInput =
   | CheckpointInput
   | JournalInput
   | ExecutionInput
-  /** A message of a client, unauthenticated. */
-  | { readonly _tag: "Message"; readonly bytes: Uint8Array }
+  /** A message of a client, unauthenticated. `server`: the one that this replica is connected to. */
+  | { readonly _tag: "Message"; readonly bytes: Uint8Array; readonly server?: string | undefined }
   /** A message on the subject of this peer, which the server authenticated as far as it is configured to. */
   | { readonly _tag: "Peer"; readonly from: string; readonly bytes: Uint8Array }
   /** For a replica that reads no log: what stands beside the log. Perhaps no news. */
@@ -320,7 +320,14 @@ export type ClientInput<Call> =
       readonly detail?: string
     }
   /** A message on the vote subject of this replica, which the server authenticated as far as it is configured to. */
-  | { readonly _tag: "Vote"; readonly from: string; readonly bytes: Uint8Array; readonly nowMs: number }
+  | {
+      readonly _tag: "Vote"
+      readonly from: string
+      readonly bytes: Uint8Array
+      /** The one that this client is connected to. */
+      readonly server?: string | undefined
+      readonly nowMs: number
+    }
   /** Nobody listened when the `Ask` of this token was sent: it was received by nobody, and never will be. */
   | { readonly _tag: "Unheard"; readonly token: number; readonly nowMs: number }
   | { readonly _tag: "Reconnected"; readonly nowMs: number }

@@ -102,7 +102,8 @@ export class PartitionClient {
       partitionClient.connection.subscribe(votesSubject(group, client), (subject, bytes) => {
         const from = voter(subject)
         if (isTold(bytes)) return this.#calls.told(from, bytes)
-        return this.#step({ _tag: "Vote", from, bytes, nowMs: performance.now() })
+        const { server } = this.#connection
+        return this.#step({ _tag: "Vote", from, bytes, server, nowMs: performance.now() })
       }),
       partitionClient.connection.onReconnect(() =>
         this.#step({ _tag: "Reconnected", nowMs: performance.now() }),

@@ -109,7 +109,11 @@ export class ReplicaHost {
       connection.subscribe(asked, (_, bytes) => {
         // where all execute, it is for a vote once more: whoever still needs it asks again
         if (traits.executes !== "all" || !connection.isCongested)
-          this.#step({ _tag: "Message", bytes: verifier?.question(place.replica, bytes) ?? bytes })
+          this.#step({
+            _tag: "Message",
+            bytes: verifier?.question(place.replica, bytes) ?? bytes,
+            server: connection.server,
+          })
       }),
       ...(traits.decides === "votes" ? [hearNotices(connection, place, observer)] : []),
       ...(traits.decides === "primary" ? [hearHandOvers(connection, place, this)] : []),

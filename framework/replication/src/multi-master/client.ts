@@ -86,7 +86,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
         this.#dispatch(input.nowMs)
         break
       case "Vote":
-        this.#hear(input.from, input.bytes, input.nowMs)
+        this.#hear(input)
         break
       case "Unheard":
         this.#unheard(input.token, input.nowMs)
@@ -119,8 +119,9 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
   /** Sends what waits, as far as the window allows. */
   #dispatch(nowMs: number): void {
     if (!this.busy) return
-    if (this.#session.inFlight.size === 0 && this.#nearest.isStale(nowMs)) this.#nearest.leave()
+    if (this.#session.inFlight.size === 0) this.#nearest.reconsider(nowMs)
     if (this.#nearest.place === undefined) return this.#locate(nowMs)
+    if (this.#nearest.looksForLocal(nowMs)) this.#askAll(this.#nearest.voters)
     const session = this.#session
     for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
       // a replica knows a session by its client, so nobody has to open it
@@ -164,14 +165,15 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     for (const replica of voters) this.#session.say({ _tag: "Ask", replica, bytes })
   }
 
-  #hear(from: string, bytes: Uint8Array, nowMs: number): void {
+  #hear({ from, bytes, server = "", nowMs }: ClientInput<Call> & { readonly _tag: "Vote" }): void {
+    this.#nearest.server = server
     try {
       const vote = decodeVote(bytes)
       const reply = decodeReply(Buffer.from(vote.statement, "latin1"))
       if (vote.replica !== from) throw new Malformed("a vote in another name")
       if (reply._tag === "Here") this.#learn(vote.replica, reply)
       this.#take(reply, vote)
-      if (this.#nearest.hear(vote.replica, reply.run, nowMs)) this.#turnTo(nowMs)
+      if (this.#nearest.hear(vote.replica, reply, nowMs)) this.#turnTo(nowMs)
       this.#dispatch(nowMs)
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause

@@ -144,7 +144,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
   #take(input: ReplicaInput): void {
     switch (input._tag) {
       case "Message":
-        return this.#ask(input.bytes)
+        return this.#ask(input)
       case "Peer":
         return this.#hear(peerOf(input.from), decodeMessage(input.bytes))
       case "Journaled":
@@ -166,7 +166,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
     }
   }
 
-  #ask(bytes: Uint8Array): void {
+  #ask({ bytes, server = "" }: ReplicaInput & { readonly _tag: "Message" }): void {
     const question = decodeQuestion(bytes)
     if ((this.#gatheredBytes ?? 0) > 0) this.#applyEarly()
     if (question._tag !== "Locate") return this.#executions.ask(question)
@@ -175,6 +175,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       _tag: "Here",
       run: this.#identity.run,
       question: question.question,
+      server,
       durable: this.#ledger.history.upTo(this.#ledger.durable),
     })
     for (const part of encodeVote(this.#options.replica, reply, undefined))

@@ -38,11 +38,12 @@ export type Reply =
   | { readonly _tag: "Refused"; readonly run: Run; readonly number: number; readonly detail: string }
   /** Likewise: it lacks something that the client has seen, and has waited for that. Perhaps nobody has it any more. */
   | { readonly _tag: "Behind"; readonly run: Run; readonly number: number }
-  /** `durable`: what it has on its disk. */
+  /** `durable`: what it has on its disk. `server`: the one that it is connected to. */
   | {
       readonly _tag: "Here"
       readonly run: Run
       readonly question: number
+      readonly server: string
       readonly durable: History
     }
 
@@ -92,6 +93,7 @@ export function encodeReply(reply: Reply): Buffer {
   writer.string(reply.run)
   if (reply._tag === "Here") {
     writer.varint(reply.question)
+    writer.string(reply.server)
     reply.durable.encode(writer)
     return writer.take()
   }
@@ -118,7 +120,13 @@ export function decodeReply(bytes: Uint8Array): Reply {
 function readReply(_tag: Reply["_tag"], run: Run, reader: ByteReader): Reply {
   switch (_tag) {
     case "Here":
-      return { _tag, run, question: reader.varint(), durable: History.decode(reader) }
+      return {
+        _tag,
+        run,
+        question: reader.varint(),
+        server: reader.string(),
+        durable: History.decode(reader),
+      }
     case "Answered":
       return { _tag, run, number: reader.varint(), seen: History.decode(reader) }
     case "Unrecorded":

@@ -189,7 +189,8 @@ export class Cluster implements Surroundings {
   /** The client hears a replica. */
   vote(at = 0): void {
     const [message] = this.network.toClient.splice(at, 1)
-    if (message !== undefined) this.client.step({ _tag: "Vote", ...message, nowMs: this.nowMs })
+    const server = this.network.servers.get(CLIENT)
+    if (message !== undefined) this.client.step({ _tag: "Vote", ...message, server, nowMs: this.nowMs })
   }
 
   /** A replica hears the client; or the client is told that nobody does. */
@@ -197,7 +198,8 @@ export class Cluster implements Surroundings {
     const [ask] = this.network.toReplica.splice(at, 1)
     if (ask === undefined || !this.network.connects(CLIENT, ask.to)) return
     const { to, bytes, token } = ask
-    if (this.nodes.get(to)?.protocol !== undefined) this.step(to, { _tag: "Message", bytes })
+    const server = this.network.servers.get(to)
+    if (this.nodes.get(to)?.protocol !== undefined) this.step(to, { _tag: "Message", bytes, server })
     else if (token !== undefined) this.client.step({ _tag: "Unheard", token, nowMs: this.nowMs })
   }
 

@@ -26,6 +26,8 @@ export class Network {
   readonly cut = new Set<string>()
   /** The client hears nothing of this one. */
   mute: ReplicaId | undefined
+  /** Who is connected to which server. Default: all to the same. */
+  readonly servers = new Map<string, string>()
   #sides: ReadonlyArray<ReadonlyArray<string>> = []
 
   ask(ask: Ask): void {
