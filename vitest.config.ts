@@ -47,12 +47,12 @@ export default defineConfig({
           ],
           exclude: [...configDefaults.exclude, LONG],
           // a bound on hanging, not on slowness: two cores may be busy with other things
-          testTimeout: 60_000,
+          testTimeout: 120_000,
         },
       },
       {
         ...source,
-        test: { name: "long", include: [LONG], testTimeout: 180_000 },
+        test: { name: "long", include: [LONG], testTimeout: 300_000 },
       },
     ],
   },

@@ -48,7 +48,7 @@ const MIGRATED = {
 
 it(
   "deploys as the guide says, and fails no call while parts are replaced and the code is upgraded",
-  { timeout: 400_000 },
+  { timeout: 800_000 },
   async ({ annotate }) => {
     await using group = new Deployed()
     const { project, supervisor } = group

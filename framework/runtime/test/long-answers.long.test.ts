@@ -1,9 +1,12 @@
 import { Command, connect, primaryBackup, Query, Replicated, stateMachine } from "lockstep"
 import { develop } from "lockstep/develop"
-import { expect, it, vi } from "vitest"
+import { expect, it } from "vitest"
 import { caughtUp } from "../../../test/groups/hosts.ts"
 
-vi.setConfig({ testTimeout: 60_000 })
+/** A bound on hanging, not on slowness: one thread is the caller and all replicas, and moves 75 MB. */
+const limits = { deadlineMs: 60_000 }
+/** On a busy machine that thread renews no lease for a second, and another primary would be elected. */
+const timing = { leaseMs: 20_000 }
 
 @Replicated({ name: "test/Voted", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
 class Voted {
@@ -23,7 +26,7 @@ class Voted {
   }
 }
 
-@Replicated({ name: "test/Copied", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
+@Replicated({ name: "test/Copied", version: 1, mode: primaryBackup({ replication: "synchronous", timing }) })
 class Copied extends Voted {
   /** Takes until the test ends it. */
   @Command()
@@ -43,7 +46,7 @@ it.each([
   async (_name, actor) => {
     await using group = await develop([actor])
     await caughtUp(group.hosts)
-    await using client = await connect({ servers: group.servers })
+    await using client = await connect({ servers: group.servers, limits })
     const books = Array.from({ length: 50 }, (_, i) => client.actor(actor, `${i}`))
     const answers = await Promise.all(books.flatMap((book) => [book.lend(500_000), book.read(500_000)]))
     expect(answers.every(({ length }) => length === 500_000)).toBe(true)
@@ -61,7 +64,7 @@ it.each([
 it("answers come while another command takes long, however many bytes they have", async () => {
   await using group = await develop([Copied])
   await caughtUp(group.hosts)
-  await using client = await connect({ servers: group.servers })
+  await using client = await connect({ servers: group.servers, limits })
   const book = client.actor(Copied, "a")
   const binding = client.actor(Copied, "slow").bind()
   for (let i = 0; i < 20; i++) expect(await book.lend(1_000_000)).toHaveLength(1_000_000)
