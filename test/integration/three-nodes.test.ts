@@ -38,7 +38,8 @@ describe("the production configuration on three nodes", () => {
 
   it("lets callers ask replicas to tell of calls that they disagree on, and each replica answer where it votes", async () => {
     await using cluster = await startCluster({ configFile, env })
-    const open = (user: string) => openConnection({ ...as(user, cluster), name: user })
+    const servers = cluster.urls.slice(0, 1) // a flush does not wait until other servers know of a subscription
+    const open = (user: string) => openConnection({ servers, ...credentialsOf(user), name: user })
     await using client = await open("client")
     await using r0 = await open("r0")
     const heard: Array<string> = []
