@@ -1,5 +1,5 @@
 import type { ReplicationMode } from "@lockstep/replication"
-import { lastWriteWins, leaderless, primaryBackup, stateMachine } from "lockstep"
+import { lastWriteWins, leaderless, multiMaster, primaryBackup, stateMachine } from "lockstep"
 
 /** Every mode, and what distinguishes one setting from another. */
 export const MODES: Readonly<Record<string, ReplicationMode>> = {
@@ -55,3 +55,11 @@ export function guaranteesOf({
     "masking of wrong answers": isOutvoted || "the word of one replica is enough",
   }
 }
+
+/** One setting of each of the four modes, for rules that hold in all of them. */
+export const FOUR_MODES: ReadonlyArray<readonly [name: string, mode: ReplicationMode]> = [
+  ["stateMachine", stateMachine({ faults: 1, faultModel: "byzantine" })],
+  ["primaryBackup", primaryBackup({ replication: "synchronous" })],
+  ["multiMaster", multiMaster({ conflicts: lastWriteWins() })],
+  ["leaderless", leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() })],
+]
