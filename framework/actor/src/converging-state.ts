@@ -12,6 +12,8 @@ export interface ConvergingState {
   changesOf(actor: object): Uint8Array | Unsupported | undefined
   /** Throws DefinitionError for a class with fields that cannot be kept in this way. */
   checkFields(definition: ActorDefinition): void
+  /** What stored actors rely on in a field with this initial value. A later build must describe it alike. */
+  describeField?(initial: unknown): { readonly type: string; readonly default?: string }
 }
 
 /** That of a mode which has one. */

@@ -1,4 +1,5 @@
 export * from "./abandon-build.ts"
+export { areShapes, checkShapes, shapeOf } from "./class-shape.ts"
 export type { ActorOptions, Client } from "./client.ts"
 export * from "./connect.ts"
 export * from "./create.ts"

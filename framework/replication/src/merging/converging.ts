@@ -4,6 +4,8 @@ import { Parts, type Part } from "./parts.ts"
 
 /** Where the value stands. One process may hold two copies of the classes, so this is how they are recognised. */
 export const SITE = Symbol.for("lockstep/site")
+/** The kinds of the values nested in a collection, outermost first. */
+export const ELEMENT_KINDS = Symbol.for("lockstep/element-kinds")
 
 /** A value that several replicas may change at a time, without asking each other: all come to the same in the end. */
 export abstract class Converging {
@@ -12,6 +14,11 @@ export abstract class Converging {
 
   protected constructor(kind: Kind) {
     this.#kind = kind
+  }
+
+  /** @internal */
+  get [ELEMENT_KINDS](): ReadonlyArray<Kind> {
+    return []
   }
 
   /** @internal */

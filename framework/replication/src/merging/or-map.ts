@@ -1,4 +1,4 @@
-import { Converging, isConverging, SITE } from "./converging.ts"
+import { Converging, ELEMENT_KINDS, isConverging, SITE } from "./converging.ts"
 import { textOf } from "./text.ts"
 import { Kind } from "./kind.ts"
 import { keyOf, kindOf, type PlaceName, placeName } from "./places.ts"
@@ -24,6 +24,11 @@ export class ORMap<K, V extends Converging> extends Converging {
     // what others write at the time of a remove would build on what is gone
     if (this.#kind === Kind.Updates)
       throw new TypeError(`an ORMap cannot hold a ${value.constructor.name}: make it a field of an actor`)
+  }
+
+  /** @internal */
+  override get [ELEMENT_KINDS](): ReadonlyArray<Kind> {
+    return [this.#kind, ...this.#make()[ELEMENT_KINDS]]
   }
 
   /** The value of the key. One that is not there comes with what is put into it. Throws Unsupported for a key that is no data. */

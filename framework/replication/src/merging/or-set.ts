@@ -1,4 +1,4 @@
-import { Converging, SITE } from "./converging.ts"
+import { Converging, ELEMENT_KINDS, SITE } from "./converging.ts"
 import { textOf } from "./text.ts"
 import { Kind } from "./kind.ts"
 import { keyOf, placeName } from "./places.ts"
@@ -7,6 +7,11 @@ import { keyOf, placeName } from "./places.ts"
 export class ORSet<T> extends Converging {
   constructor() {
     super(Kind.Map)
+  }
+
+  /** @internal */
+  override get [ELEMENT_KINDS](): ReadonlyArray<Kind> {
+    return [Kind.Flag]
   }
 
   /** Throws Unsupported for what is no data. */

@@ -65,6 +65,11 @@ export class Places {
     return this.#all
   }
 
+  /** Like `entries`, without the cost of sorting. */
+  unordered(): Iterable<readonly [PlaceName, Place]> {
+    return this.#all
+  }
+
   copy(): Places {
     const copy = new Places()
     for (const [name, place] of this.#all) copy.set(name, place.copy())

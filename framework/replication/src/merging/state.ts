@@ -1,10 +1,11 @@
 import type { ActorDefinition, ConvergingState } from "@lockstep/actor"
-import { Unsupported } from "@lockstep/core"
+import { digest, encode, Unsupported } from "@lockstep/core"
 import { encodeChanges } from "./change.ts"
-import { isConverging, SITE } from "./converging.ts"
+import { type Converging, isConverging, SITE } from "./converging.ts"
 import { textOf, valueOf } from "./text.ts"
 import { Document } from "./document.ts"
 import { type Draft, draftOf, Site } from "./draft.ts"
+import { checkStoredType, type FieldType, typeName, typeOf } from "./field-type.ts"
 import { checkConvergingFields, checkLastWrittenFields } from "./fields.ts"
 import { Kind } from "./kind.ts"
 import { latestOf, Parts } from "./parts.ts"
@@ -13,18 +14,22 @@ import { keyOf, kindOf, type PlaceName, placeName } from "./places.ts"
 /** Actors whose fields are converging values. */
 export const convergingFields: ConvergingState = {
   checkFields: checkConvergingFields,
+  describeField: (initial) => ({ type: typeName(typeOf(initial as Converging)) }), // checkFields has passed
   wake(definition, row, writer) {
     const draft = draftOfRow(row, writer)
     const actor = new definition.actorClass() as Fields // any object is
-    const names = placeNamesOf(definition)
+    const layout = layoutOf(definition)
     const fields: Fields = {}
     for (const name of Object.keys(actor)) {
       const value = actor[name]
       if (!isConverging(value)) continue
-      let place = names.get(name)
-      if (place === undefined)
-        names.set(name, (place = placeName(kindOf(value[SITE].name), textOf(name, "name"))))
-      value[SITE] = new Site(draft, place)
+      let slot = layout.get(name)
+      if (slot === undefined) {
+        slot = { place: placeName(kindOf(value[SITE].name), textOf(name, "name")), type: typeOf(value) }
+        layout.set(name, slot)
+      }
+      checkStoredType(definition.type, draft.places, slot.place, slot.type)
+      value[SITE] = new Site(draft, slot.place)
       fields[name] = value
     }
     return begin(actor, { draft, settle: () => refuseOthers(actor, fields) })
@@ -35,6 +40,8 @@ export const convergingFields: ConvergingState = {
 /** Actors with plain fields, of each of which the latest assignment counts. */
 export const lastWrittenFields: ConvergingState = {
   checkFields: checkLastWrittenFields,
+  // a field that was never assigned is not stored, so existing actors read the default of the running build
+  describeField: (initial) => ({ type: "plain data", default: digest(encode(initial)) }),
   wake(definition, row) {
     const draft = draftOfRow(row)
     const actor = new definition.actorClass()
@@ -48,13 +55,15 @@ export const lastWrittenFields: ConvergingState = {
 
 type Fields = Record<string, unknown>
 
-const PLACE_NAMES = new WeakMap<ActorDefinition, Map<string, PlaceName>>()
+type Layout = Map<string, { readonly place: PlaceName; readonly type: FieldType }>
+
+const LAYOUTS = new WeakMap<ActorDefinition, Layout>()
 
 /** Where the fields of a class stand, by their names, as far as that was needed. */
-function placeNamesOf(definition: ActorDefinition): Map<string, PlaceName> {
-  let names = PLACE_NAMES.get(definition)
-  if (names === undefined) PLACE_NAMES.set(definition, (names = new Map()))
-  return names
+function layoutOf(definition: ActorDefinition): Layout {
+  let layout = LAYOUTS.get(definition)
+  if (layout === undefined) LAYOUTS.set(definition, (layout = new Map()))
+  return layout
 }
 
 /** Where an actor has its {@link Work}. (The collector takes long over a WeakMap that each command adds to.) */

@@ -1,0 +1,52 @@
+import { Unsupported } from "@lockstep/core"
+import type { ActorDefinition } from "./actor-class.ts"
+import { guard } from "./guard.ts"
+import { WrongBuild } from "./migration.ts"
+import { Asleep, type Awake, Frozen, rowOf } from "./row.ts"
+
+/**
+ * Wakes an actor on a primary. Its row may predate fields that were added without a new version, where no
+ * record of the old class existed to refuse the build. Such fields get their initial values, also in the
+ * returned `row`. Throws WrongBuild if a field seems to have been renamed.
+ */
+export function wakeWithAddedFields(
+  definition: ActorDefinition,
+  row: Uint8Array,
+): Awake & { readonly row: Uint8Array } {
+  const { type, version, actorClass } = definition
+  const { actor, answers } = new Asleep(row).wake(definition, { runs: 1 })
+  const missing = requiredFields(definition).filter((name) => !Object.hasOwn(actor, name))
+  if (missing.length === 0 || actor instanceof Frozen) return { actor, answers, row }
+  const fresh = guard.silently(() => new actorClass())
+  const undeclared = Object.keys(actor).find((name) => !Object.hasOwn(fresh, name))
+  if (undeclared !== undefined)
+    throw new WrongBuild(
+      type,
+      `and version ${version}, and in this build \`${missing[0]}\` is new, \`${undeclared}\` is gone`,
+      `give the class version ${version + 1}, and a migration from ${version} that makes the fields of the new one`,
+    )
+  for (const name of missing) Reflect.set(actor, name, Reflect.get(fresh, name))
+  const completed = rowOf(version, { actor, answers })
+  return { actor, answers, row: completed instanceof Unsupported ? row : completed }
+}
+
+const REQUIRED = new WeakMap<ActorDefinition, ReadonlyArray<string>>()
+/** `delete this[name]`, or `this` handed to other code, which could delete any field. */
+const DELETES_ANY = /\bdelete\s+this\s*\[|[(,=]\s*this\s*[,);\n]/
+const DELETES_FIELD = /\bdelete\s+this\.([\p{ID_Continue}$]+)(?![\p{ID_Continue}$.[])/gu
+
+/** Fields that have an initial value and that the class never deletes: a deleted field must not come back. */
+function requiredFields(definition: ActorDefinition): ReadonlyArray<string> {
+  const known = REQUIRED.get(definition)
+  if (known !== undefined) return known
+  let source = ""
+  for (let at: unknown = definition.actorClass; typeof at === "function"; at = Object.getPrototypeOf(at))
+    source += Function.prototype.toString.call(at)
+  const deleted = new Set([...source.matchAll(DELETES_FIELD)].map(([, name]) => name))
+  const fresh = DELETES_ANY.test(source) ? {} : guard.silently(() => new definition.actorClass())
+  const required = Object.entries(fresh).flatMap(([name, value]) =>
+    value === undefined || deleted.has(name) ? [] : name,
+  )
+  REQUIRED.set(definition, required)
+  return required
+}
