@@ -14,6 +14,8 @@ export interface ConvergingState {
   checkFields(definition: ActorDefinition): void
   /** What stored actors rely on in a field with this initial value. A later build must describe it alike. */
   describeField?(initial: unknown): { readonly type: string; readonly default?: string }
+  /** Throws WrongBuild if these stored actors show that a field of the class was renamed or retyped. */
+  checkStored?(definition: ActorDefinition, rows: Iterable<Uint8Array>): void
 }
 
 /** That of a mode which has one. */

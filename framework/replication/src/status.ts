@@ -67,6 +67,8 @@ export interface ReplicaStatus extends CommonStatus, LogStatus, CheckpointStatus
   readonly term?: TermStatus
   /** Where replicas write without asking each other: how far they are apart. Costs time in proportion to that. */
   readonly spread?: () => Spread
+  /** Where state merges: the encoded documents of one class, read from the disk as they are iterated. */
+  readonly documents?: (type: string) => Iterable<Uint8Array>
   /** Where quorums read and write. */
   readonly quorums?: () => QuorumStatus
 }

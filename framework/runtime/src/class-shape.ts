@@ -135,6 +135,7 @@ function plainFields(path: string, value: unknown): ReadonlyArray<FieldShape> {
   return [{ path, type }, ...properties.flatMap(([name, inner]) => plainFields(`${path}.${name}`, inner))]
 }
 
-function mergingStateOf({ mode }: ActorDefinition): ReplicationMode["state"] {
+/** Undefined in modes whose rows are plain fields. */
+export function mergingStateOf({ mode }: ActorDefinition): ReplicationMode["state"] {
   return (mode as Partial<ReplicationMode>).state // only replication modes have one
 }

@@ -1,6 +1,7 @@
 import { existsSync, mkdirSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
-import { areShapes, checkShapes, type ClassShape, shapeOf } from "./class-shape.ts"
+import type { ReplicaStatus } from "@lockstep/replication"
+import { areShapes, checkShapes, type ClassShape, mergingStateOf, shapeOf } from "./class-shape.ts"
 import type { StartedReplica } from "./replica-parts.ts"
 import { replaceNow } from "./synced.ts"
 
@@ -27,15 +28,21 @@ export class ShapeHistory {
     const stored = read(replica)
     const histories = stored === undefined ? await askPeers(replica) : [stored]
     for (const history of histories) checkShapes(definitions, history)
-    const all = [...histories.flat(), ...definitions.map(shapeOf)]
-    const newestFirst = new Map(all.toReversed().map((shape) => [JSON.stringify(shape), shape]))
-    return new ShapeHistory(replica, [...newestFirst.values()].toReversed())
+    return new ShapeHistory(replica, histories.flat())
   }
 
-  /** Stores the history and serves it to peers. Call it once the replica has opened and locked its folder. */
-  commit(): void {
-    const { connection, group, replica } = this.#replica
-    const text = `${JSON.stringify({ format: FORMAT, logId: group.logIds[0], shapes: this.#shapes })}\n`
+  /**
+   * Adds the running classes, stores the history and serves it to peers, once the partitions are open.
+   * A class without history is first compared with its stored actors, which may throw WrongBuild.
+   */
+  commit(partitions: ReadonlyArray<ReplicaStatus>): void {
+    if (partitions.some(({ lostLog }) => lostLog !== undefined)) return // its folder must stay as it is
+    const { connection, group, replica, definitions } = this.#replica
+    for (const [type, definition] of definitions)
+      if (!this.#shapes.some((shape) => shape.type === type))
+        mergingStateOf(definition)?.checkStored?.(definition, documentsOf(type, partitions))
+    const shapes = withoutRepeats([...this.#shapes, ...Array.from(definitions.values(), shapeOf)])
+    const text = `${JSON.stringify({ format: FORMAT, logId: group.logIds[0], shapes })}\n`
     const file = fileOf(this.#replica)
     if (file !== undefined && !(existsSync(file) && readFileSync(file, "utf8") === text)) {
       mkdirSync(dirname(file), { recursive: true })
@@ -48,6 +55,16 @@ export class ShapeHistory {
         connection.offer(replySubject(group.group, senderOf(subject), replica), bytes)
     })
   }
+}
+
+function* documentsOf(type: string, partitions: ReadonlyArray<ReplicaStatus>): Iterable<Uint8Array> {
+  for (const { documents } of partitions) yield* documents?.(type) ?? []
+}
+
+/** Keeps the last occurrence of each shape. */
+function withoutRepeats(history: History): History {
+  const newestFirst = new Map(history.toReversed().map((shape) => [JSON.stringify(shape), shape]))
+  return [...newestFirst.values()].toReversed()
 }
 
 function read(replica: Replica): History | undefined {

@@ -3,10 +3,11 @@ import type { Checkpoint, CheckpointChanges } from "../checkpoint.ts"
 import { KeptRows } from "../kept-rows.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../mode.ts"
 import { StoreDamaged } from "../multi-master/ledger.ts"
+import { actorIdsOf } from "../row.ts"
 import { decode, encode } from "./codec.ts"
 import { DigestTree } from "./digest-tree.ts"
 import { Header, JournalRecord, type Standing } from "./record.ts"
-import { joined, NO_ROW, type Update } from "./update.ts"
+import { documentOf, joined, NO_ROW, type Update } from "./update.ts"
 
 /** So many may wait for a disk that is slow; then it is given nothing more. */
 const WAITING_MAX = 4096
@@ -76,6 +77,14 @@ export class Ledger {
 
   rows(ids: ReadonlyArray<string>): ReadonlyArray<Update> {
     return ids.map((id) => [id, this.row(id)])
+  }
+
+  /** The encoded documents of one class. */
+  *documents(type: string): Iterable<Uint8Array> {
+    for (const [id, row] of this.#rows.all()) {
+      const document = id.startsWith(actorIdsOf(type)) ? documentOf(row) : undefined
+      if (document !== undefined) yield document
+    }
   }
 
   /** Takes all updates, or none: yields how many were news, or undefined where one needs something that is not here. */

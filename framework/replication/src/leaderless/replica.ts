@@ -68,6 +68,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
       stable: ledger.checkpointed,
       durable: ledger.checkpointed,
       stateDigest: () => digest([...ledger.tree.ranges()].toSorted(([a], [b]) => a - b).join()),
+      documents: (type) => ledger.documents(type),
       quorums: () => ({
         isFilled,
         stale: counts.stale,

@@ -1,5 +1,6 @@
-import { WrongBuild } from "@lockstep/actor"
+import { type ActorDefinition, newActor, WrongBuild } from "@lockstep/actor"
 import { type Converging, ELEMENT_KINDS, SITE } from "./converging.ts"
+import { Document } from "./document.ts"
 import { Kind } from "./kind.ts"
 import { keyOf, kindOf, type Place, type PlaceName, Places } from "./places.ts"
 
@@ -33,11 +34,48 @@ export function checkStoredType(actorType: string, fields: Places, field: PlaceN
   if (own !== undefined && holds(own, type, 1)) return
   for (const [name, place] of fields.unordered())
     if (name.length === field.length && name.endsWith(field.slice(1)))
-      throw new WrongBuild(
-        actorType,
-        `that this build would misread: \`${keyOf(field) as string}\` changes from ${typeName(storedType(name, place))} to ${typeName(type)}`, // a field's key is its name
-        "keep the field as it was, and add a field with a new name",
-      )
+      throw retyped(actorType, fieldName(name), { from: storedType(name, place), to: type })
+}
+
+/**
+ * Throws WrongBuild if no actor has data for a declared field, while some have data that the class cannot
+ * read: under the same name with another type, or with the same type under an undeclared name.
+ */
+export function checkStoredFields(definition: ActorDefinition, rows: Iterable<Uint8Array>): void {
+  const fresh = newActor(definition.actorClass)
+  const unseen = new Map(Object.entries(fresh).map(([field, value]) => [field, typeOf(value)]))
+  const stored = new Map<string, FieldType>()
+  for (const row of rows) {
+    for (const [name, place] of Document.decode(row).fields.unordered()) {
+      const field = fieldName(name)
+      const type = unseen.get(field)
+      if (type?.[0] === kindOf(name) && holds(place, type, 1)) unseen.delete(field)
+      else stored.set(field, storedType(name, place))
+    }
+    if (unseen.size === 0) return
+  }
+  for (const [field, to] of unseen)
+    for (const [other, from] of stored) {
+      if (other === field) throw retyped(definition.type, field, { from, to })
+      if (!Object.hasOwn(fresh, other) && typeName(from) === typeName(to))
+        throw new WrongBuild(
+          definition.type,
+          `that this build would misread: \`${other}\` is gone, and the new \`${field}\` would not have its data`,
+          "keep the field beside the new one and read both, or remove it in a later deployment",
+        )
+    }
+}
+
+function retyped(actorType: string, field: string, types: Record<"from" | "to", FieldType>): WrongBuild {
+  return new WrongBuild(
+    actorType,
+    `that this build would misread: \`${field}\` changes from ${typeName(types.from)} to ${typeName(types.to)}`,
+    "keep the field as it was, and add a field with a new name",
+  )
+}
+
+function fieldName(name: PlaceName): string {
+  return keyOf(name) as string // the key of a top-level place is the name of its field
 }
 
 /** Stops at the first match, so a large map of the right type costs no more than a small one. */

@@ -5,7 +5,7 @@ import { type Converging, isConverging, SITE } from "./converging.ts"
 import { textOf, valueOf } from "./text.ts"
 import { Document } from "./document.ts"
 import { type Draft, draftOf, Site } from "./draft.ts"
-import { checkStoredType, type FieldType, typeName, typeOf } from "./field-type.ts"
+import { checkStoredFields, checkStoredType, type FieldType, typeName, typeOf } from "./field-type.ts"
 import { checkConvergingFields, checkLastWrittenFields } from "./fields.ts"
 import { Kind } from "./kind.ts"
 import { latestOf, Parts } from "./parts.ts"
@@ -14,6 +14,7 @@ import { keyOf, kindOf, type PlaceName, placeName } from "./places.ts"
 /** Actors whose fields are converging values. */
 export const convergingFields: ConvergingState = {
   checkFields: checkConvergingFields,
+  checkStored: checkStoredFields,
   describeField: (initial) => ({ type: typeName(typeOf(initial as Converging)) }), // checkFields has passed
   wake(definition, row, writer) {
     const draft = draftOfRow(row, writer)

@@ -14,7 +14,7 @@ import { KeptRows } from "../kept-rows.ts"
 import { Document, type Lost } from "../merging/document.ts"
 import { VersionVector, type Writer } from "../merging/version.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../mode.ts"
-import { isActorId, sessionId, sessionOf } from "../row.ts"
+import { actorIdsOf, isActorId, sessionId, sessionOf } from "../row.ts"
 import type { ActorName } from "../work.ts"
 import { Documents } from "./documents.ts"
 import { isNext } from "./early.ts"
@@ -188,6 +188,12 @@ export class Ledger {
     const tree = new StateTree()
     for (const [id, bytes] of this.#rows.all()) tree.set(id, bytes)
     return tree.root()
+  }
+
+  /** The encoded documents of one class. */
+  *documents(type: string): Iterable<Uint8Array> {
+    this.#documents.flush()
+    for (const [id, row] of this.#rows.all()) if (id.startsWith(actorIdsOf(type))) yield row
   }
 
   /** The digest of each bucket of rows. */

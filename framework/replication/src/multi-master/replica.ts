@@ -97,6 +97,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       durable: this.#ledger.checkpointed,
       malformed: this.#malformed,
       stateDigest: () => this.#ledger.digest(),
+      documents: (type) => this.#ledger.documents(type),
       spread: () => ({
         peers: new Map(this.#members.map((peer) => [peer, this.#lagOf(peer)])),
         repairedBytes: this.#repairedBytes,
