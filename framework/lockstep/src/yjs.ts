@@ -34,7 +34,8 @@ export class YDoc extends Converging {
 
   #open(): Doc {
     this.#site = this[SITE]
-    this.#written = undefined
+    const { drafted } = this.#site // by an earlier command of the batch, if a later one was rolled back
+    this.#written = drafted === undefined ? undefined : (valueOf(String(drafted)) as Uint8Array) // as it was written
     const doc = new Doc()
     const updates = partsOf(this).map(({ value }) => valueOf(String(value)) as Uint8Array) // as it was written
     if (updates.length > 0) applyUpdate(doc, mergeUpdates(updates))

@@ -1,5 +1,4 @@
 import type { Change } from "./change.ts"
-import { EVERYTHING } from "./document.ts"
 import type { Kind } from "./kind.ts"
 import type { Part } from "./parts.ts"
 import { kindOf, type Place, type PlaceName, placeName, Places } from "./places.ts"
@@ -7,8 +6,10 @@ import type { Writer } from "./version.ts"
 
 /** Places as commands see them, with what they did there so far. */
 export interface Draft {
-  readonly places: Places
-  readonly changes: Map<PlaceName, DraftedChange>
+  places: Places
+  changes: Map<PlaceName, DraftedChange>
+  /** Steps that undo what was done since the last savepoint, if there is one. */
+  undo?: Array<() => void> | undefined
   /** Under which name these commands are recorded; undefined where nothing is. */
   readonly writer?: string | undefined
 }
@@ -21,6 +22,33 @@ interface DraftedChange extends Change {
 
 export function draftOf(places = new Places(), writer?: string): Draft {
   return { places, changes: new Map(), writer }
+}
+
+/**
+ * Sets a savepoint. The returned function undoes all later changes and returns the draft to go on with. The
+ * old draft is detached, so that the rest of a failed asynchronous command changes nothing.
+ */
+export function savepointOf(draft: Draft): () => Draft {
+  const undo: Array<() => void> = (draft.undo = [])
+  return () => {
+    for (const step of undo.toReversed()) step()
+    const restored = { ...draft, undo: undefined }
+    Object.assign(draft, draftOf())
+    return restored
+  }
+}
+
+/** Notes how to put back the place and the change of this name. The caller replaces them, or makes them. */
+function save({ places, changes, undo }: Draft, name: PlaceName): void {
+  if (undo === undefined) return
+  const [place, change] = [places.get(name), changes.get(name)]
+  const before = change && { ...change }
+  undo.push(() => {
+    if (place === undefined) places.delete(name)
+    else if (places.get(name) !== place) places.set(name, place)
+    if (before === undefined) changes.delete(name)
+    else changes.set(name, before)
+  })
 }
 
 /** What commands leave has no dot before they have ended, and it is later than all that they see. */
@@ -69,6 +97,12 @@ export class Site {
     return place instanceof Places ? place : undefined
   }
 
+  /** The value that commands of this batch have put here. */
+  get drafted(): Part["value"] | undefined {
+    const { place } = this
+    return place instanceof Places ? undefined : place?.all.find(({ writer }) => writer === NOBODY)?.value
+  }
+
   /** A place within this one, which is a map. */
   within(name: PlaceName): Site {
     return new Site(this, name)
@@ -82,11 +116,9 @@ export class Site {
 
   /** Removes what is seen there. */
   clear(): void {
-    const { place } = this
-    if (place === undefined) return
+    if (this.place === undefined) return
     const { places, changes } = this.#draft()
-    place.clear(EVERYTHING)
-    places.prune(this.name)
+    places.delete(this.name)
     changes.set(this.name, { clears: true })
   }
 
@@ -103,24 +135,28 @@ export class Site {
 
   /** Puts this beside what is seen there, in place of what these commands have put there so far. */
   put(value: bigint | string): void {
-    const { places, changes } = this.#draft()
-    const place = places.at(this.name)
+    const { places, changes, undo } = this.#draft()
+    let place = places.at(this.name)
     if (place instanceof Places) return
+    if (undo !== undefined) places.set(this.name, (place = place.copy()))
     place.put(pending(value))
     const change = changes.get(this.name)
     if (change === undefined) changes.set(this.name, { clears: false, value })
     else change.value = value
   }
 
+  /** The draft in which this site is about to be changed. */
   #draft(): Draft {
-    return this.#around instanceof Site ? this.#around.#inside() : this.#around
+    const draft = this.#around instanceof Site ? this.#around.#inside() : this.#around
+    save(draft, this.name)
+    return draft
   }
 
   /** Of a map: makes its place. */
   #inside(): Draft {
-    const { places, changes } = this.#draft()
+    const { places, changes, undo } = this.#draft()
     let change = changes.get(this.name)
     if (change === undefined) changes.set(this.name, (change = { clears: false }))
-    return { places: places.at(this.name) as Places, changes: (change.inner ??= new Map()) } // only a map has a site within
+    return { places: places.at(this.name) as Places, changes: (change.inner ??= new Map()), undo } // only a map has a site within
   }
 }

@@ -51,9 +51,10 @@ export class Places {
     return made
   }
 
-  /** Puts a place where there is none. */
+  /** Adds or replaces a place. */
   set(name: PlaceName, place: Place): void {
-    this.#all.set(name, place)
+    const { size } = this.#all
+    if (this.#all.set(name, place).size === size) return
     if (name < this.#last) this.#isSorted = false
     else this.#last = name
   }
@@ -74,6 +75,10 @@ export class Places {
     const copy = new Places()
     for (const [name, place] of this.#all) copy.set(name, place.copy())
     return copy
+  }
+
+  delete(name: PlaceName): void {
+    this.#all.delete(name)
   }
 
   /** A place that nothing is left in goes. */
