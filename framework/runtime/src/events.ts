@@ -98,12 +98,14 @@ export type HostEvent =
       readonly aheadMs: number
     }
   | { readonly event: "actor-threw"; readonly target: string; readonly seq: number; readonly error: string }
-  /** The servers refuse what this replica says, or wants to hear: its user is that of another replica, or lacks a permission. */
+  /** The servers refuse what this replica says, or wants to hear: its user is that of another replica, or lacks a permission, or a message exceeds `max_payload`. */
   | { readonly event: "forbidden"; readonly detail: string }
   /** The group was there, with a setting that is another than `create` says, and that stays. */
   | { readonly event: "group-differs"; readonly detail: string }
   /** The mode of the classes promises less than whoever chose it may have meant. Told once, at the start. */
   | { readonly event: "mode-warning"; readonly detail: string }
+  /** The build digest does not cover some code, such as an import that cannot be resolved. Emitted at start. */
+  | { readonly event: "build-warning"; readonly detail: string }
   | { readonly event: "failed"; readonly partition: number; readonly error: string }
 
 /** What a protocol tells operators, as a host tells it. */

@@ -106,6 +106,7 @@ const NOTABLE: ReadonlySet<string> = new Set([
   "halted",
   "rejoining",
   "mode-warning",
+  "build-warning",
   "log-full",
   "log-refuses",
 ])

@@ -187,6 +187,7 @@ export const NO_EVENTS: Readonly<Record<HostEvent["event"], number>> = {
   forbidden: 0,
   "group-differs": 0,
   "mode-warning": 0,
+  "build-warning": 0,
   failed: 0,
 }
 

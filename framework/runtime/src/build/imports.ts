@@ -1,0 +1,57 @@
+import { createRequire } from "node:module"
+import type * as Parser from "rolldown/utils"
+
+/** A module that another one loads at run time. The kind selects the conditions of a package's `exports`. */
+export interface Import {
+  readonly specifier: string
+  readonly kind: "import" | "require"
+}
+
+/** The imports of one file, in source order, and the reasons why there may be more. */
+export interface Imports {
+  readonly imports: ReadonlyArray<Import>
+  readonly problems: ReadonlyArray<string>
+}
+
+/** Parses JavaScript or TypeScript. Type-only imports load nothing and are left out. */
+export function importsOf(file: string, text: string): Imports {
+  // Required on first use, so that neither callers nor bundlers load the native parser.
+  const { parseSync, Visitor } = createRequire(import.meta.url)("rolldown/utils") as typeof Parser // its types
+  const { program, errors } = parseSync(file, text)
+  const imports: Array<Import> = []
+  const problems = errors.slice(0, 1).map(({ message }) => `cannot be parsed (${message})`)
+  const add = (source: Parser.ESTree.Argument, kind: Import["kind"]): void => {
+    const specifier = constantOf(source)
+    if (specifier !== undefined) imports.push({ specifier, kind })
+    else problems.push(`computes a module name in ${kind}(${text.slice(source.start, source.end)})`)
+  }
+  new Visitor({
+    ImportDeclaration({ source, importKind }) {
+      if (importKind !== "type") add(source, "import")
+    },
+    ExportAllDeclaration({ source, exportKind }) {
+      if (exportKind !== "type") add(source, "import")
+    },
+    ExportNamedDeclaration({ source, exportKind }) {
+      if (source !== null && exportKind !== "type") add(source, "import")
+    },
+    ImportExpression: ({ source }) => add(source, "import"),
+    TSImportEqualsDeclaration({ moduleReference: target, importKind }) {
+      if (target.type === "TSExternalModuleReference" && importKind !== "type")
+        add(target.expression, "require")
+    },
+    CallExpression({ callee, arguments: [source] }) {
+      if (source !== undefined && REQUIRE.test(text.slice(callee.start, callee.end))) add(source, "require")
+    },
+  }).visit(program)
+  return { imports, problems }
+}
+
+/** The callee of a CommonJS import. Bundlers rename `require` to `__require`. */
+const REQUIRE = /^(_*require|module\.require|createRequire\([^()]*\))$/
+
+function constantOf(node: Parser.ESTree.Argument): string | undefined {
+  if (node.type === "Literal" && typeof node.value === "string") return node.value
+  if (node.type !== "TemplateLiteral" || node.expressions.length > 0) return undefined
+  return node.quasis[0]?.value.cooked ?? undefined
+}

@@ -1,0 +1,181 @@
+import { readFileSync } from "node:fs"
+import { isBuiltin } from "node:module"
+import { basename, join } from "node:path"
+import { digest } from "@lockstep/core"
+import { type Import, type Imports, importsOf } from "./imports.ts"
+import { Resolver } from "./resolver.ts"
+
+/** The code that some files load. Only the warnings depend on the folder or the platform. */
+export interface Modules {
+  /** Digests of the project's modules, workspace packages included, in breadth-first order. */
+  readonly files: ReadonlyArray<readonly [name: string, digest: string]>
+  /** Versions of the installed packages that these depend on, directly or not, by name. */
+  readonly packages: ReadonlyMap<string, string>
+  /** One message for each import that could not be followed. */
+  readonly warnings: ReadonlyArray<string>
+}
+
+/**
+ * Follows the imports of the project's files and the declared dependencies of installed packages. Failures
+ * are warnings: the program has loaded, so an unresolved import is optional or belongs to a custom loader.
+ */
+export function modulesFrom(entries: ReadonlyArray<string>): Modules {
+  return new ModuleGraph(entries).walk()
+}
+
+/** A service with more modules has to name its build. */
+const FILES_MAX = 5000
+/** The framework is counted by the number of its semantics. */
+const OWN = /^(lockstep|@lockstep\/[^/]+)(\/|$)/
+/** Packages declare these for their types, and a production install may lack them. */
+const TYPES_ONLY = /^(typescript$|@types\/)/
+const SCRIPT = /\.[mc]?[jt]sx?$/
+const PACKAGE_NAME = /^(@[^/]+\/)?[^./#][^/]*/
+/** Matches the folder of the installed package that holds a path. */
+const INSTALLED = /^.*[\\/]node_modules[\\/](@[^\\/]+[\\/])?[^.\\/][^\\/]*(?=[\\/])/
+
+/** The latest parse of each file: one process may start many replicas. */
+const parsed = new Map<string, Imports & { readonly id: string }>()
+
+/** A module or a package.json. Its `id` is the same in every folder. */
+interface Importer {
+  readonly path: string
+  readonly id: string
+}
+
+interface Manifest {
+  readonly name?: string
+  readonly version?: string
+  readonly os?: unknown
+  readonly cpu?: unknown
+  readonly dependencies?: Readonly<Record<string, string>>
+  readonly optionalDependencies?: Readonly<Record<string, string>>
+  readonly peerDependencies?: Readonly<Record<string, string>>
+}
+
+/** An importer's dependency on one version of a package. */
+interface Use {
+  readonly name: string
+  readonly version: string
+  readonly importer: string
+}
+
+class ModuleGraph {
+  /** Grows while it is walked. */
+  readonly #queue: Set<string>
+  readonly #files: Array<readonly [string, string]> = []
+  readonly #visitedPackages = new Set<string>()
+  readonly #uses: Array<Use> = []
+  readonly #warnings = new Set<string>()
+  #loadedResolver: Resolver | undefined
+
+  constructor(entries: ReadonlyArray<string>) {
+    this.#queue = new Set(entries)
+  }
+
+  walk(): Modules {
+    for (const path of this.#queue) {
+      if (this.#files.length === FILES_MAX) {
+        this.#warn(path, `is beyond the limit of ${FILES_MAX} modules`)
+        break
+      }
+      this.#attempt(path, "cannot be analysed", () => this.#addFile(path))
+    }
+    const byName = [...Map.groupBy(this.#uses, ({ name }) => name)].toSorted(([a], [b]) => (a < b ? -1 : 1))
+    const packages = new Map(byName.map(([name, uses]) => [name, versionsOf(uses)]))
+    return { files: this.#files, packages, warnings: [...this.#warnings] }
+  }
+
+  get #resolver(): Resolver {
+    return (this.#loadedResolver ??= new Resolver())
+  }
+
+  #addFile(path: string): void {
+    const bytes = readFileSync(path)
+    const isScript = SCRIPT.test(path)
+    // Line endings depend on the checkout, and mean nothing in these languages.
+    const text = isScript || path.endsWith(".json") ? bytes.toString().replaceAll("\r\n", "\n") : undefined
+    const id = digest(text === undefined ? bytes : Buffer.from(text)).slice(0, 16)
+    this.#files.push([basename(path), id])
+    if (!isScript || text === undefined) return
+    let found = parsed.get(path)
+    if (found?.id !== id) parsed.set(path, (found = { id, ...importsOf(path, text) }))
+    for (const problem of found.problems) this.#warn(path, problem)
+    for (const one of found.imports)
+      this.#attempt(path, `imports "${one.specifier}", which cannot be resolved`, () =>
+        this.#addImport(one, { path, id }),
+      )
+  }
+
+  #addImport(imported: Import, importer: Importer): void {
+    const { specifier } = imported
+    if (isBuiltin(specifier) || OWN.test(specifier) || specifier.startsWith("data:")) return
+    const { path, error } = this.#resolver.resolve(imported, importer.path)
+    if (path === undefined) {
+      // A loader may accept a subpath that Node refuses. The package's version covers it.
+      const name = PACKAGE_NAME.exec(specifier)?.[0]
+      const manifest = name === undefined ? undefined : this.#resolver.manifest(name, importer.path).path
+      if (manifest === undefined || !INSTALLED.test(manifest)) throw new Error(error)
+      return this.#addPackage(manifest, importer)
+    }
+    const folder = /^([./]|file:)/.test(specifier) ? undefined : INSTALLED.exec(path)?.[0]
+    // A workspace package keeps its version while its code changes, so its contents count.
+    if (folder === undefined || folder === INSTALLED.exec(importer.path)?.[0]) this.#queue.add(path)
+    else this.#addPackage(join(folder, "package.json"), importer)
+  }
+
+  #addPackage(path: string, importer: Importer): void {
+    const manifest = readManifest(path)
+    const { name = basename(join(path, "..")), version = "" } = manifest
+    this.#uses.push({ name, version, importer: importer.id })
+    if (this.#visitedPackages.has(path)) return
+    this.#visitedPackages.add(path)
+    const all = { ...manifest.dependencies, ...manifest.optionalDependencies, ...manifest.peerDependencies }
+    for (const dependency of Object.keys(all).toSorted())
+      this.#attempt(path, `depends on "${dependency}", which cannot be resolved`, () =>
+        this.#addDependency(dependency, manifest, { path, id: `${name}@${version}` }),
+      )
+  }
+
+  #addDependency(name: string, dependent: Manifest, importer: Importer): void {
+    if (OWN.test(name) || TYPES_ONLY.test(name)) return
+    const isRequired =
+      dependent.dependencies?.[name] !== undefined && dependent.optionalDependencies?.[name] === undefined
+    const { path, error } = this.#resolver.manifest(name, importer.path)
+    if (path === undefined) {
+      if (isRequired) throw new Error(error)
+    } else if (!INSTALLED.test(path)) this.#addImport({ specifier: name, kind: "import" }, importer)
+    else if (isRequired || !isPlatformSpecific(readManifest(path))) this.#addPackage(path, importer)
+  }
+
+  #attempt(path: string, failure: string, action: () => void): void {
+    try {
+      action()
+    } catch (cause) {
+      this.#warn(path, `${failure} (${cause instanceof Error ? cause.message : String(cause)})`)
+    }
+  }
+
+  #warn(path: string, problem: string): void {
+    this.#warnings.add(
+      `${path} ${problem}. Replicas will not notice changes to code loaded that way. If commands depend on it, name the build with LOCKSTEP_BUILD or the build option of host().`,
+    )
+  }
+}
+
+function readManifest(path: string): Manifest {
+  return JSON.parse(readFileSync(path, "utf8").trimStart()) as Manifest // a package.json, perhaps with a BOM
+}
+
+/** Such as a prebuilt binary. The version of the package that selects it stands for it. */
+function isPlatformSpecific({ os, cpu }: Manifest): boolean {
+  return os !== undefined || cpu !== undefined
+}
+
+/** If several versions of a package are installed, it also matters which importer gets which. */
+function versionsOf(uses: ReadonlyArray<Use>): string {
+  const versions = [...new Set(uses.map(({ version }) => version))].toSorted()
+  if (versions.length === 1) return versions.join()
+  const edges = [...new Set(uses.map(({ importer, version }) => `${importer} ${version}`))].toSorted()
+  return `${versions.join(", ")} (${digest(Buffer.from(edges.join("\n"))).slice(0, 16)})`
+}

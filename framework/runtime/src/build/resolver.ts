@@ -1,0 +1,58 @@
+import { createRequire } from "node:module"
+import { fileURLToPath } from "node:url"
+import { parseArgs } from "node:util"
+import type * as Rolldown from "rolldown/experimental"
+import type { Import } from "./imports.ts"
+
+/** Resolves imports to real paths as this process does. It caches the file system: use one per build. */
+export class Resolver {
+  readonly #byKind: Readonly<Record<Import["kind"], Record<"plain" | "aliased", Rolldown.ResolverFactory>>>
+  readonly #manifests: Rolldown.ResolverFactory
+
+  constructor() {
+    // Required on first use, so that neither callers nor bundlers load the native resolver.
+    const rolldown = createRequire(import.meta.url)("rolldown/experimental") as typeof Rolldown // its types
+    this.#manifests = new rolldown.ResolverFactory({ exportsFields: [] })
+    const resolversFor = (kind: Import["kind"]) => {
+      const options = { ...EXTENSIONS, conditionNames: [kind, ...conditions()] }
+      return {
+        plain: this.#manifests.cloneWithOptions(options),
+        // A clone would share a cache in which no file has a tsconfig.json.
+        aliased: new rolldown.ResolverFactory({ ...options, tsconfig: "auto" }),
+      }
+    }
+    this.#byKind = { import: resolversFor("import"), require: resolversFor("require") }
+  }
+
+  /** Applies Node's rules first, then the `paths` of tsconfig.json, which loaders follow. */
+  resolve({ specifier, kind }: Import, importer: string): Rolldown.ResolveResult {
+    const request = specifier.startsWith("file:") ? fileURLToPath(specifier) : specifier.replace(/\?.*/, "")
+    const { plain, aliased } = this.#byKind[kind]
+    const result = plain.resolveFileSync(importer, request)
+    if (result.path !== undefined) return result
+    const alias = aliased.resolveFileSync(importer, request)
+    return alias.path === undefined ? result : alias
+  }
+
+  /** Finds a package's package.json, whether or not the package exports it. */
+  manifest(name: string, importer: string): Rolldown.ResolveResult {
+    return this.#manifests.resolveFileSync(importer, `${name}/package.json`)
+  }
+}
+
+const EXTENSIONS = {
+  extensions: [".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".json", ".tsx", ".jsx", ".node"],
+  // A TypeScript source may import another by the name of its compiled file.
+  extensionAlias: { ".js": [".js", ".ts", ".tsx"], ".mjs": [".mjs", ".mts"], ".cjs": [".cjs", ".cts"] },
+}
+
+/** Node's own export conditions, and those given with `--conditions`. */
+function conditions(): ReadonlyArray<string> {
+  const inherited = (process.env["NODE_OPTIONS"] ?? "").replaceAll('"', "").split(/\s+/)
+  const { values } = parseArgs({
+    args: [...inherited, ...process.execArgv],
+    options: { conditions: { type: "string", short: "C", multiple: true } },
+    strict: false,
+  })
+  return ["node", "node-addons", "module-sync", ...(values.conditions ?? []).map(String)]
+}
