@@ -43,7 +43,7 @@ export const VOTE_SPANS_MAX = 1024
 /** Characters of the id of a span, at most. */
 export const SPAN_ID_LENGTH_MAX = 32
 
-/** Bytes of outcomes in one message, at most: well below NATS's 1 MiB. */
+/** Bytes of outcomes in one message, at most. {@link splitVote} cuts them further for smaller servers. */
 export const PART_BYTES_MAX = 512 * 1024
 
 export function encodeStatement(statement: Statement): Buffer {
@@ -101,6 +101,40 @@ export function encodeVote(
   )
 }
 
+/**
+ * Cuts one message of {@link encodeVote} into messages of at most `bytesMax`, in the same format. Returns it
+ * unchanged if it is no vote, or if its statement leaves no room.
+ *
+ * Each part of a long vote becomes the same number of smaller parts, the last of which may be empty. Part
+ * sizes are powers of two, so two copies of a vote with equally many parts are cut at the same offsets.
+ */
+export function splitVote(message: Uint8Array, bytesMax: number): ReadonlyArray<Uint8Array> {
+  const vote = bytesMax >= 2 * PART_BYTES_MAX ? undefined : voteIn(message)
+  if (vote === undefined || (vote.parts <= 1 && message.length <= bytesMax)) return [message]
+  const { replica, bytes } = vote
+  const statement = Buffer.from(vote.statement, "latin1")
+  const room = bytesMax - FRAMING_BYTES_MAX - replica.length - statement.length
+  if (room < PART_BYTES_MIN) return [message]
+  const size = 2 ** Math.floor(Math.log2(room))
+  const count = Math.max(1, Math.ceil((vote.parts > 1 ? PART_BYTES_MAX : bytes.length) / size))
+  return Array.from({ length: count }, (_, index) => {
+    const header = { replica, statement, parts: vote.parts * count, part: vote.part * count + index }
+    const piece = bytes.subarray(index * size, (index + 1) * size)
+    const traced = encodePart({ ...header, spans: index === 0 ? vote.spans : undefined }, piece)
+    // Tracing must not cost a call its answer.
+    return traced.length <= bytesMax ? traced : encodePart({ ...header, spans: undefined }, piece)
+  })
+}
+
+function voteIn(message: Uint8Array): Vote | undefined {
+  try {
+    return decodeVote(message)
+  } catch (cause) {
+    if (cause instanceof Malformed) return undefined
+    throw cause
+  }
+}
+
 /** Throws {@link Malformed}. The bytes are a view of `bytes`. */
 export function decodeVote(bytes: Uint8Array): Vote {
   const reader = new ByteReader(bytes)
@@ -110,7 +144,8 @@ export function decodeVote(bytes: Uint8Array): Vote {
   const statement = reader.ascii(reader.varint())
   const parts = reader.varint()
   const part = reader.varint()
-  if (parts > PARTS_MAX || (parts === 0 ? part !== 0 : part >= parts)) throw new Malformed("no such part")
+  const isTooLong = parts * Math.max(bytes.length, PART_BYTES_MIN) > VOTE_BYTES_MAX
+  if (isTooLong || (parts === 0 ? part !== 0 : part >= parts)) throw new Malformed("no such part")
   const spans = version === TRACED ? readSpans(reader) : undefined
   if (parts === 0) reader.end()
   return { replica, statement, parts, part, bytes: reader.raw(reader.remaining), spans }
@@ -119,7 +154,11 @@ export function decodeVote(bytes: Uint8Array): Vote {
 const VERSION = 0x56
 /** A vote that names spans. The others, which are most, have no byte more than they need. */
 const TRACED = 0x57
-const PARTS_MAX = 64
+/** Bounds the memory that the parts of one faulty vote can take. */
+const VOTE_BYTES_MAX = 64 * 1024 * 1024
+const PART_BYTES_MIN = 1024
+/** The version, two lengths and two part numbers. */
+const FRAMING_BYTES_MAX = 16
 const NOTHING = new Uint8Array(0)
 const writer = new ByteWriter(1024)
 

@@ -17,6 +17,7 @@ import {
   type Statement,
   VOTE_SPANS_MAX,
   type VoteSpans,
+  splitVote,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
@@ -135,7 +136,7 @@ describe("a vote", () => {
     ["part 1 of 1", 1, 1],
     ["part 7 of 7", 7, 7],
     ["part 1 of none", 0, 1],
-    ["more parts than outcomes can fill", 65, 0],
+    ["more parts than outcomes can fill", 65_537, 0],
     ["as many parts as there are numbers", 2 ** 53 - 1, 5],
   ] as const)("that claims %s is malformed", ([, parts, part]) => {
     expect(() => decodeVote(voteOf(parts, part, Buffer.of()))).toThrow(/no such part/)
@@ -252,3 +253,26 @@ function voteOf(
   writer.raw(bytes)
   return writer.take()
 }
+
+describe("a vote that is split for a small max_payload", () => {
+  const outcomes = Buffer.alloc(2 * 1024 * 1024, "0123456789a")
+  const traced = new Map(Array.from({ length: 1024 }, (_, index) => [index, "0123456789abcdef"]))
+  const split = (length: number, bytesMax: number) =>
+    encodeVote(ReplicaId("r0"), Buffer.alloc(200), outcomes.subarray(0, length), traced).flatMap((message) =>
+      splitVote(message, bytesMax),
+    )
+
+  it.for([8192, 100_000, 262_144, 524_288, 525_000])("fits into messages of %i bytes", (bytesMax) => {
+    for (const length of [0, bytesMax - 1, 524_288, 524_289, outcomes.length]) {
+      const messages = split(length, bytesMax)
+      const votes = messages.map(decodeVote)
+      expect(Math.max(...messages.map((message) => message.length))).toBeLessThanOrEqual(bytesMax)
+      expect(votes.every(({ parts, part }, index) => parts === votes.length && part === index)).toBe(true)
+      expect(Buffer.concat(votes.map(({ bytes }) => bytes)).equals(outcomes.subarray(0, length))).toBe(true)
+    }
+  })
+
+  it("stays within the 64 parts that earlier releases accept, from 64 KiB", () => {
+    expect(split(outcomes.length, 64 * 1024)).toHaveLength(64)
+  })
+})

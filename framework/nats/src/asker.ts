@@ -20,7 +20,7 @@ export function openAsker(connection: Connection, onUnheard: (token: number) => 
   })
   return {
     ask(subject, bytes, token) {
-      if (!nats.isClosed()) nats.publish(subject, bytes, { reply: `${inbox}${token}` })
+      connection.publish(subject, bytes, { reply: `${inbox}${token}` })
     },
     close() {
       if (!nats.isClosed()) subscription.unsubscribe()

@@ -19,7 +19,7 @@ export interface ConnectionOptions extends LoginOptions {
   readonly name: string
 }
 
-/** Told, once for each kind of subject, where the user may not publish or subscribe: what is said there is lost. */
+/** Told, once for each kind of subject, if a permission is missing or a publish fails. The message is lost. */
 export type ForbiddenListener = (detail: string, subject: string) => void
 
 /** A connection that reconnects for ever. What is published while it is down is lost: callers send again. */
@@ -32,8 +32,10 @@ export interface Connection extends AsyncDisposable {
   readonly server: string | undefined
   /** A new subject on which it may be answered. */
   inbox(): string
-  /** Core NATS: at most once. Never throws. */
-  publish(subject: string, bytes: Uint8Array): void
+  /** The `max_payload` of its current or last server. It may change at a reconnection. */
+  readonly payloadBytesMax: number
+  /** Core NATS: at most once. Never throws: a message that cannot be sent is dropped and reported. */
+  publish(subject: string, bytes: Uint8Array, options?: { readonly reply: string }): void
   /** The same for an answer. A long one is lost where the connection is congested: whoever needs it asks again. */
   offer(subject: string, bytes: Uint8Array): void
   /**
@@ -182,9 +184,10 @@ function connectionOf(
   const onReconnect = new Set<() => void>()
   let closing: Promise<void> | undefined
   void watch(nats, onReconnect, onForbidden)
-  const publish = (subject: string, bytes: Uint8Array): void => {
-    if (!nats.isClosed()) nats.publish(subject, bytes)
-  }
+  const publish = publisherOn(nats, onForbidden)
+  // The client library forgets the limit while it reconnects.
+  let limit = nats.info?.max_payload ?? Number.POSITIVE_INFINITY
+  const payloadBytesMax = (): number => (limit = nats.info?.max_payload ?? limit)
   return {
     nats,
     key,
@@ -192,9 +195,14 @@ function connectionOf(
       return nats.info?.server_name
     },
     inbox: () => createInbox(login.inboxPrefix),
+    get payloadBytesMax() {
+      return payloadBytesMax()
+    },
     publish,
     offer(subject, bytes) {
-      if (bytes.length < LONG_BYTES_MIN || line.waitingBytes < WAITING_BYTES_MAX) publish(subject, bytes)
+      // The fragments of a long answer are long too, however small the server makes them.
+      const isShort = bytes.length < Math.min(LONG_BYTES_MIN, payloadBytesMax() / 4)
+      if (isShort || line.waitingBytes < WAITING_BYTES_MAX) publish(subject, bytes)
     },
     get isCongested() {
       return line.waitingBytes >= WAITING_BYTES_MAX
@@ -227,6 +235,25 @@ function connectionOf(
     closing ??= disconnect(nats)
     return closing
   }
+}
+
+function publisherOn(nats: NatsConnection, onForbidden: ForbiddenListener): Connection["publish"] {
+  const reported = new Set<string>()
+  return (subject, bytes, options) => {
+    try {
+      if (!nats.isClosed()) nats.publish(subject, bytes, options)
+    } catch (cause) {
+      if (nats.isDraining() || reported.has(kindOf(subject))) return
+      reported.add(kindOf(subject))
+      const detail = `a message of ${bytes.length} bytes on ${subject} was dropped: ${String(cause)}`
+      apart(() => onForbidden(detail, subject))
+    }
+  }
+}
+
+/** A subject without its last parts, which differ for each client or inbox. */
+function kindOf(subject: string): string {
+  return subject.split(".").slice(0, 3).join(".")
 }
 
 function subscribe(
@@ -281,8 +308,7 @@ async function watch(
     if (status.type === "reconnect") for (const handler of onReconnect) handler()
     if (status.type !== "error" || !(status.error instanceof PermissionViolationError)) continue
     const { operation, subject } = status.error
-    // the last part may be another for each client, or inbox
-    const kind = `${operation} ${subject.split(".").slice(0, 3).join(".")}`
+    const kind = `${operation} ${kindOf(subject)}`
     if (told.has(kind)) continue
     told.add(kind)
     const what = operation === "publish" ? "publish on" : "subscribe to"

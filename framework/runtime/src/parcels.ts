@@ -1,4 +1,4 @@
-/** Bytes of one message between replicas, at most: well below NATS's 1 MiB. */
+/** Bytes of one part, at most, even if the servers take more. */
 export const PART_BYTES_MAX = 512 * 1024
 /** No other message of replicas begins with it. */
 const PARCEL = 0x58
@@ -38,14 +38,16 @@ export class Parcels {
     return undefined
   }
 
-  *pack(bytes: Uint8Array): Generator<Uint8Array> {
-    if (bytes.length <= PART_BYTES_MAX) return yield bytes
-    for (let at = 0; at < bytes.length; at += PART_BYTES_MAX) {
+  /** Messages of at most `payloadBytesMax`. What fits into one is left as it is. */
+  *pack(bytes: Uint8Array, payloadBytesMax = PART_BYTES_MAX): Generator<Uint8Array> {
+    if (bytes.length <= payloadBytesMax) return yield bytes
+    const size = Math.min(PART_BYTES_MAX, payloadBytesMax - HEADER_BYTES)
+    for (let at = 0; at < bytes.length; at += size) {
       const header = Buffer.alloc(HEADER_BYTES)
       header[0] = PARCEL
       header.writeUInt32LE(at, 1)
       header.writeUInt32LE(bytes.length, 5)
-      yield Buffer.concat([header, bytes.subarray(at, at + PART_BYTES_MAX)])
+      yield Buffer.concat([header, bytes.subarray(at, at + size)])
     }
   }
 }

@@ -43,7 +43,8 @@ export class PeerLine {
   tell(bytes: Uint8Array, to: ReplicaId | undefined): void {
     const { group, partition, replica } = this.#place
     const subject = peerSubject(group, partition, replica, to)
-    for (const part of this.#parcels.pack(bytes)) this.#connection.publish(subject, part)
+    const bytesMax = Math.min(PART_BYTES_MAX, this.#connection.payloadBytesMax)
+    for (const part of this.#parcels.pack(bytes, bytesMax)) this.#connection.publish(subject, part)
   }
 
   close(): void {

@@ -1,4 +1,4 @@
-import { invariant, type ReplicaId, type Roster, type Verifier } from "@lockstep/core"
+import { invariant, type ReplicaId, type Roster, splitVote, type Verifier } from "@lockstep/core"
 import { type Connection, logIdentityOf, signerOf, verifierOf } from "@lockstep/nats"
 import type {
   HaltReport,
@@ -211,7 +211,9 @@ export class ReplicaHost {
     const { group, partition, replica } = this.#place
     switch (output._tag) {
       case "Send":
-        return this.#connection.offer(voteSubject(group, replica, output.to), output.bytes)
+        for (const part of splitVote(output.bytes, this.#connection.payloadBytesMax))
+          this.#connection.offer(voteSubject(group, replica, output.to), part)
+        return
       case "Tell":
         return this.#peers.tell(output.bytes, output.to)
       case "Continue":

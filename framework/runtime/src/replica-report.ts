@@ -1,3 +1,4 @@
+import { define } from "@lockstep/actor"
 import { statfsSync } from "node:fs"
 import type { Build } from "@lockstep/core"
 import type { Connection, GroupDescriptor } from "@lockstep/nats"
@@ -6,6 +7,8 @@ import type { HostStatus } from "./former-names.ts"
 import type { HostOptions } from "./host-options.ts"
 import { hostable } from "./hosting.ts"
 import type { LogStatus } from "./log-watch.ts"
+import { Parcels } from "./parcels.ts"
+import { type ClassShape, shapeOf } from "./class-shape.ts"
 import { Rate } from "./telemetry/rate.ts"
 
 /** What a replica says of itself, on `/status` and to a survey. */
@@ -29,6 +32,8 @@ export interface ReplicaReport {
   readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | undefined
   readonly drainMs: number
   readonly partitions: ReadonlyArray<PartitionReport>
+  /** The fields of its classes. Replicas of earlier releases do not report them. */
+  readonly shapes?: ReadonlyArray<ClassShape>
 }
 
 /** What it says of one partition. */
@@ -57,6 +62,7 @@ export function reportSubject(group: string, replica: string): string {
 
 const ANSWERS_PER_SECOND = 100
 const WORD_BYTES_MAX = 64
+const REPORT_BYTES_MAX = 4 * 1024 * 1024
 
 /** As long as it is connected. */
 export function answerSurveys(connection: Connection, host: Reporter): void {
@@ -65,9 +71,21 @@ export function answerSurveys(connection: Connection, host: Reporter): void {
   connection.subscribe(surveySubject(group), (_, word) => {
     if (word.length > WORD_BYTES_MAX || !rate.take()) return
     const answer = Buffer.from(JSON.stringify({ survey: Buffer.from(word).toString(), ...host.report() }))
-    // what is longer would throw
-    if (answer.length <= (connection.nats.info?.max_payload ?? 0) && !connection.nats.isDraining())
-      connection.offer(reportSubject(group, host.replica), answer)
+    for (const part of new Parcels().pack(answer, connection.payloadBytesMax))
+      connection.offer(reportSubject(group, host.replica), part)
+  })
+}
+
+/** Subscribes to the group's reports, and reassembles long ones. Returns the function that unsubscribes. */
+export function subscribeToReports(
+  connection: Connection,
+  group: string,
+  onReport: (subject: string, bytes: Uint8Array) => void,
+): () => void {
+  const parcels = new Parcels(REPORT_BYTES_MAX)
+  return connection.subscribe(reportSubject(group, "*"), (subject, part) => {
+    const bytes = parcels.unpack(subject, part)
+    if (bytes !== undefined) onReport(subject, bytes)
   })
 }
 
@@ -79,6 +97,7 @@ export function reportOf(host: Reporter, { actors, dataDir, drainMs }: HostOptio
     replica: host.replica,
     group: host.group.group,
     build: host.build.digest.slice(0, 8),
+    shapes: actors.map(define).map(shapeOf),
     engine: host.build.parts.get("Node"),
     mode: { kind, decides: traits.decides, quorum, usesLog: uses.includes("log") },
     live: host.live,

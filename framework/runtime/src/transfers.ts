@@ -2,8 +2,12 @@ import { type GroupName, Malformed, type Partition, ReplicaId } from "@lockstep/
 import type { Connection } from "@lockstep/nats"
 import type { TransferAnswer, TransferRequest } from "@lockstep/replication"
 import type { Keeper } from "./keeper.ts"
+import { Parcels } from "./parcels.ts"
 import { transferrer, transferSubject } from "./subjects.ts"
 import { decodeTransfer, encodeTransfer, type TransferMessage } from "./transfer.ts"
+
+/** Bounds a reassembled message, because a peer may be faulty. The largest is a manifest. */
+const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 
 /** Peers that fetch a replica's checkpoint, and those that it asks for theirs. (A replica's own shard is one of those that it asks for.) */
 export class Transfers {
@@ -11,6 +15,7 @@ export class Transfers {
   readonly #of: { readonly group: GroupName; readonly partition: Partition; readonly replica: ReplicaId }
   readonly #keeper: Keeper | undefined
   readonly #onAnswer: (from: ReplicaId, answer: TransferAnswer) => void
+  readonly #parcels = new Parcels(MESSAGE_BYTES_MAX)
   readonly #stop: () => void
 
   constructor(
@@ -35,7 +40,9 @@ export class Transfers {
     this.#stop()
   }
 
-  #receive(from: string, bytes: Uint8Array): void {
+  #receive(from: string, part: Uint8Array): void {
+    const bytes = this.#parcels.unpack(from, part)
+    if (bytes === undefined) return
     try {
       const other = ReplicaId(from)
       const message = decodeTransfer(bytes)
@@ -51,6 +58,9 @@ export class Transfers {
 
   #tell(to: ReplicaId, message: TransferMessage): void {
     const { group, partition, replica } = this.#of
-    this.#connection.publish(transferSubject(group, partition, to, replica), encodeTransfer(message))
+    const subject = transferSubject(group, partition, to, replica)
+    // Earlier releases do not reassemble on this subject, so only what the server would refuse is split.
+    for (const part of this.#parcels.pack(encodeTransfer(message), this.#connection.payloadBytesMax))
+      this.#connection.publish(subject, part)
   }
 }

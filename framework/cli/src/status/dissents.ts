@@ -62,7 +62,7 @@ export class Dissents {
   }
 
   #hear(subject: string, message: Uint8Array): void {
-    const { replica, bytes, statement: text } = decodeVote(message)
+    const { replica, bytes, parts, statement: text } = decodeVote(message)
     const statement = decodeStatement(text)
     const { group, partition, seq, client, session, number, outcomes } = statement
     const [, ofGroup, sender] = subject.split(".")
@@ -70,7 +70,10 @@ export class Dissents {
     const key = `${partition} ${seq} ${client} ${session} ${number}`
     const ballot: Ballot = this.#ballots.get(key) ?? { statement, heardMs: Date.now(), votes: new Map() }
     if (ballot.votes.has(replica) || ballot.votes.size >= VOTERS_MAX) return
-    ballot.votes.set(replica, { outcomes, bytes: Buffer.from(bytes.length > BYTES_MAX ? [] : bytes) })
+    ballot.votes.set(replica, {
+      outcomes,
+      bytes: Buffer.from(parts > 1 || bytes.length > BYTES_MAX ? [] : bytes),
+    })
     trim(this.#ballots.set(key, ballot), BALLOTS_MAX)
     if (outcomes !== ballot.statement.outcomes) trim(this.#divided.set(key, ballot), DISSENTS_MAX)
   }

@@ -57,7 +57,7 @@ export class Sent<Call extends Submission> extends Batch<Call> {
 /** The outcomes, once all their parts are here. */
 export function outcomesOf(attempt: Attempt, { part, parts, bytes }: Vote): Buffer | undefined {
   if (parts <= 1) return Buffer.from(bytes)
-  attempt.parts ??= new Parts(parts)
+  if (attempt.parts?.count !== parts) attempt.parts = new Parts(parts)
   attempt.parts.add(part, Buffer.from(bytes))
   return attempt.parts.whole()
 }

@@ -44,7 +44,8 @@ export class Sent<Call> extends Batch<Call> {
   /** The outcomes, once all their parts are here. */
   wholeOf({ statement, part, parts, bytes }: Vote): Buffer | undefined {
     if (parts <= 1) return Buffer.from(bytes)
-    if (this.#answer?.statement !== statement) this.#answer = { statement, parts: new Parts(parts) }
+    if (this.#answer?.statement !== statement || this.#answer.parts.count !== parts)
+      this.#answer = { statement, parts: new Parts(parts) }
     this.#answer.parts.add(part, Buffer.from(bytes))
     return this.#answer.parts.whole()
   }

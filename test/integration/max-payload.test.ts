@@ -1,0 +1,42 @@
+import { openAsker, openConnection } from "@lockstep/nats"
+import { type Server, startServer } from "lockstep/develop"
+import { afterAll, beforeAll, expect, it, vi } from "vitest"
+import { HostGroup } from "../groups/hosts.ts"
+import { walletIn } from "../conformance/wallet.ts"
+import { stateMachine } from "lockstep"
+import { subscribeToReports, surveySubject } from "../../framework/runtime/src/replica-report.ts"
+
+const PAYLOAD_BYTES = 8192
+
+let server: Server
+beforeAll(async () => {
+  server = await startServer({ config: `max_payload: ${PAYLOAD_BYTES}` })
+})
+afterAll(() => server.stop())
+
+it("drops a message that exceeds max_payload, reports it once, and sends the next", async () => {
+  const [reported, received]: [Array<string>, Array<number>] = [[], []]
+  const options = { servers: server.url, name: "test" }
+  await using connection = await openConnection(options, (detail) => reported.push(detail))
+  connection.subscribe("topic", (_, bytes) => received.push(bytes.length))
+  connection.publish("topic", Buffer.alloc(PAYLOAD_BYTES + 1))
+  openAsker(connection, () => undefined).ask("topic", Buffer.alloc(PAYLOAD_BYTES + 1), 1)
+  connection.publish("topic", Buffer.alloc(PAYLOAD_BYTES))
+  await vi.waitFor(() => expect(received).toEqual([PAYLOAD_BYTES]))
+  expect(reported).toEqual([expect.stringMatching(/8193 bytes on topic was dropped.*max_payload/)])
+})
+
+it("delivers a status report that exceeds max_payload", async () => {
+  await using group = await HostGroup.start([walletIn(stateMachine({ faults: 0, faultModel: "crash" }))], {
+    server,
+    disks: false,
+    create: { partitions: 36, log: { maxBytes: 2 ** 24, maxEntryBytes: PAYLOAD_BYTES } },
+  })
+  await using connection = await openConnection({ servers: group.server.url, name: "test" })
+  const report = await new Promise<string>((resolve) => {
+    subscribeToReports(connection, "main", (_, bytes) => resolve(Buffer.from(bytes).toString()))
+    connection.publish(surveySubject("main"), Buffer.from("word"))
+  })
+  expect(report.length).toBeGreaterThan(PAYLOAD_BYTES)
+  expect(JSON.parse(report)).toMatchObject({ survey: "word", replica: "r0" })
+})
