@@ -10,6 +10,8 @@ export interface ConvergingState {
   wake(definition: ActorDefinition, row: Uint8Array | object | undefined, writer?: string): object
   /** What was done to it since it woke, in canonical bytes; undefined: nothing. Or why that cannot be told. */
   changesOf(actor: object): Uint8Array | Unsupported | undefined
+  /** Sets a savepoint. The returned function undoes later changes, and returns a row for `wake` to go on with. */
+  savepoint(actor: object): (() => object) | Unsupported
   /** Throws DefinitionError for a class with fields that cannot be kept in this way. */
   checkFields(definition: ActorDefinition): void
   /** What stored actors rely on in a field with this initial value. A later build must describe it alike. */

@@ -4,7 +4,7 @@ import { encodeChanges } from "./change.ts"
 import { type Converging, isConverging, SITE } from "./converging.ts"
 import { textOf, valueOf } from "./text.ts"
 import { Document } from "./document.ts"
-import { type Draft, draftOf, Site } from "./draft.ts"
+import { type Draft, draftOf, savepointOf, Site } from "./draft.ts"
 import { checkStoredFields, checkStoredType, type FieldType, typeName, typeOf } from "./field-type.ts"
 import { checkConvergingFields, checkLastWrittenFields } from "./fields.ts"
 import { Kind } from "./kind.ts"
@@ -36,6 +36,7 @@ export const convergingFields: ConvergingState = {
     return begin(actor, { draft, settle: () => refuseOthers(actor, fields) })
   },
   changesOf,
+  savepoint,
 }
 
 /** Actors with plain fields, of each of which the latest assignment counts. */
@@ -52,6 +53,7 @@ export const lastWrittenFields: ConvergingState = {
     return begin(actor, { draft, settle: () => settleFields(actor, draft, fields) })
   },
   changesOf,
+  savepoint,
 }
 
 type Fields = Record<string, unknown>
@@ -82,21 +84,32 @@ function begin(actor: object, work: Work): object {
 }
 
 function draftOfRow(row: Uint8Array | object | undefined, writer?: string): Draft {
+  if (row !== undefined && "changes" in row) return row as Draft // of a savepoint
   const document = row instanceof Uint8Array ? Document.decode(row) : (row as Document | undefined) // what replicas decode
   return draftOf(document?.fields, writer)
 }
 
 function changesOf(actor: object): Uint8Array | Unsupported | undefined {
-  const known = Reflect.get(actor, WORK) as Work | undefined // see `begin`
-  if (known === undefined) return undefined
+  if (!(WORK in actor)) return undefined
+  const draft = settled(actor)
+  if (draft instanceof Unsupported) return draft
+  return draft.changes.size === 0 ? undefined : encodeChanges(draft.changes)
+}
+
+function savepoint(actor: object): (() => Draft) | Unsupported {
+  const draft = settled(actor)
+  return draft instanceof Unsupported ? draft : savepointOf(draft)
+}
+
+function settled(actor: object): Draft | Unsupported {
+  const { draft, settle } = Reflect.get(actor, WORK) as Work // see `begin`
   try {
-    known.settle()
+    settle()
+    return draft
   } catch (cause) {
     if (cause instanceof Unsupported) return cause
     throw cause
   }
-  const { changes } = known.draft
-  return changes.size === 0 ? undefined : encodeChanges(changes)
 }
 
 /** A value that took the place of a converging one would be on this replica only. */
