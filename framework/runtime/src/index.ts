@@ -13,7 +13,13 @@ export type { HostOptions } from "./host-options.ts"
 export { type Attempt, inMemory, type InMemoryOptions } from "./in-memory.ts"
 export * from "./membership.ts"
 export { MoveRefused, MoveUnfinished } from "./move.ts"
-export { type PartitionReport, type ReplicaReport, reportSubject, surveySubject } from "./replica-report.ts"
+export {
+  type PartitionReport,
+  type ReplicaReport,
+  reportSubject,
+  subscribeToReports,
+  surveySubject,
+} from "./replica-report.ts"
 export * from "./truncate.ts"
 export * from "./schema.ts"
 export { NotConverged } from "./session.ts"

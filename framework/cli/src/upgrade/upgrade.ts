@@ -9,6 +9,7 @@ import { print, tell } from "../verb.ts"
 import { checkAccepted, type GateOptions, passGate } from "./gate.ts"
 import { checkTemplate } from "./restart.ts"
 import { outdated, roll } from "./rollout.ts"
+import { checkClassChanges } from "./shapes.ts"
 
 interface UpgradeOptions extends GateOptions {
   readonly manifest: string
@@ -30,6 +31,7 @@ export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
   const { names } = deployment
   const survey = await deployment.survey()
   checkRollable(deployment, survey)
+  await checkClassChanges(deployment, survey, options.old)
   const executing = executingBuilds(survey)
   const engine = survey.replicas.find((one) => one.engine !== candidate.build.parts.get("Node"))?.engine
   if (engine !== undefined)

@@ -1,0 +1,36 @@
+import { resolve } from "node:path"
+import { define, WrongBuild } from "@lockstep/actor"
+import { areShapes, checkShapes, shapeOf } from "@lockstep/runtime"
+import type { Deployment } from "../apply/deployment.ts"
+import { Failure } from "../failure.ts"
+import { loadClasses } from "../manifest/classes.ts"
+import type { Survey } from "../status/survey.ts"
+import { tell } from "../verb.ts"
+
+/**
+ * Throws a Failure if the new classes would misread the actors of the running ones. The module `old` stands
+ * in for replicas of earlier releases, which do not report their classes.
+ */
+export async function checkClassChanges(
+  { manifest, classes }: Deployment,
+  survey: Survey,
+  old: string | undefined,
+): Promise<void> {
+  const running = survey.replicas.map(({ shapes }) => shapes).filter(areShapes)
+  if (running.length === 0 && old !== undefined) {
+    const { actors } = await loadClasses({ ...manifest, actors: resolve(old), placeOf: () => "--old" })
+    running.push(actors.map(define).map(shapeOf))
+  }
+  if (running.length === 0)
+    tell("No replica reports the fields of its classes. To compare them, name the running code with --old.")
+  try {
+    for (const shapes of running) checkShapes(classes.actors.map(define), shapes)
+  } catch (cause) {
+    if (!(cause instanceof WrongBuild)) throw cause
+    throw new Failure(
+      "refused",
+      `this build cannot take over the group's actors: ${cause.message}`,
+      "correct it, and run the same command again",
+    )
+  }
+}
