@@ -8,7 +8,7 @@ import {
   streamInfo,
   streamName,
 } from "@lockstep/nats"
-import { type ReplicaReport, reportSubject, surveySubject } from "@lockstep/runtime"
+import { type ReplicaReport, reportSubject, subscribeToReports, surveySubject } from "@lockstep/runtime"
 import * as z from "zod"
 
 export interface SurveyOptions extends Omit<ConnectionOptions, "name"> {
@@ -85,7 +85,7 @@ export async function askReplicas(
   const [word, askedMs, silent] = [randomUUID(), Date.now(), new Set(names)]
   const heard = new Map<string, Surveyed>()
   const { promise, resolve } = Promise.withResolvers<void>()
-  const unsubscribe = connection.subscribe(reportSubject(group, "*"), (subject, bytes) => {
+  const unsubscribe = subscribeToReports(connection, group, (subject, bytes) => {
     const report = reportIn(bytes, word)
     if (report === undefined || subject !== reportSubject(group, report.replica)) return
     const clockAheadMs = Math.max(0, report.clockMs - Date.now()) + Math.min(0, report.clockMs - askedMs)
