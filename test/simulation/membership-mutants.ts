@@ -11,6 +11,24 @@ const CERTIFICATES = "replication/src/state-machine/certificates.ts"
 /** Deliberate bugs of membership: who votes, and whose votes count. */
 export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   {
+    name: "caller-quorum-trusted",
+    bug: "a client decides by the quorum in its own copy of the class",
+    file: "replication/src/state-machine/client.ts",
+    find: "Math.max(this.#neededMin, ...stated)",
+    replace: "this.#neededMin",
+    seed: 0,
+    seedsMax: 500,
+  },
+  {
+    name: "one-contract-believed",
+    bug: "one replica that states a smaller quorum lowers a client's",
+    file: "replication/src/stated-contracts.ts",
+    find: "smaller >= Math.min(votes, majorityOf(voters))",
+    replace: "smaller >= 1",
+    seed: 0,
+    seedsMax: 500,
+  },
+  {
     name: "epoch-not-bound",
     bug: "a client counts votes of whatever epoch",
     file: INBOX,

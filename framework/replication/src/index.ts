@@ -1,4 +1,6 @@
 export { OrphanedReplica } from "./orphaned-replica.ts"
+export * from "./contract.ts"
+export { StatedContracts } from "./stated-contracts.ts"
 export * from "./limits.ts"
 export * from "./mode.ts"
 export type { Decision, Dissent, LateVote } from "./decision.ts"

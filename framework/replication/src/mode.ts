@@ -23,6 +23,7 @@ import type { HaltReport } from "./halt.ts"
 import type { JournalInput, JournalOutput } from "./journal.ts"
 import type { ClientLimits } from "./limits.ts"
 import type { LogInput, LogOutput } from "./log.ts"
+import type { StatedContracts } from "./stated-contracts.ts"
 import type { Probation, ReplicaStatus } from "./status.ts"
 import type { QuorumObserver, QuorumStatus } from "./quorum.ts"
 import type { ShipmentObserver } from "./shipment.ts"
@@ -221,6 +222,8 @@ export interface ClientOptions extends Membership {
   readonly limits: ClientLimits
   /** What the caller was told before, as another client's `session` says: it is not to see less. Throws Malformed where it is none. */
   readonly session?: Uint8Array
+  /** What the replicas state of their classes; the shell updates it between steps. Default: the mode is trusted. */
+  readonly contracts?: Pick<StatedContracts, "revision" | "votesFor" | "modesOf">
 }
 
 /** Turns commands into decisions, for one client in one partition. `Call` is the shell's own mark of a call. */

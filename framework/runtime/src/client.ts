@@ -9,13 +9,16 @@ import {
   type ReadsOf,
   type ReplicationMode,
 } from "@lockstep/replication"
+import type { AgreedMode } from "./contract-watch.ts"
 import {
   checkConverged,
+  checkHostedReads,
   checkReadQuorum,
   checkReads,
   checkTogether,
   defaultReads,
   hostable,
+  modeNotHosted,
 } from "./hosting.ts"
 import { retry } from "./retry.ts"
 import type { Request } from "./waiting.ts"
@@ -79,6 +82,8 @@ interface Caller {
     target: { readonly type: string; readonly key: string },
     mode: ReplicationMode,
   ) => (...request: Request) => Promise<unknown>
+  /** The mode that the replicas state, for a caller with this one. */
+  readonly agreedMode?: (own: ReplicationMode) => AgreedMode
   readonly counts: () => ClientCounts
   readonly session: () => string
   readonly converged: (deadlineMs: number) => Promise<void>
@@ -88,7 +93,7 @@ interface Caller {
 /** The client of a group, wherever that is. `first`: a class that the group hosts, where one is known. */
 export function clientWith(caller: Caller, first?: ActorClass): Client {
   const { group, callTo, counts, close } = caller
-  let hosted = first
+  let latest = first
   let isClosed = false
   const end = (): Promise<void> => {
     isClosed = true
@@ -103,8 +108,13 @@ export function clientWith(caller: Caller, first?: ActorClass): Client {
     ): ActorClient<Instance> {
       const definition = define(actorClass)
       const mode = hostable(actorClass, group)
-      checkTogether(actorClass, (hosted ??= actorClass))
+      if (first !== undefined) checkTogether(actorClass, first)
+      const agreed = caller.agreedMode?.(mode)
+      if (agreed !== undefined && agreed.kind !== mode.kind)
+        throw modeNotHosted(definition, { group: group.group, kind: agreed.kind })
+      latest = actorClass
       if (reads !== undefined) checkReads(reads, actorClass, mode)
+      if (reads !== undefined && agreed !== undefined) checkHostedReads(reads, actorClass, agreed.reads)
       if (r !== undefined) checkReadQuorum(r, reads, actorClass, mode)
       const call = callTo({ type: definition.type, key }, mode)
       // where one replica executes, queries go another way than commands
@@ -128,7 +138,7 @@ export function clientWith(caller: Caller, first?: ActorClass): Client {
       return caller.session()
     },
     async converged({ deadlineMs = CLIENT_LIMITS.deadlineMs } = {}) {
-      if (hosted !== undefined) checkConverged(hosted, group)
+      if (latest !== undefined) checkConverged(latest, group)
       return caller.converged(deadlineMs)
     },
     get counts() {

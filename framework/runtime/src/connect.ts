@@ -17,6 +17,7 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import { type Client, clientWith } from "./client.ts"
+import { ContractWatch } from "./contract-watch.ts"
 import { totalOf } from "./counts.ts"
 import { findGroup } from "./find-group.ts"
 import { PartitionClient } from "./partition-client.ts"
@@ -63,8 +64,15 @@ export async function connect(options: ConnectOptions): Promise<Client> {
     const bounds = boundsOf(limits)
     bounds.batchBytesMax = Math.min(bounds.batchBytesMax, group.entryBytesMax - ENTRY_OVERHEAD_BYTES)
     const callers = new PartitionClients(connection, group, { ...options, limits: bounds })
+    await callers.contracts.start()
     return clientWith({
       group,
+      agreedMode: (own) => {
+        const agreed = callers.contracts.agreedMode(own)
+        // a refused caller makes no calls that would refresh the contracts
+        if (agreed?.kind !== own.kind) callers.contracts.refresh(performance.now())
+        return agreed
+      },
       callTo: (target, mode) => {
         let caller: PartitionClient | undefined
         return (...request) =>
@@ -88,6 +96,7 @@ type Bounded = ConnectOptions & { readonly limits: ClientLimits }
 
 /** One for each partition that is called, and each mode: made when it is needed first. */
 class PartitionClients {
+  readonly contracts: ContractWatch
   readonly #connection: Connection
   readonly #group: GroupDescriptor
   readonly #options: Bounded
@@ -103,6 +112,9 @@ class PartitionClients {
     this.#client = `${caller === undefined ? "c" : `${caller}--`}${randomBytes(12).toString("hex")}`
     this.#options = options
     this.#before = decodeSession(options.session ?? "", group)
+    this.contracts = new ContractWatch(connection, group, ClientId(`${this.#client}-c`), () => {
+      for (const partitionClient of this.#all.values()) partitionClient.checkMode()
+    })
   }
 
   /** Of partitions that are not called here, it is what it was. */
@@ -133,6 +145,7 @@ class PartitionClients {
     const made = new PartitionClient({
       mode,
       connection: this.#connection,
+      contracts: this.contracts,
       signer: signerOf(this.#connection.key, logIdentityOf(this.#group, partition)),
       onDissent,
       baggage,
@@ -144,6 +157,7 @@ class PartitionClients {
         logId: logIds[partition] ?? "",
         client: ClientId(`${this.#client}-${this.#all.size}`),
         limits,
+        contracts: this.contracts.stated,
         ...(session && { session }),
       },
     })
@@ -152,6 +166,7 @@ class PartitionClients {
   }
 
   close(): void {
+    this.contracts.close()
     for (const partitionClient of this.#all.values()) partitionClient.close()
   }
 }

@@ -1,4 +1,4 @@
-import { defineAll } from "@lockstep/actor"
+import { define, defineAll } from "@lockstep/actor"
 import { type Build, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
   checkKey,
@@ -11,7 +11,8 @@ import {
   type LogSettings,
   openConnection,
 } from "@lockstep/nats"
-import { CLIENT_LIMITS } from "@lockstep/replication"
+import { CLIENT_LIMITS, contractOf } from "@lockstep/replication"
+import { stateContract } from "./contract-watch.ts"
 import { CHECKPOINT_EVERY_BATCHES, replicaIds } from "./create.ts"
 import type { HostEvent } from "./events.ts"
 import { type HostStatus, hostStatus } from "./former-names.ts"
@@ -108,12 +109,13 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     )
     checkKey(connection.key, group, `replica-${replica}`)
     if (options.standby !== true) checkKnown(group, replica)
-    for (const actorClass of options.actors) hostable(actorClass, group)
+    const contract = contractOf(options.actors.map((one) => [define(one), hostable(one, group)]))
     const environment = options.environment ?? currentEnvironment()
     const determinism = options.determinism ?? (environment === "production" ? "guarded" : "checked")
     const { describeBuild } = await import("./build/build.ts") // it takes time that callers need not
     const build = describeBuild(definitions, { determinism, name: options.build })
     const all = { connection, group, replica, definitions, options, determinism, build, environment, ahead }
+    stateContract(connection, { group: group.group, replica }, contract)
     for (let index = 0; index < group.partitions; index++)
       hosted.push(hostPartition({ ...all, partition: Partition(index) }, () => watch?.logs[index]))
     for (const detail of warningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })

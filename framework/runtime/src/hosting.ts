@@ -1,4 +1,4 @@
-import { type ActorClass, define, DefinitionError } from "@lockstep/actor"
+import { type ActorClass, type ActorDefinition, define, DefinitionError } from "@lockstep/actor"
 import type { Mode } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import type { Caution, Reads, ReplicationMode } from "@lockstep/replication"
@@ -52,6 +52,18 @@ export function checkTogether(actorClass: ActorClass, first: ActorClass): void {
   })
 }
 
+/** The error for a caller's class whose kind of mode is not the group's. */
+export function modeNotHosted(
+  { type, mode }: ActorDefinition,
+  hosted: { readonly group: string; readonly kind: string },
+): DefinitionError {
+  return new DefinitionError({
+    actorClass: type,
+    problem: `its mode is ${mode.kind}, and the group ${hosted.group} hosts only ${hosted.kind} classes. Nothing was executed`,
+    remedy: "Use the group's version of the class, or connect to the group that hosts this one",
+  })
+}
+
 /** What the modes of these classes warn of: each thing once, with the classes that it is about. */
 export function warningsOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): ReadonlyArray<string> {
   return [...Map.groupBy(actors, (actorClass) => hostable(actorClass, group).warning)].flatMap(
@@ -76,6 +88,15 @@ export function checkReads(
   throw new TypeError(
     `reads of ${name} cannot be ${consistency}: its mode is ${kind}, in which they are ${traits.reads.join(" or ")}.${why} Leave out \`reads\``,
   )
+}
+
+/** Whether the group offers the reads that the caller's copy of the class does. Throws TypeError. */
+export function checkHostedReads(reads: Reads, { name }: ActorClass, hosted: ReadonlyArray<string>): void {
+  const consistency = typeof reads === "object" ? "bounded" : reads
+  if (!hosted.includes(consistency))
+    throw new TypeError(
+      `reads of ${name} cannot be ${consistency}: in the group's mode they are ${hosted.join(" or ")}. Use the group's version of the class`,
+    )
 }
 
 /** Whether calls of a class can be told how many replicas to read. Throws TypeError, and RangeError for a number that cannot be met. */

@@ -19,6 +19,8 @@ import type {
   ReplicationMode,
 } from "@lockstep/replication"
 import { ROOT_CONTEXT } from "@opentelemetry/api"
+import type { ContractWatch } from "./contract-watch.ts"
+import { modeNotHosted } from "./hosting.ts"
 import { tell } from "./listener.ts"
 import { remember } from "./retry.ts"
 import { askSubject, noticeSubject, voter, votesSubject } from "./subjects.ts"
@@ -40,6 +42,10 @@ export class PartitionClient {
   readonly #protocol
   readonly #options: ClientOptions
   readonly #connection: Connection
+  readonly #mode: ReplicationMode
+  readonly #contracts: ContractWatch
+  /** The group's kind of mode, while it is known to differ from this client's. */
+  #otherKind: string | undefined
   /** In a signed group. */
   readonly #signer: Signer | undefined
   readonly #onDissent: (dissent: Dissent) => void
@@ -65,6 +71,7 @@ export class PartitionClient {
     readonly mode: ReplicationMode
     readonly options: ClientOptions
     readonly connection: Connection
+    readonly contracts: ContractWatch
     readonly signer: Signer | undefined
     readonly onDissent: (dissent: Dissent) => void
     readonly baggage: ReadonlyArray<string>
@@ -92,6 +99,8 @@ export class PartitionClient {
       margin: () => this.#protocol.margin?.(performance.now()),
     })
     this.#connection = partitionClient.connection
+    this.#mode = partitionClient.mode
+    this.#contracts = partitionClient.contracts
     this.#signer = partitionClient.signer
     this.#onDissent = partitionClient.onDissent
     this.#protocol = partitionClient.mode.client<Waiting>(partitionClient.options)
@@ -101,6 +110,7 @@ export class PartitionClient {
       () => this.#asker?.close(),
       partitionClient.connection.subscribe(votesSubject(group, client), (subject, bytes) => {
         const from = voter(subject)
+        this.#contracts.received(from)
         if (isTold(bytes)) return this.#calls.told(from, bytes)
         const { server } = this.#connection
         return this.#step({ _tag: "Vote", from, bytes, server, nowMs: performance.now() })
@@ -109,6 +119,7 @@ export class PartitionClient {
         this.#step({ _tag: "Reconnected", nowMs: performance.now() }),
       ),
     ]
+    this.checkMode()
   }
 
   get client(): ClientId {
@@ -149,13 +160,21 @@ export class PartitionClient {
         this.#turn = { startMs: performance.now(), overlooked: undefined, isTraced }
         queueMicrotask(() => {
           this.#submit()
-          this.#step({ _tag: "Flush", nowMs: performance.now() })
+          this.#contracts.refresh(this.#nowMs)
+          this.#step({ _tag: this.#otherKind === undefined ? "Flush" : "Close", nowMs: performance.now() })
         })
       }
       const turn = this.#turn
       const made = { parent: turn.isTraced || isJoining() ? surroundings() : ROOT_CONTEXT, turn, place }
       this.#gathered.push(new Waiting(request, { resolve, reject }, made))
     })
+  }
+
+  /** Fails all calls while the group has another kind of mode: its replicas cannot read this client's requests. */
+  checkMode(): void {
+    const kind = this.#contracts.agreedMode(this.#mode)?.kind
+    this.#otherKind = kind === this.#mode.kind ? undefined : kind
+    if (this.#otherKind !== undefined) this.#step({ _tag: "Close", nowMs: performance.now() })
   }
 
   /** Hands what was gathered to the protocol. */
@@ -215,7 +234,8 @@ export class PartitionClient {
     if (this.#metrics !== undefined && waiting.sinceMs !== undefined)
       this.#metrics.failed(waiting.callee, error, this.#nowMs - waiting.sinceMs)
     remember(error, this, waiting.request)
-    waiting.reject(error)
+    const [{ group }, kind] = [this.#options, this.#otherKind]
+    waiting.reject(kind === undefined ? error : modeNotHosted(waiting.callee.definition, { group, kind }))
   }
 
   #step(input: ClientInput<Waiting>): void {
@@ -247,6 +267,7 @@ export class PartitionClient {
   #tick(): void {
     this.#timer = undefined
     this.#step({ _tag: "Tick", nowMs: performance.now(), heardMs: this.#connection.heardMs })
+    this.#contracts.refresh(this.#nowMs)
   }
 
   /** Looks whether others vote by now. Where that cannot be read, the protocol asks again. */
@@ -255,6 +276,7 @@ export class PartitionClient {
     this.#refreshing = true
     try {
       const roster = await readRoster(this.#connection, this.#options)
+      this.#contracts.follow(this.partition, roster)
       this.#step({ _tag: "Roster", roster, nowMs: performance.now() })
     } catch (cause) {
       if (!(cause instanceof LogUnavailable)) throw cause
@@ -270,6 +292,7 @@ export class PartitionClient {
         if (output.calls.length > 0) this.#metrics?.appending(output.token, this.#nowMs)
         return (this.#appender ??= this.#openAppender()).append(output.bytes, output.token)
       case "Ask": {
+        this.#contracts.sending(output.replica)
         const subject = askSubject(this.#options.group, this.#options.partition, output.replica)
         if (output.calls !== undefined) this.#calls.sent(output.calls, this.#nowMs)
         const bytes = this.#signer?.question(output.replica, output.bytes) ?? output.bytes

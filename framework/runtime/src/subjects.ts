@@ -31,6 +31,14 @@ export function askSubject(group: GroupName, partition: Partition, replica: Repl
   return `ask.${group}.${partition}.${replica}`
 }
 
+/**
+ * Clients' requests for a replica's contract. It has the shape of {@link askSubject}, so the permissions of
+ * every release allow it.
+ */
+export function contractSubject(group: GroupName, replica: ReplicaId): string {
+  return `ask.${group}.contract.${replica}`
+}
+
 /** Clients' question to any replica of a group: what the group is. It is answered where replicas vote. */
 export function groupSubject(group: GroupName): string {
   return `ask.${group}`

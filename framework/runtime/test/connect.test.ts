@@ -248,17 +248,16 @@ describe("classes of two modes", () => {
     caller.actor(Quick, "q") // of the same kind
     expect(() => caller.actor(Primary, "p")).toThrow(DefinitionError)
     expect(() => caller.actor(Primary, "p")).toThrow(
-      /^Primary: its mode is primary-backup, and that of Counter, a class of the same group, is state-machine\. Give the classes of a group one mode/,
+      /Primary: its mode is primary-backup, and the group main hosts only state-machine classes/,
     )
   })
 
   it("are not either where one replica executes, and acknowledges by two rules", async () => {
-    await using caller = await client()
-    caller.actor(Primary, "p")
-    expect(() => caller.actor(Synchronous, "s")).toThrow(
+    const options = { servers: group.servers, replica: "r0" }
+    await expect(host({ ...options, actors: [Primary, Synchronous] })).rejects.toThrow(
       /^Synchronous: its mode is primary-backup with .*replication synchronous.*, and that of Primary, .* is .*replication asynchronous/,
     )
-    expect(() => caller.actor(Hasty, "h")).toThrow(
+    await expect(host({ ...options, actors: [Primary, Hasty] })).rejects.toThrow(
       /^Hasty: .*leaseMs 500.*, and that of Primary, .*leaseMs 1000/,
     )
   })

@@ -2,19 +2,20 @@ import {
   ClientId,
   type LockstepError,
   type Outcome,
-  type ReplicaId,
+  ReplicaId,
   type Roster,
   type Slice,
 } from "@lockstep/core"
-import type {
-  ClientInput,
-  ClientLimits,
-  ClientOutput,
-  ClientProtocol,
-  Membership,
-  Reads,
-  ReplicationMode,
-  Submission,
+import {
+  type ClientInput,
+  type ClientLimits,
+  type ClientOutput,
+  type ClientProtocol,
+  type Membership,
+  type Reads,
+  type ReplicationMode,
+  StatedContracts,
+  type Submission,
 } from "@lockstep/replication"
 import type { SimulatedLog } from "./log.ts"
 import { traceOf } from "./naming.ts"
@@ -44,9 +45,17 @@ export type Settlement =
   /** The process that waited for it is gone. */
   | { readonly _tag: "Abandoned" }
 
+/** A client's own copy of the classes, if its mode differs from the group's. */
+export interface ClassCopy {
+  readonly mode: ReplicationMode
+  /** The contract that a replica states to this client. It arrives just before that replica's first vote. */
+  statedBy(replica: ReplicaId): Uint8Array
+}
+
 export interface SimulatedClientOptions {
   readonly name: string
   readonly mode: ReplicationMode
+  readonly copy?: ClassCopy | undefined
   readonly membership: Membership
   readonly limits: ClientLimits
   readonly schedule: Schedule
@@ -69,6 +78,7 @@ export class SimulatedClient {
   readonly #options: SimulatedClientOptions
   readonly #waiting = new Set<Waiting>()
   #protocol: ClientProtocol<Waiting>
+  #contracts: StatedContracts | undefined
   #id: ClientId
   #life = 0
   #flushing = false
@@ -117,6 +127,8 @@ export class SimulatedClient {
   }
 
   vote(from: string, bytes: Uint8Array): void {
+    const { copy } = this.#options
+    if (copy !== undefined) this.#contracts?.state(ReplicaId(from), copy.statedBy(ReplicaId(from)))
     this.#step({ _tag: "Vote", from, bytes, nowMs: this.#nowMs() })
   }
 
@@ -229,9 +241,12 @@ export class SimulatedClient {
   }
 
   #newProtocol(): ClientProtocol<Waiting> {
-    const { mode, membership, limits, random } = this.#options
+    const { mode, copy, membership, limits, random } = this.#options
     this.#clockRate = random.pick([0.8, 1, 1, 1.25])
     const roster = this.#options.copiedRoster()
-    return mode.client<Waiting>({ ...membership, roster, client: this.#id, limits })
+    const options = { ...membership, roster, client: this.#id, limits }
+    if (copy === undefined) return mode.client<Waiting>(options)
+    this.#contracts = new StatedContracts(mode.replicas)
+    return copy.mode.client<Waiting>({ ...options, contracts: this.#contracts })
   }
 }

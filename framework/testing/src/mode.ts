@@ -1,6 +1,7 @@
 import type { ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { CallerOptions } from "./caller.ts"
+import type { ClassCopy } from "./client.ts"
 import type { Fault } from "./faults.ts"
 import type { Judgement } from "./judgement.ts"
 import type { Random } from "./random.ts"
@@ -49,6 +50,8 @@ export interface ModeRun {
     client: number,
     caller: number,
   ): Pick<CallerOptions, "isHopeless" | "isLong" | "onlyReads" | "reads">
+  /** This client's copy of the classes. Default: the group's own. */
+  copyOf?(client: string): ClassCopy | undefined
   /** A client sends this to a replica. It may never arrive. */
   asks?(replica: ReplicaId, bytes: Uint8Array): void
   /** The faults of the scenario are on the schedule: now those that are no {@link Fault}. */

@@ -152,6 +152,7 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
     return new SimulatedClient({
       name,
       mode,
+      copy: this.part.copyOf?.(name),
       membership: this.#membership,
       limits: { ...CLIENT_LIMITS, deadlineMs, windowMax },
       schedule,

@@ -27,6 +27,7 @@ import { Question, Reply } from "./request.ts"
 import { Ring, type Route } from "./ring.ts"
 import type { Rules } from "./rules.ts"
 import { type Attempt, outcomesOf, Sent } from "./sent.ts"
+import { statedRules } from "./stated-rules.ts"
 
 /** While anything waits, all replicas are probed this often, milliseconds; and after so many bytes of answers, which they may forget then. */
 const PROBE_MS = 250
@@ -40,7 +41,11 @@ const STUCK_MS = 1500
 /** The caller's side: sends each batch to the first of its actors' owners that is there, and to the next once that cannot have applied it. */
 export class LeaderlessClient<Call extends Submission> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
-  readonly #rules: Rules
+  /** From the caller's copy of the class. */
+  readonly #ownRules: Rules
+  /** The group's, as of this revision of the contracts. */
+  #rules: Rules
+  #revision: number | undefined
   readonly #session: ClientSession<Call, Sent<Call>>
   readonly #presence = new Presence()
   readonly #answers = new Answers()
@@ -58,7 +63,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
 
   constructor(options: ClientOptions, rules: Rules) {
     this.#options = options
-    this.#rules = rules
+    this.#rules = this.#ownRules = rules
     this.#roster = options.roster
     this.#ring = new Ring(options.roster.voters, rules)
     const routeOf = ({ type, key, r }: Call): string => {
@@ -78,6 +83,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
 
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
     if (input._tag !== "Appended") this.#nowMs = input.nowMs
+    if (this.#revision !== this.#options.contracts?.revision) this.#followContracts()
     switch (input._tag) {
       case "Submit":
         for (const call of input.calls) this.#session.submit(call, input.nowMs, call.reads)
@@ -108,6 +114,20 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     }
     this.#dispatch()
     return this.#session.take()
+  }
+
+  #followContracts(): void {
+    const { contracts } = this.#options
+    const modes = contracts?.modesOf(this.#roster.voters) ?? []
+    this.#revision = contracts?.revision
+    if (modes.length === 0) return
+    this.#rules = statedRules(this.#ownRules, modes)
+    this.#ring = new Ring(this.#roster.voters, this.#rules)
+  }
+
+  /** A call's own `r` was checked against the caller's copy of the class only. */
+  #readQuorumOf({ r = this.#rules.r, reads }: Sent<Call>): number {
+    return Math.min(this.#rules.n, reads === "linearizable" ? Math.max(r, this.#rules.r) : r)
   }
 
   /** Sends what is due, and what waits, as far as the window allows. */
@@ -158,7 +178,8 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     if (attempt === undefined) return
     const { number, session, coordinator } = attempt
     const witnesses = attempt.isWaived ? [] : attempt.witnesses
-    const { payload: envelope, calls, r = this.#rules.r } = batch
+    const { payload: envelope, calls } = batch
+    const r = this.#readQuorumOf(batch)
     const copy = ++this.#numbers
     const writesBack = batch.reads === "linearizable"
     const question = { client, session, attempt: number, copy, r, writesBack, witnesses, envelope }
@@ -336,7 +357,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     const asked = batch === undefined ? this.#roster.voters : this.#routeOf(batch).owners
     const away = asked.filter((replica) => !this.#isPresent(replica))
     const missing = [...new Set([...away, ...(batch?.declined?.missing ?? [])])].toSorted()
-    const needed = batch?.kind === "query" ? (batch.r ?? this.#rules.r) : this.#rules.w
+    const needed = batch?.kind === "query" ? this.#readQuorumOf(batch) : this.#rules.w
     const detail = batch?.declined?.detail ?? "No quorum answered before the deadline."
     return new NoQuorum({
       needed,

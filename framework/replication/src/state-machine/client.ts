@@ -27,6 +27,12 @@ import { Verdicts } from "./verdicts.ts"
  */
 export class StateMachineClient<Call extends Submission> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
+  /** The quorum in the caller's copy of the class: the group's contract may raise it. */
+  readonly #neededMin: number
+  /** The classes called so far. They share batches, so the largest of their quorums applies. */
+  readonly #types = new Set<string>()
+  /** The revision of the contracts that `#quorum` was computed from. */
+  #revision: number | undefined
   #quorum: Quorum
   #epoch: number
   readonly #rosterNews = new RosterNews()
@@ -43,6 +49,7 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
 
   constructor(options: ClientOptions, needed: number) {
     this.#options = options
+    this.#neededMin = needed
     this.#quorum = { needed, replicas: options.roster.voters }
     this.#epoch = options.roster.epoch
     this.#inbox = new Inbox(options)
@@ -62,9 +69,11 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
   }
 
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
+    if (this.#revision !== this.#options.contracts?.revision && input._tag !== "Appended")
+      this.#followContracts(input.nowMs)
     switch (input._tag) {
       case "Submit":
-        for (const call of input.calls) this.#session.submit(call, input.nowMs)
+        for (const call of input.calls) this.#submit(call, input.nowMs)
         break
       case "Flush":
         this.#dispatch(input.nowMs)
@@ -105,6 +114,25 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
         break
     }
     return this.#session.take()
+  }
+
+  #submit(call: Call, nowMs: number): void {
+    if (!this.#types.has(call.type)) {
+      this.#types.add(call.type)
+      this.#followContracts(nowMs)
+    }
+    this.#session.submit(call, nowMs)
+  }
+
+  #followContracts(nowMs: number): void {
+    this.#revision = this.#options.contracts?.revision
+    const quorum = this.#quorumOf(this.#quorum.replicas)
+    if (quorum.needed !== this.#quorum.needed) this.#recount(quorum, nowMs)
+  }
+
+  #quorumOf(replicas: ReadonlyArray<ReplicaId>): Quorum {
+    const stated = [...this.#types].map((type) => this.#options.contracts?.votesFor(type, replicas) ?? 1)
+    return { needed: Math.max(this.#neededMin, ...stated), replicas }
   }
 
   /** Sends what waits, as far as the session and the window allow. */
@@ -187,16 +215,21 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
   #adopt(roster: Roster, nowMs: number): void {
     if (roster.epoch <= this.#epoch) return
     this.#epoch = roster.epoch
-    this.#quorum = { needed: this.#quorum.needed, replicas: roster.voters }
     this.#inbox.adopt(roster)
     this.#rosterNews.confirmed()
     this.#verdicts.adopt()
+    this.#recount(this.#quorumOf(roster.voters), nowMs)
+    this.#tick(nowMs)
+  }
+
+  /** Discards the votes on every undecided batch; the next tick requests them again. */
+  #recount(quorum: Quorum, nowMs: number): void {
+    this.#quorum = quorum
     for (const batches of [this.#session.inFlight.values(), this.#session.undecided.all])
       for (const pending of batches) pending.adopt(this.#quorum, nowMs)
     // nobody can be asked again for a session: another one is opened at once
     for (const pending of this.#session.inFlight.values())
       if (pending.kind === "opening") this.#session.forget(pending)
-    this.#tick(nowMs)
   }
 
   /** The callers have been told: of the decision, or that there is none, in which case a retry will find the vote. */

@@ -2,6 +2,7 @@ import type { ActorDefinition } from "@lockstep/actor"
 import { digest, invariant, type ReplicaId } from "@lockstep/core"
 import { answersTo, type ReplicaOutput, type ReplicaStatus } from "@lockstep/replication"
 import { Agreement } from "../agreement.ts"
+import type { ClassCopy } from "../client.ts"
 import type { Fault } from "../faults.ts"
 import type { Happen, ModeRun } from "../mode.ts"
 import { Random } from "../random.ts"
@@ -14,6 +15,7 @@ import { Repairs } from "./repairs.ts"
 import { rebuilt, simulatedBuild, SimulatedRollout } from "./rollout.ts"
 import { MEMORY_FLIP, type StateMachineScenario } from "./scenario.ts"
 import { Builds, SimulatedUpgrade } from "./upgrade.ts"
+import { weakCopyOf } from "./weak-copy.ts"
 
 /** Every replica executes the log: some lie, bits flip, and code changes on the way; the others must agree all the time. */
 export class StateMachineRun implements ModeRun {
@@ -93,6 +95,10 @@ export class StateMachineRun implements ModeRun {
         return liar?.distortAnswers(answers) ?? answers
       },
     }
+  }
+
+  copyOf(client: string): ClassCopy | undefined {
+    return weakCopyOf(client, this.world, [...this.builds.definitions[0].values()])
   }
 
   schedule(): void {

@@ -1,0 +1,98 @@
+import type { ActorDefinition } from "@lockstep/actor"
+import type { Mode } from "@lockstep/core"
+
+/** What a replica hosts. Plain data that travels as JSON, so a reader needs none of the classes' code. */
+export interface Contract {
+  /** Readers ignore unknown fields, so adding one needs no new number. */
+  readonly format: 1
+  /** Sorted by name. All have one kind of mode. */
+  readonly classes: ReadonlyArray<ClassContract>
+}
+
+export interface ClassContract {
+  readonly name: string
+  readonly version: number
+  readonly mode: ModeContract
+  readonly methods: ReadonlyArray<MethodContract>
+}
+
+export interface ModeContract {
+  readonly kind: string
+  /** In a state machine: how many equal votes decide a call. */
+  readonly quorum: number
+  /** The mode's options, such as `faults` and `faultModel`, or `n`, `r` and `w`. */
+  readonly rules: Readonly<Record<string, unknown>>
+  /** The read consistencies that queries may request. */
+  readonly reads: ReadonlyArray<string>
+}
+
+export interface MethodContract {
+  readonly name: string
+  readonly kind: "command" | "query"
+  readonly isAsynchronous: boolean
+}
+
+/** The contract of a replica that hosts these classes in these modes. */
+export function contractOf(
+  hosted: ReadonlyArray<readonly [ActorDefinition, Mode & Omit<ModeContract, "reads">]>,
+): Contract {
+  const classes = hosted.map(([{ type, version, members }, mode]): ClassContract => ({
+    name: type,
+    version,
+    mode: { kind: mode.kind, quorum: mode.quorum, rules: mode.rules, reads: mode.traits.reads },
+    methods: [...members.values()].map(({ name, kind, isAsynchronous }) => ({ name, kind, isAsynchronous })),
+  }))
+  return { format: 1, classes: classes.toSorted((a, b) => (a.name < b.name ? -1 : 1)) }
+}
+
+export function encodeContract(contract: Contract): Buffer {
+  return Buffer.from(JSON.stringify(contract))
+}
+
+/** Undefined for anything that is not a contract: a faulty replica may send any bytes. */
+export function decodeContract(bytes: Uint8Array): Contract | undefined {
+  try {
+    const parsed: unknown = JSON.parse(Buffer.from(bytes).toString())
+    return isContract(parsed) ? parsed : undefined
+  } catch (cause) {
+    if (cause instanceof SyntaxError) return undefined
+    throw cause
+  }
+}
+
+type Check = (value: unknown) => boolean
+
+const isString: Check = (value) => typeof value === "string"
+
+const isClass = objectOf({
+  name: isString,
+  version: Number.isSafeInteger,
+  mode: objectOf({
+    kind: isString,
+    quorum: Number.isSafeInteger,
+    rules: objectOf({}),
+    reads: arrayOf(isString),
+  }),
+  methods: arrayOf(
+    objectOf({
+      name: isString,
+      kind: (kind) => kind === "command" || kind === "query",
+      isAsynchronous: (flag) => typeof flag === "boolean",
+    }),
+  ),
+})
+
+function isContract(value: unknown): value is Contract {
+  return objectOf({ format: (format) => format === 1, classes: arrayOf(isClass) })(value)
+}
+
+function objectOf(fields: Readonly<Record<string, Check>>): Check {
+  return (value) =>
+    typeof value === "object" &&
+    value !== null &&
+    Object.entries(fields).every(([name, check]) => check(Reflect.get(value, name)))
+}
+
+function arrayOf(check: Check): Check {
+  return (value) => Array.isArray(value) && value.every(check)
+}
