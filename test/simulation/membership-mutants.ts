@@ -16,7 +16,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
     file: "replication/src/state-machine/client.ts",
     find: "Math.max(this.#neededMin, ...stated)",
     replace: "this.#neededMin",
-    seed: 0,
+    seed: 44,
     seedsMax: 500,
   },
   {
@@ -25,7 +25,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
     file: "replication/src/stated-contracts.ts",
     find: "smaller >= Math.min(votes, majorityOf(voters))",
     replace: "smaller >= 1",
-    seed: 0,
+    seed: 58,
     seedsMax: 500,
   },
   {

@@ -18,6 +18,7 @@ import {
   truncateLogs,
 } from "lockstep"
 import { assert, describe, expect, it } from "vitest"
+import { walletIn } from "../../../test/conformance/wallet.ts"
 import { REPLICAS, startClosed } from "./closed.ts"
 
 const MODES = {
@@ -91,6 +92,15 @@ async function lastBatch({ nats }: Connection): Promise<{ subject: string; bytes
 }
 
 describe("a signed group", () => {
+  it("states its contract to a caller", async () => {
+    await using group = await startSigned()
+    await using client = await connect(group.as("caller-office"))
+    await expect(async () => client.actor(walletIn(MODES.multiMaster), "a").deposit(1n)).rejects.toThrow(
+      "hosts only state-machine",
+    )
+    expect(await client.actor(group.Counter, "a").add()).toBe(1)
+  })
+
   it("executes no batch in another caller's name, and no replayed one", async () => {
     await using group = await startSigned()
     expect(await group.counter.add()).toBe(1)

@@ -269,9 +269,11 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
   #unsent(): LockstepError {
     if (this.#session.isOpen)
       return new Overloaded("Earlier commands waited for their answers until the call's deadline")
-    return (
-      this.#unconfirmed?.unopened() ?? new Overloaded("The log took no new entries until the call's deadline")
-    )
+    // an opening that was sent again for a new quorum outlasts the call
+    const opening =
+      this.#unconfirmed ??
+      this.#session.inFlight.values().find(({ kind, isOrdered }) => kind === "opening" && isOrdered)
+    return opening?.unopened() ?? new Overloaded("The log took no new entries until the call's deadline")
   }
 
   #expire(pending: Pending<Call>, nowMs: number): void {
