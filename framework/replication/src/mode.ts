@@ -124,6 +124,10 @@ export interface ReplicaOptions extends Membership {
   /** It begins with a checkpoint of the build before, and executes what follows instead of that one, as this entry states. */
   readonly takesOverAt?: number
   readonly determinism: Determinism
+  /** Whether client ids name their callers. Default: `"anonymous"`. All replicas use the same. */
+  readonly callers?: "anonymous" | "named" | "unrestricted"
+  /** The version of the execution rules until the log states a build. Default: the current one. */
+  readonly semantics?: number
   /** Bounds of the session table. A part of the replicated state: all replicas of a partition use the same. */
   readonly sessionLimits?: SessionLimits
   /** A checkpoint is taken each time that so many batches were executed. A part of the replicated state, too. */

@@ -31,6 +31,11 @@ export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
   /** Shown in the servers' connection lists. */
   readonly name?: string
   /**
+   * The name that `allow` and `context.callerName` see under `develop()` and `lockstep dev`. A signed group takes
+   * the name from the key instead.
+   */
+  readonly callerName?: string
+  /**
    * What a caller was told before, as the `session` of another client says: whatever answers now has seen that, too, also at another site. Default: nothing.
    */
   readonly session?: string
@@ -56,13 +61,19 @@ export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
 export async function connect(options: ConnectOptions): Promise<Client> {
   const { name = "lockstep-client", limits, baggage = [] } = options
   checkBaggage(baggage)
+  checkCallerName(options.callerName)
   const groupName = GroupName(options.group ?? "main")
   const connection = await openConnection({ ...options, name }, undefined, "messages")
   try {
     const group = await findGroup(connection, groupName)
     checkKey(connection.key, group, "caller")
     const bounds = boundsOf(limits)
-    bounds.batchBytesMax = Math.min(bounds.batchBytesMax, group.entryBytesMax - ENTRY_OVERHEAD_BYTES)
+    const batchBytesMax = Math.min(bounds.batchBytesMax, group.entryBytesMax - ENTRY_OVERHEAD_BYTES)
+    const fitToServer = (): void => {
+      bounds.batchBytesMax = Math.min(batchBytesMax, connection.payloadBytesMax - ENTRY_OVERHEAD_BYTES)
+    }
+    fitToServer()
+    connection.onReconnect(fitToServer)
     const callers = new PartitionClients(connection, group, { ...options, limits: bounds })
     await callers.contracts.start()
     return clientWith({
@@ -92,6 +103,13 @@ export async function connect(options: ConnectOptions): Promise<Client> {
   }
 }
 
+function checkCallerName(name: string | undefined): void {
+  if (name !== undefined && !/^[A-Za-z0-9_-]{1,32}$/.test(name))
+    throw new TypeError(
+      `callerName is ${JSON.stringify(name)}, and must be 1 to 32 letters, digits, "_" or "-"`,
+    )
+}
+
 type Bounded = ConnectOptions & { readonly limits: ClientLimits }
 
 /** One for each partition that is called, and each mode: made when it is needed first. */
@@ -108,7 +126,10 @@ class PartitionClients {
   constructor(connection: Connection, group: GroupDescriptor, options: Bounded) {
     this.#connection = connection
     this.#group = group
-    const caller = group.authority && connection.key?.issued?.holder.slice("caller-".length)
+    const caller =
+      group.authority === undefined
+        ? options.callerName
+        : connection.key?.issued?.holder.slice("caller-".length)
     this.#client = `${caller === undefined ? "c" : `${caller}--`}${randomBytes(12).toString("hex")}`
     this.#options = options
     this.#before = decodeSession(options.session ?? "", group)
@@ -155,7 +176,8 @@ class PartitionClients {
         partition,
         roster: rosters[partition] ?? genesisRoster(replicas),
         logId: logIds[partition] ?? "",
-        client: ClientId(`${this.#client}-${this.#all.size}`),
+        // the underscore tells replicas that this client reads outcome format 2: see readsFormat2
+        client: ClientId(`${this.#client}_${this.#all.size}`),
         limits,
         contracts: this.contracts.stated,
         ...(session && { session }),

@@ -27,6 +27,7 @@ import { RosterWatch } from "./roster-watch.ts"
 import { ReplicaHost } from "./replica-host.ts"
 import type { StartedReplica } from "./replica-parts.ts"
 import { answerSurveys, type ReplicaReport, reportOf } from "./replica-report.ts"
+import { ShapeHistory } from "./shape-history.ts"
 import { checkMarginEntries } from "./truncate.ts"
 import type { TimeAhead } from "./time-ahead.ts"
 import { admitTelemetry } from "./telemetry/in-commands.ts"
@@ -115,9 +116,11 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     const { describeBuild } = await import("./build/build.ts") // it takes time that callers need not
     const build = describeBuild(definitions, { determinism, name: options.build })
     const all = { connection, group, replica, definitions, options, determinism, build, environment, ahead }
+    const shapes = await ShapeHistory.check(all)
     stateContract(connection, { group: group.group, replica }, contract)
     for (let index = 0; index < group.partitions; index++)
       hosted.push(hostPartition({ ...all, partition: Partition(index) }, () => watch?.logs[index]))
+    shapes.commit(hosted.map(({ replicaHost }) => replicaHost.status))
     for (const detail of warningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
     if (!needsLog(options)) rosters = watchRosters(all, hosted)
     watch = new LogWatch(connection, group, (event) => tell(hosted[event.partition]?.onEvent, event))
