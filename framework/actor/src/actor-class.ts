@@ -1,5 +1,6 @@
 import type { Mode } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
+import type { ParameterRole } from "./context-parameter.ts"
 import type { Migration } from "./migration.ts"
 
 /** A class whose instances can be actors: it is constructed without arguments. */
@@ -11,6 +12,10 @@ export interface ActorDefinition {
   readonly version: number
   readonly mode: Mode
   readonly actorClass: ActorClass
+  readonly onError: "keep" | "rollback"
+  readonly idempotencyKeys: "per-caller" | "shared"
+  /** False if the class uses an option that `LEGACY_SEMANTICS` lacks: it then never runs under those rules. */
+  readonly mayBeLegacy: boolean
   /** By the version that each begins with, in their order: one for each version from the oldest that can be read. */
   readonly migrations: ReadonlyMap<number, Migration>
   readonly members: ReadonlyMap<string, Member>
@@ -28,6 +33,10 @@ export interface Member {
   readonly isAsynchronous: boolean
   readonly args: ReadonlyArray<StandardSchemaV1> | undefined
   readonly returns: StandardSchemaV1 | undefined
+  /** The callers that may call it; undefined: all. */
+  readonly allow: ReadonlySet<string> | undefined
+  /** The role of the parameter after those with schemas or, without schemas, of the last one. */
+  readonly lastParameter: ParameterRole
   /** Declared parameters, the context included. */
   readonly parameters: number
   /** Arguments that a call of it has in the log, at least: without the context, where it may take one. */

@@ -1,24 +1,28 @@
 import {
-  type ByteReader,
   ByteWriter,
   digest,
   type Digest,
+  downgradeOutcome,
   isExecuted,
+  isRemembered,
+  isReturnedAt,
+  markUndone,
   type Refusal,
+  SEMANTICS,
   Unsupported,
   writeRefused,
 } from "@lockstep/core"
-import { readArguments } from "./argument-bytes.ts"
+import { accessProblem, callerNameOf, type Callers } from "./access.ts"
+import { countProblem, readArguments } from "./argument-bytes.ts"
+import type { Issued, PastCall } from "./call.ts"
 import { Changes, type Touched } from "./changes.ts"
-import { CommandContext, type Position } from "./context.ts"
-import type { ActorDefinition, Member } from "./actor-class.ts"
+import type { Position } from "./context.ts"
+import type { ActorDefinition } from "./actor-class.ts"
 import { guard } from "./guard.ts"
-import { Answers, argumentsOf } from "./idempotency.ts"
+import { Answers, argumentsOf, type KeyedCall, keyOwnerOf } from "./idempotency.ts"
+import { Invoker, type Method, type UncaughtError } from "./invoker.ts"
 import { WrongBuild } from "./migration.ts"
-import { RESULT_BYTES_MAX, writeOutcome, writeThrown, writeTooLarge } from "./outcome.ts"
-import { ignore, isThenable } from "./promise.ts"
 import { ModuleMemory } from "./module-memory.ts"
-import { callMethod } from "./remade.ts"
 import { Resident } from "./resident.ts"
 import { Residents } from "./residents.ts"
 import {
@@ -32,6 +36,7 @@ import {
   rowOf,
   stateOf,
 } from "./row.ts"
+import { UndoLog } from "./undo-log.ts"
 
 /**
  * `"guarded"`: ambient time, time zone, locale, chance and I/O throw. `"checked"`: besides, every command runs twice, the
@@ -40,32 +45,16 @@ import {
 export type Determinism = "guarded" | "checked"
 
 /** A method of a type, with the live actors of that type. Looked up once per batch. */
-export interface Target {
-  readonly definition: ActorDefinition
-  readonly member: Member
+export interface Target extends Method {
   readonly residents: Map<string, Resident>
   /** Undefined: nobody takes what commands change. */
   readonly touched: Touched | undefined
-}
-
-/** A command for one actor. */
-export interface Issued {
-  readonly key: string
-  /** Reads the canonical bytes of its arguments, which may be malformed. */
-  readArgs(): ByteReader
 }
 
 /** Where actors are that need not be in memory, and how many bytes of them are there all the same. */
 export interface Passivation {
   readonly shelf: ActorShelf
   readonly bytesMax: number
-}
-
-/** An error that an actor threw and that is not an ActorError: most likely a bug in it. For the operator's log. */
-export interface UncaughtError {
-  readonly target: string
-  readonly seq: number
-  readonly error: unknown
 }
 
 /** The live actors of one replica of one partition: created on first use, executed one command at a time. */
@@ -75,24 +64,19 @@ export class Actors {
   #changes: Changes | undefined
   readonly #checked: boolean
   readonly #memory: ModuleMemory | undefined
-  readonly #context = new CommandContext()
-  /** The method that runs. */
-  #target: Target | undefined
-  /** Names the command that runs: one function for all of them. */
-  readonly #where = (): string => {
-    const { definition, member } = this.#target as Target // a command runs
-    const { key, seq } = this.#context
-    return `${definition.type}(${JSON.stringify(key)}).${member.name} at ${seq}`
-  }
+  readonly #invoker: Invoker
+  readonly #callers: Callers | undefined
   #passivation: { readonly shelf: ActorShelf; readonly residents: Residents } | undefined
   #size = 0
-  #uncaught: Array<UncaughtError> = []
 
   constructor(options: {
     readonly definitions: ReadonlyMap<string, ActorDefinition>
     readonly determinism: Determinism
+    readonly callers?: Callers | undefined
   }) {
     guard.install()
+    this.#callers = options.callers
+    this.#invoker = new Invoker(options.callers)
     this.#definitions = options.definitions
     this.#checked = options.determinism === "checked"
     if (this.#checked)
@@ -100,14 +84,15 @@ export class Actors {
     for (const type of options.definitions.keys()) this.#residents.set(type, new Map())
   }
 
-  /** The method that a batch names, or why there is none. */
-  find(type: string, member: string): Target | "UnknownActor" | "UnknownMethod" {
+  /** The method that a batch names, or why there is none. `semantics`: the version of the rules for its entry. */
+  find(type: string, member: string, semantics = SEMANTICS): Target | "UnknownActor" | "UnknownMethod" {
     const definition = this.#definitions.get(type)
     const residents = this.#residents.get(type)
     if (definition === undefined || residents === undefined) return "UnknownActor"
     const found = definition.members.get(member)
     if (found === undefined) return "UnknownMethod"
-    return { definition, member: found, residents, touched: this.#changes?.of(type) }
+    const isLegacy = semantics < SEMANTICS && definition.mayBeLegacy
+    return { definition, member: found, isLegacy, residents, touched: this.#changes?.of(type) }
   }
 
   /** From now on it is noted which actors commands change, for checkpoints. With a shelf, actors that it holds may leave memory. */
@@ -118,7 +103,7 @@ export class Actors {
       this.#definitions.values(),
       (resident, bytes, seq) => this.#passivation?.residents.kept(resident, bytes, seq),
       (type, { key }, seq, { message }) =>
-        this.#tellUncaught({
+        this.#invoker.report({
           target: `${type}(${JSON.stringify(key)})`,
           seq,
           error: `its state could not be restored as it is, and was changed to what can be, or frozen: ${message}`,
@@ -151,38 +136,50 @@ export class Actors {
    */
   execute(writer: ByteWriter, target: Target, command: Issued, position: Position): void {
     const start = writer.length
-    const sent = readArguments(target.member, command.readArgs())
+    this.#execute(writer, target, command, position)
+    if (!isReturnedAt(writer, start))
+      downgradeOutcome(writer, start, target.isLegacy ? undefined : position.caller)
+  }
+
+  #execute(writer: ByteWriter, target: Target, command: Issued, position: Position): void {
+    const { member, isLegacy } = target
+    const denied = accessProblem(member, position.caller, this.#callers)
+    if (denied !== undefined) return writeRefused(writer, "Forbidden", denied)
+    const sent = readArguments(member, command.readArgs())
     if (typeof sent === "string") return writeRefused(writer, "InvalidArgument", sent)
-    const { key } = command
-    const resident =
-      target.residents.get(key) ?? this.#takeDown(target, key) ?? this.#create(writer, target, key, position)
-    if (resident === undefined) return
-    if (resident.change !== "touched" && target.touched !== undefined)
-      this.#changes?.touch(target.touched, resident)
-    if (resident.actor instanceof Asleep) this.#wake(target, resident, resident.actor, position)
-    if (resident.actor instanceof Frozen)
-      return writeRefused(writer, "StateUnsupported", resident.actor.reason)
-    const keyed = Array.isArray(sent) ? undefined : sent
-    if (keyed !== undefined && resident.answers?.write(writer, keyed, position.nowMs) === true) return
     const args = argumentsOf(sent)
-    if (this.#checked) this.#executeTwice(writer, target, resident, command, args, position)
-    else this.#run(writer, target, resident, args, position)
-    const size = writer.length - start
-    if (size > RESULT_BYTES_MAX) {
-      writer.truncate(start)
-      writeTooLarge(writer, size)
+    const miscount = isLegacy ? countProblem(member, args) : undefined
+    if (miscount !== undefined) return writeRefused(writer, "InvalidArgument", miscount)
+    const existing = this.#load(target, command.key, position)
+    if (existing?.actor instanceof Frozen)
+      return writeRefused(writer, "StateUnsupported", existing.actor.reason)
+    const keyed = Array.isArray(sent) ? undefined : this.#withOwner(sent, target, position)
+    // before validation: a schema that is stricter now must not deny that the call was executed
+    if (keyed !== undefined && existing?.answers?.write(writer, keyed, position.nowMs) === true) return
+    const invalid = this.#invoker.validate(target, args)
+    if (invalid !== undefined) return writeRefused(writer, "InvalidArgument", invalid)
+    const start = writer.length
+    const resident = existing ?? this.#create(writer, target, command.key, position)
+    if (resident === undefined) return markUndone(writer, start)
+    let isKept = true
+    if (this.#checked) isKept = this.#executeTwice(writer, target, resident, command, args, position)
+    else if (target.definition.onError === "rollback")
+      isKept = this.#executeAtomically(writer, target, resident, command, args, position)
+    else this.#invoker.run(writer, target, resident, args, position)
+    if (!isKept && !isLegacy) markUndone(writer, start)
+    if (keyed !== undefined) {
+      const outcome = writer.view().subarray(start)
+      if (isLegacy ? isExecuted(outcome) : isRemembered(outcome))
+        (resident.answers ??= new Answers()).add(keyed, outcome, position.nowMs)
     }
-    if (keyed === undefined) return
-    const outcome = writer.view().subarray(start)
-    if (isExecuted(outcome)) (resident.answers ??= new Answers()).add(keyed, outcome, position.nowMs)
+    if (existing !== undefined) return
+    if (isLegacy || (isKept && member.kind === "command") || resident.answers !== undefined)
+      this.#register(target, resident)
   }
 
   /** Errors that actors threw since this was called last, the first hundred of them. */
   takeUncaught(): ReadonlyArray<UncaughtError> {
-    if (this.#uncaught.length === 0) return NONE
-    const uncaught = this.#uncaught
-    this.#uncaught = []
-    return uncaught
+    return this.#invoker.takeUncaught()
   }
 
   /** How many actors live here. */
@@ -214,6 +211,16 @@ export class Actors {
     return digest(lines.toSorted().join("\n"))
   }
 
+  /** The actor with this key, awake and noted for the next checkpoint; undefined if it does not exist. */
+  #load(target: Target, key: string, position: Position): Resident | undefined {
+    const resident = target.residents.get(key) ?? this.#takeDown(target, key)
+    if (resident === undefined) return undefined
+    if (resident.change !== "touched" && target.touched !== undefined)
+      this.#changes?.touch(target.touched, resident)
+    if (resident.actor instanceof Asleep) this.#wake(target, resident, resident.actor, position)
+    return resident
+  }
+
   /** An actor that was put on the shelf: it is back in memory, asleep. */
   #takeDown({ definition, residents }: Target, key: string): Resident | undefined {
     const bytes = this.#passivation?.shelf.read(definition.type, key)
@@ -226,11 +233,18 @@ export class Actors {
     resident.actor = woken
     resident.answers = answers
     if (woken instanceof Frozen && woken.error !== undefined)
-      this.#tellUncaught({ target: `${definition.type}/migrations`, seq: position.seq, error: woken.error })
+      this.#invoker.report({ target: `${definition.type}/migrations`, seq: position.seq, error: woken.error })
   }
 
-  #tellUncaught(uncaught: UncaughtError): void {
-    if (this.#uncaught.length < 100) this.#uncaught.push(uncaught)
+  #withOwner(call: KeyedCall, { definition, isLegacy }: Target, { caller }: Position): KeyedCall {
+    return isLegacy ? call : { ...call, owner: keyOwnerOf(definition, callerNameOf(caller, this.#callers)) }
+  }
+
+  /** Makes a new actor part of the replicated state. */
+  #register({ residents, touched }: Target, resident: Resident): void {
+    residents.set(resident.key, resident)
+    this.#size++
+    if (touched !== undefined) this.#changes?.touch(touched, resident)
   }
 
   /** A new actor. Where its constructor does what a command may not, that is the command's outcome, and there is none. */
@@ -245,7 +259,7 @@ export class Actors {
       if (this.#checked) twin = guard.silently(() => new definition.actorClass())
     } catch (error) {
       const violation = guard.leave()
-      if (violation === undefined) this.#writeError(writer, target, position, error)
+      if (violation === undefined) this.#invoker.writeError(writer, target, position, error)
       else writeRefused(writer, "Nondeterminism", violation.message)
       return undefined
     }
@@ -255,64 +269,57 @@ export class Actors {
     else if (state instanceof Unsupported) writeRefused(writer, "StateUnsupported", state.message)
     else if (state !== undefined && twin !== undefined && !isState(twin, state))
       writeRefused(writer, "Nondeterminism", `two new actors like ${name} differ: ${ELSEWHERE}`)
-    else {
-      this.#size++
-      return add(residents, key, instance)
-    }
+    else return new Resident(residents, key, instance)
     return undefined
   }
 
-  #run(
+  /** Runs the call, and rolls a failed command back. Returns whether its changes stay. */
+  #executeAtomically(
     writer: ByteWriter,
     target: Target,
     resident: Resident,
+    command: Issued,
     args: Array<unknown>,
     position: Position,
-  ): void {
-    const { member } = target
+  ): boolean {
     const start = writer.length
-    let outcome: unknown
-    let thrown: { readonly error: unknown } | undefined
-    this.#context.begin(position, resident)
-    if (this.#target !== target) this.#target = target
-    if (member.args !== undefined || args.length < member.parameters) args.push(this.#context)
-    guard.enter(this.#where)
-    try {
-      outcome = callMethod(member, resident.actor, args)
-    } catch (error) {
-      thrown = { error }
+    const undo = undoLogOf(resident)
+    if (undo instanceof Unsupported) {
+      writeRefused(writer, "StateUnsupported", undo.message)
+      return false
     }
-    const violation = guard.leave()
-    this.#context.end()
-    if (violation !== undefined) return writeRefused(writer, "Nondeterminism", violation.message)
-    if (thrown !== undefined) return this.#writeError(writer, target, position, thrown.error)
-    try {
-      if (isThenable(outcome)) {
-        ignore(outcome)
-        detach(target, resident)
-        return writeRefused(
-          writer,
-          "AsyncCommand",
-          `${member.name} returned a promise: a ${member.kind} is synchronous`,
+    const { definition, member } = target
+    this.#invoker.run(writer, target, resident, args, position)
+    if (isReturnedAt(writer, start) || member.kind === "query") {
+      // queries too: one may change the actor unnoticed, and replicas begin their logs at different calls
+      undo.calls.push({ member, command, position: { ...position } })
+      return true
+    }
+    this.#rollBack(definition, resident, undo)
+    return false
+  }
+
+  #rollBack(definition: ActorDefinition, resident: Resident, undo: UndoLog<PastCall>): void {
+    resident.actor = revive(definition, undo.state)
+    guard.withoutConsole(() => {
+      for (const { member, command, position } of undo.calls) {
+        discarded.reset()
+        this.#invoker.runAgain(
+          discarded,
+          { definition, member, isLegacy: false },
+          resident,
+          command,
+          position,
         )
       }
-      writeOutcome(writer, outcome)
-    } catch (cause) {
-      writer.truncate(start)
-      this.#writeError(writer, target, position, cause) // a getter named then is the actor's code too
-    }
-  }
-
-  #writeError(writer: ByteWriter, target: Target, position: Position, error: unknown): void {
-    if (writeThrown(writer, error) === "refusal") return
-    this.#tellUncaught({
-      target: target.member.target,
-      seq: position.seq,
-      error,
     })
+    undo.expire()
   }
 
-  /** Runs the command, then again on a copy of the actor as it was before, and refuses it where the two disagree. */
+  /**
+   * Runs the command, then again on a copy of the actor as it was before, and refuses it if the two disagree.
+   * Returns whether its changes stay.
+   */
   #executeTwice(
     writer: ByteWriter,
     target: Target,
@@ -320,7 +327,7 @@ export class Actors {
     command: Issued,
     args: Array<unknown>,
     position: Position,
-  ): void {
+  ): boolean {
     const start = writer.length
     // another replica, which was started later, does not have what the module remembers
     const remembers = this.#memory?.hasChanged === true
@@ -330,17 +337,24 @@ export class Actors {
     if (before instanceof Unsupported || left?.equals(before) === false) {
       if (left !== undefined) resident.actor = revive(target.definition, left)
       const detail = `${target.definition.type}(${JSON.stringify(resident.key)}) has changed since its last command: ${BETWEEN}`
-      return writeRefused(writer, "Nondeterminism", detail)
+      writeRefused(writer, "Nondeterminism", detail)
+      return false
     }
     resident.left = before
-    this.#run(writer, target, resident, args, position)
+    this.#invoker.run(writer, target, resident, args, position)
+    const isAtomic = target.definition.onError === "rollback" && target.member.kind === "command"
+    if (isAtomic && !isReturnedAt(writer, start)) {
+      resident.actor = revive(target.definition, before)
+      return false
+    }
     const first = Buffer.from(writer.view().subarray(start))
     const met = new Set<object>()
     const after = stateOf(actor, met)
-    const refuse = (reason: Refusal, detail: string): void => {
+    const refuse = (reason: Refusal, detail: string): false => {
       resident.actor = revive(target.definition, before)
       writer.truncate(start)
       writeRefused(writer, reason, detail)
+      return false
     }
     if (after instanceof Unsupported)
       return refuse("StateUnsupported", `the command was undone: ${after.message}`)
@@ -351,12 +365,8 @@ export class Actors {
       )
     const runAgain = (): string | undefined => {
       const twin = new Resident(resident.home, resident.key, revive(target.definition, before))
-      const again = readArguments(target.member, command.readArgs())
-      if (typeof again === "string") return again // they were readable a moment ago
-      const uncaught = this.#uncaught.length
       writer.truncate(start)
-      guard.silently(() => this.#run(writer, target, twin, argumentsOf(again), position)) // told once
-      this.#uncaught.length = Math.min(uncaught, this.#uncaught.length) // an error is told once
+      this.#invoker.runAgain(writer, target, twin, command, position)
       if (!first.equals(writer.view().subarray(start))) return "gave different results"
       return isState(twin.actor, after, met) ? undefined : "left different states"
     }
@@ -366,11 +376,12 @@ export class Actors {
         difference = runAgain()
       })
     if (difference !== undefined)
-      refuse(
+      return refuse(
         "Nondeterminism",
         `${target.member.target} ran twice on equal state and ${difference}: ${ELSEWHERE}`,
       )
-    else resident.left = after
+    resident.left = after
+    return true
   }
 }
 
@@ -378,16 +389,21 @@ const ELSEWHERE =
   "it depends on something that is not in its arguments, state or context (a module variable, a cache, the order in which actors were created, …)"
 const BETWEEN =
   "something that an earlier command began went on after it (a callback, an async function in a loop), or another actor shares an object with it"
-const NONE: ReadonlyArray<never> = []
+/** Takes the outcomes of calls that a rollback repeats. */
+const discarded = new ByteWriter(1024)
 
 function line({ type, key, bytes }: ActorRow): string {
   return `${type} ${JSON.stringify(key)} ${digest(bytes)}`
 }
 
-/** What an async command does later, at no log position, it does to an actor that is no longer there. */
-function detach({ definition }: Target, resident: Resident): void {
+/** The log by which the next call can be undone, begun anew if that is due. */
+function undoLogOf(resident: Resident): UndoLog<PastCall> | Unsupported {
+  const { undo } = resident
+  if (undo?.isDue === false) return undo
   const state = stateOf(resident.actor)
-  if (!(state instanceof Unsupported)) resident.actor = revive(definition, state)
+  if (!(state instanceof Unsupported)) return (resident.undo = new UndoLog(state))
+  undo?.extend()
+  return undo ?? state
 }
 
 function add(residents: Map<string, Resident>, key: string, actor: object): Resident {

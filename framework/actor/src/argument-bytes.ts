@@ -16,10 +16,20 @@ export function readArguments(member: Member, reader: ByteReader): Array<unknown
   const keyed = Array.isArray(sent) ? undefined : readKeyedCall(member, sent)
   const args = keyed?.args ?? sent
   if (!Array.isArray(args)) return "the arguments are not a list"
+  if (keyed !== undefined && member.kind === "command") return keyed // a query changes nothing, so it is asked anew
+  return args // made for this call, so it may be changed
+}
+
+/** The reason why the method does not take this many arguments, if it does not. */
+export function countProblem(member: Member, args: ReadonlyArray<unknown>): string | undefined {
   const min = member.argumentsMin
   const max = member.args?.length ?? member.parameters
   if (args.length < min || (args.length > max && !(args.length === max + 1 && isToRemake(member.args, args))))
     return `${args.length} arguments were given, and ${min === max ? max : `${min} or ${max}`} are taken`
-  if (keyed !== undefined && member.kind === "command") return keyed // a query changes nothing, so it is asked anew
-  return args // made for this call, so it may be changed
+  return undefined
+}
+
+/** Whether the context follows these arguments, which a replica has accepted. */
+export function takesContext(member: Member, args: ReadonlyArray<unknown>): boolean {
+  return member.args === undefined ? args.length < member.parameters : member.lastParameter !== "argument"
 }

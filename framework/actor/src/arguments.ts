@@ -47,7 +47,8 @@ function values(target: string, results: ReadonlyArray<Validated>): ReadonlyArra
   })
 }
 
-function complaint(issues: ReadonlyArray<StandardSchemaV1.Issue>): string {
+/** The issues of a schema as one line. */
+export function complaint(issues: ReadonlyArray<StandardSchemaV1.Issue>): string {
   return issues
     .map((issue) => {
       const path = (issue.path ?? [])
@@ -79,10 +80,17 @@ function checkHints(target: string, member: Member, args: ReadonlyArray<unknown>
     throw new InvalidArgument(target, `takes at most ${member.parameters} arguments, not ${args.length}`)
   if (args.length < member.argumentsMin)
     throw new InvalidArgument(target, `takes at least ${member.argumentsMin} arguments, not ${args.length}`)
-  const { hints } = member
+  const problem = hintProblem(member, args)
+  if (problem !== undefined) throw new InvalidArgument(target, problem)
+}
+
+/** Names the first argument that is not of its parameter's primitive type, if there is one. */
+export function hintProblem({ hints }: Member, args: ReadonlyArray<unknown>): string | undefined {
   for (let i = 0; i < args.length; i++) {
-    const [wanted, value] = [hints[i], args[i]]
+    const wanted = hints[i]
+    const value = args[i]
     if (wanted !== undefined && value !== undefined && value !== null && typeof value !== wanted)
-      throw new InvalidArgument(target, `argument ${i + 1} is a ${typeof value}, not a ${wanted}`)
+      return `argument ${i + 1} is a ${typeof value}, not a ${wanted}`
   }
+  return undefined
 }

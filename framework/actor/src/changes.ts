@@ -59,6 +59,7 @@ export class Changes {
         if (row instanceof Unsupported) continue
         resident.actor = new Asleep(row)
         resident.answers = undefined // the row has them
+        resident.undo = undefined
       }
   }
 
@@ -98,6 +99,7 @@ export class Changes {
   #rowOf(definition: ActorDefinition, resident: Resident): ActorRow {
     const { key, actor } = resident
     resident.change = "none"
+    resident.undo = undefined
     const row = actor instanceof Asleep ? actor.bytes : rowOf(definition.version, resident)
     const bytes = row instanceof Unsupported ? this.#mend(definition, resident, row) : row
     this.#onTaken(resident, bytes.length, this.#markedSeq)

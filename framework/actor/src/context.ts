@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto"
+import { callerNameOf, type Callers } from "./access.ts"
 
 /** What a command may know of the world: the same on every replica, because all of it comes from the log. */
 export interface ActorContext {
@@ -13,6 +14,8 @@ export interface ActorContext {
   readonly key: string
   /** The id of the client that issued the command. */
   readonly caller: string
+  /** The caller's authenticated name in a signed group, as the manifest lists it; undefined in other groups. */
+  readonly callerName?: string | undefined
   /** The same whenever this command is attempted, and no other has it: by it the outside world can recognise a repetition. */
   readonly id: string
   /** A number from 0 (inclusive) to 1 (exclusive). The same on every replica, so no secret: do not make tokens of it. */
@@ -43,6 +46,11 @@ export class CommandContext implements ActorContext {
   #actor: { readonly key: string } | undefined
   #isLive = false
   #stream: RandomStream | undefined
+  readonly #callers: Callers | undefined
+
+  constructor(callers?: Callers) {
+    this.#callers = callers
+  }
 
   begin(position: Position, actor: { readonly key: string }): void {
     // commands of a batch share it, and to remember a young object costs a call into V8
@@ -71,6 +79,10 @@ export class CommandContext implements ActorContext {
 
   get caller(): string {
     return this.#live().caller
+  }
+
+  get callerName(): string | undefined {
+    return callerNameOf(this.caller, this.#callers)
   }
 
   get id(): string {

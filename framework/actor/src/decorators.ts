@@ -17,16 +17,28 @@ export interface ReplicatedOptions<Way extends Mode = Mode> {
    * may have its version.
    */
   readonly migrations?: Migrations
+  /**
+   * `"rollback"`: a command that fails leaves the state as it was. `"keep"`, the default: the changes that it
+   * made before the error stay. Effects outside the actor are never undone.
+   */
+  readonly onError?: "keep" | "rollback"
+  /**
+   * In a signed group, an idempotency key belongs to the caller that used it first (`"per-caller"`, the
+   * default). With `"shared"`, any caller that repeats the call gets the first answer.
+   */
+  readonly idempotencyKeys?: "per-caller" | "shared"
 }
 
 export interface MethodOptions<
   Args extends ReadonlyArray<StandardSchemaV1> = ReadonlyArray<StandardSchemaV1>,
   Returns extends StandardSchemaV1 = StandardSchemaV1,
 > {
-  /** One Standard Schema per argument (Effect Schema, Zod, Valibot, …). The caller checks them before the log sees the call. */
+  /** One Standard Schema per argument (Effect Schema, Zod, Valibot, …). Callers and replicas both check them. */
   readonly args?: Args | undefined
   /** Checked by the caller when the decided result arrives. */
   readonly returns?: Returns | undefined
+  /** The callers of a signed group that may call the method. Others get `Forbidden`. Default: all. */
+  readonly allow?: ReadonlyArray<string> | undefined
 }
 
 /**
@@ -75,7 +87,7 @@ export interface RecordedMethod {
 export const REPLICATED = "lockstep:replicated"
 export const METHOD = "lockstep:method"
 
-interface Given<Args, Returns> {
+interface Given<Args, Returns> extends Pick<MethodOptions, "allow"> {
   readonly args?: Args
   readonly returns?: Returns
 }

@@ -8,6 +8,7 @@ import {
   REPLICATED,
   type ReplicatedOptions,
 } from "./decorators.ts"
+import { roleOf } from "./context-parameter.ts"
 import { convergingStateOf } from "./converging-state.ts"
 import { guard } from "./guard.ts"
 import { readMigrations } from "./migration.ts"
@@ -49,6 +50,7 @@ export function define(actorClass: ActorClass): ActorDefinition {
       remedy: "Give the decorated class itself, and look whether its import is there",
     })
   const options = readOptions(actorClass)
+  const { members, helpers } = readMethods(actorClass, options)
   const definition: ActorDefinition = Object.freeze({
     type: options.name,
     version: options.version,
@@ -57,7 +59,13 @@ export function define(actorClass: ActorClass): ActorDefinition {
     migrations: readMigrations(options.migrations, options.version, (problem, remedy) => {
       throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
     }),
-    ...readMethods(actorClass, options),
+    onError: options.onError ?? "keep",
+    idempotencyKeys: options.idempotencyKeys ?? "per-caller",
+    mayBeLegacy:
+      (options.onError ?? options.idempotencyKeys) === undefined &&
+      [...members.values()].every(({ allow }) => allow === undefined),
+    members,
+    helpers,
   })
   const state = convergingStateOf(options.mode)
   if (state === undefined) checkPlainFields(actorClass)
@@ -85,6 +93,10 @@ export function defineAll(actorClasses: ReadonlyArray<ActorClass>): ReadonlyMap<
 
 const definitions = new WeakMap<ActorClass, ActorDefinition>()
 const NAME = /^[A-Za-z][A-Za-z0-9._/-]{0,127}$/
+const CHOICES = [
+  ["onError", "rollback", "keep"],
+  ["idempotencyKeys", "per-caller", "shared"],
+] as const
 
 function readOptions(actorClass: ActorClass): ReplicatedOptions {
   const options: RecordedClass | undefined = Reflect.getOwnMetadata(REPLICATED, actorClass)
@@ -103,6 +115,11 @@ function readOptions(actorClass: ActorClass): ReplicatedOptions {
     )
   if (!Number.isSafeInteger(options.version) || options.version < 1)
     fail(`its version ${String(options.version)} is not a whole number from 1`, "Begin with version: 1")
+  for (const [option, ...choices] of CHOICES) {
+    const value = options[option]
+    if (value !== undefined && !choices.some((choice) => choice === value))
+      fail(`its ${option} is ${JSON.stringify(value)}`, `Use "${choices.join('" or "')}"`)
+  }
   const own: unknown = Reflect.get(actorClass, "mode")
   const mode = options.mode ?? own
   if (!isMode(mode))
@@ -201,7 +218,9 @@ function readMember(
   if (kind === "GeneratorFunction" || kind === "AsyncGeneratorFunction")
     fail("it is a generator", `A ${recorded.kind} returns its result: return an array instead`)
   if (name === "then") fail('a method named "then" would make its client a Promise', "Give it another name")
-  const { args, returns } = recorded.options
+  const { args, returns, allow } = recorded.options
+  if (allow !== undefined && !(Array.isArray(allow) && allow.every((caller) => typeof caller === "string")))
+    fail("its `allow` is not a list of names", 'List callers of the manifest, such as allow: ["backoffice"]')
   for (const schema of [...(args ?? []), ...(returns === undefined ? [] : [returns])])
     if (typeof schema?.["~standard"]?.validate !== "function")
       fail(
@@ -216,6 +235,9 @@ function readMember(
         "Take data, and make the instance in the method: Schema.UndefinedOr(…) for an Option, Schema.Class or a Zod object with a transform for a class of your own",
       )
   }
+  const signature = readParameters(at, name, implementation.length, args?.length, fail)
+  const last = args?.length ?? signature.parameters - 1
+  const isPrimitive = last < 0 || signature.hints[last] !== undefined
   return Object.freeze({
     name,
     target: `${type}/${name}`,
@@ -224,7 +246,9 @@ function readMember(
     args,
     returns,
     implementation,
-    ...readParameters(at, name, implementation.length, args?.length, fail),
+    allow: allow && new Set(allow),
+    lastParameter: isPrimitive ? "argument" : roleOf(implementation, last, actorClass.prototype),
+    ...signature,
   })
 }
 

@@ -1,81 +1,22 @@
-import { ByteReader, digest, encode, isExecuted, RecentMap, Unsupported } from "@lockstep/core"
-import type { UncaughtError } from "./actors.ts"
-import { readArguments } from "./argument-bytes.ts"
-import type { ActorContext } from "./context.ts"
+import { ByteReader, isRemembered, isReturned, RecentMap, type Refusal, Unsupported } from "@lockstep/core"
+import { accessProblem, callerNameOf } from "./access.ts"
+import { wakeWithAddedFields } from "./added-fields.ts"
+import { readArguments, takesContext } from "./argument-bytes.ts"
+import type { Executed, ExecutedActor, ExecutedCommand, Execution, ExecutorOptions } from "./execution.ts"
 import type { ConvergingState } from "./converging-state.ts"
 import type { ActorDefinition, Member } from "./actor-class.ts"
 import { guard } from "./guard.ts"
-import { Answers, argumentsOf, type KeyedCall } from "./idempotency.ts"
+import { Answers, argumentsOf, type KeyedCall, keyOwnerOf } from "./idempotency.ts"
 import { WrongBuild } from "./migration.ts"
-import { type Observation, type Observer, isSampled } from "./observer.ts"
+import { type Observation, isSampled } from "./observer.ts"
+import { OnceContext } from "./once-context.ts"
 import { Outcomes } from "./outcomes.ts"
 import { isThenable } from "./promise.ts"
 import { callMethod } from "./remade.ts"
 import { Asleep, type Awake, Frozen, rowOf } from "./row.ts"
-import type { Lap, Stopwatch } from "./stopwatch.ts"
-
-/** Commands to be run once, in their order, on actors whose states are given. */
-export interface Execution {
-  /** By which the outcome is told. */
-  readonly token: number
-  readonly client: string
-  readonly session: number
-  /** The number of the first command. */
-  readonly number: number
-  /** Those that the commands run on, each once. */
-  readonly actors: ReadonlyArray<ExecutedActor>
-  readonly commands: ReadonlyArray<ExecutedCommand>
-  /** After so many bytes of outcomes, the commands that follow are postponed. */
-  readonly room: number
-  /** `"query"`: nothing that the commands leave behind is kept. */
-  readonly kind: "command" | "query"
-  /** Where others write at the same time: under which name the replica records what these commands do. No other replica has it, and no other life of its disk. */
-  readonly writer?: string | undefined
-}
-
-export interface ExecutedActor {
-  readonly type: string
-  readonly key: string
-  /** Names it: no two actors have the same one. */
-  readonly id: string
-  /** Its version and canonical state; undefined for one that is new. */
-  readonly row: Uint8Array | undefined
-  /** With a `ConvergingState`: the row as that would decode it, where the replica has that at hand. The execution may change it. */
-  readonly decoded?: object
-}
-
-export interface ExecutedCommand {
-  /** Index into `actors`. */
-  readonly actor: number
-  readonly member: string
-  /** Canonical bytes of the array of arguments. They may be malformed. */
-  readonly args: Buffer
-  /** What it hangs below, if its caller traces it: see `TracedCommand`. */
-  readonly trace: string | undefined
-}
-
-/** What an execution came to. */
-export interface Executed {
-  readonly token: number
-  /** The bytes of all outcomes, in the order of the commands. */
-  readonly outcomes: Buffer
-  /** By actor, in the order of `actors`: its new row, or with a `ConvergingState` the operations on it; undefined where it has not changed. */
-  readonly rows: ReadonlyArray<Uint8Array | undefined>
-}
-
-export interface ExecutorOptions {
-  readonly definitions: ReadonlyMap<string, ActorDefinition>
-  /** Milliseconds since 1970. */
-  readonly clock: () => number
-  /** From 0 (inclusive) to 1 (exclusive). */
-  readonly random: () => number
-  readonly uuid: () => string
-  readonly onUncaught: (uncaught: UncaughtError) => void
-  readonly observer?: Observer
-  readonly stopwatch?: Stopwatch
-  /** Where actors are not kept as their fields are. */
-  readonly state?: ConvergingState
-}
+import { type Restore, Savepoints } from "./savepoints.ts"
+import type { Lap } from "./stopwatch.ts"
+import { enforceArguments } from "./validation/enforcement.ts"
 
 /** What wrote more than this is not kept to be used again. */
 const SPARE_BYTES_MAX = 1024 * 1024
@@ -108,12 +49,14 @@ export class Executor {
     const casts = execution.actors.map((actor) => this.#cast(actor, execution.writer))
     const outcomes = this.#spare ?? new Outcomes()
     this.#spare = undefined
-    this.#goOn({ execution, casts, outcomes, next: 0 }, done)
+    outcomes.client = execution.client
+    const savepoints = new Savepoints(this.#options.state, execution.writer)
+    this.#goOn({ execution, casts, outcomes, savepoints, next: 0 }, done)
   }
 
   #goOn(job: Job, done: (executed: Executed) => void): void {
     const { commands, room } = job.execution
-    while (job.next < commands.length && job.outcomes.length < room) {
+    while (job.next < commands.length && job.outcomes.length < room && !job.savepoints.isFull) {
       const index = job.next++
       const waiting = this.#perform(job, index)
       if (waiting === undefined) continue
@@ -139,7 +82,7 @@ export class Executor {
     if (kept !== undefined && row !== undefined && left !== undefined && isSame(left, row))
       return { definition, actor: kept.instance, answers: kept.answers, row, kept }
     try {
-      if (row !== undefined) return { definition, ...wake(definition, row), row, kept }
+      if (row !== undefined) return { definition, ...wakeWithAddedFields(definition, row), kept }
       const actor = guard.silently(() => new definition.actorClass())
       return { definition, actor, answers: undefined, row, kept }
     } catch (error) {
@@ -149,48 +92,66 @@ export class Executor {
     }
   }
 
-  /** Runs one command, and writes its outcome. A promise, where that is not there yet. */
-  #perform({ execution, casts, outcomes }: Job, index: number): Promise<void> | undefined {
-    const command = execution.commands[index]
-    const cast = command && casts[command.actor]
-    const target = command && execution.actors[command.actor]
-    if (command === undefined || cast === undefined || target === undefined) return undefined
-    const member = cast.definition?.members.get(command.member)
-    if (cast.definition === undefined || member === undefined) {
-      const reason = cast.definition === undefined ? "UnknownActor" : "UnknownMethod"
-      outcomes.refused(reason, `this group hosts no ${target.type}/${command.member}`)
-      return undefined
+  /** Checks a command. Returns undefined if it is not to run: its outcome is written then. */
+  #admit(job: Job, index: number, cast: Cast): Admitted | undefined {
+    const { execution, outcomes } = job
+    const { definition, actor } = cast
+    const { callers, state, clock } = this.#options
+    const command = execution.commands[index] as ExecutedCommand // the caller has read it
+    const refuse = (reason: Refusal, detail: string): undefined => {
+      outcomes.refused(reason, detail)
     }
-    const { actor } = cast
-    if (actor instanceof Frozen) {
-      outcomes.refused("StateUnsupported", actor.reason)
-      return undefined
-    }
+    const member = definition?.members.get(command.member)
+    if (definition === undefined || actor === undefined || member === undefined)
+      return refuse(
+        definition === undefined ? "UnknownActor" : "UnknownMethod",
+        `this group hosts no ${execution.actors[command.actor]?.type}/${command.member}`,
+      )
+    const denied = accessProblem(member, execution.client, callers)
+    if (denied !== undefined) return refuse("Forbidden", denied)
+    if (actor instanceof Frozen) return refuse("StateUnsupported", actor.reason)
     const sent = readArguments(member, new ByteReader(command.args))
-    if (typeof sent === "string") {
-      outcomes.refused("InvalidArgument", sent)
-      return undefined
-    }
-    const keyed = Array.isArray(sent) ? undefined : sent
-    if (keyed !== undefined && this.#options.state !== undefined) {
-      outcomes.refused("InvalidArgument", NO_KEYS)
-      return undefined
-    }
-    if (keyed !== undefined && outcomes.repeated(cast.answers, keyed, this.#options.clock())) {
+    if (typeof sent === "string") return refuse("InvalidArgument", sent)
+    const keyed = Array.isArray(sent)
+      ? undefined
+      : { ...sent, owner: keyOwnerOf(definition, callerNameOf(execution.client, callers)) }
+    if (keyed !== undefined && state !== undefined) return refuse("InvalidArgument", NO_KEYS)
+    if (keyed !== undefined && outcomes.repeated(cast.answers, keyed, clock())) {
       if (cast.answered?.has(keyed.key) !== true) outcomes.keep(index) // it was executed before
       return undefined
     }
     const args = argumentsOf(sent)
+    const invalid = enforceArguments(member, args)
+    if (invalid !== undefined) return refuse("InvalidArgument", invalid)
+    const restore =
+      definition.onError === "rollback" && member.kind === "command"
+        ? job.savepoints.take(definition, actor, cast.hasRun === true ? undefined : cast.row)
+        : undefined
+    if (restore instanceof Unsupported) return refuse("StateUnsupported", restore.message)
+    return { actor, member, args, keyed, restore }
+  }
+
+  /** Runs one command, and writes its outcome. A promise, where that is not there yet. */
+  #perform(job: Job, index: number): Promise<void> | undefined {
+    const { execution, casts, outcomes } = job
+    const command = execution.commands[index]
+    const cast = command && casts[command.actor]
+    const target = command && execution.actors[command.actor]
+    if (command === undefined || cast === undefined || target === undefined) return undefined
+    const admitted = this.#admit(job, index, cast)
+    if (admitted === undefined) return undefined
+    const { actor, member, args, keyed, restore } = admitted
     const context = new OnceContext(this.#options, { execution, target, index, keyed })
-    if (member.args !== undefined || args.length < member.parameters) args.push(context)
+    if (takesContext(member, args)) args.push(context)
     const observation = this.#observe(command, target, execution.kind)
     const lap = this.#options.stopwatch?.start()
-    const running: Running = { type: target.type, member, cast, keyed, context, outcomes, observation, lap }
+    const { type } = target
+    const running: Running = { type, member, cast, keyed, restore, context, outcomes, observation, lap }
     const run = (): Promise<void> | undefined => {
       let value: unknown
       let isLater: boolean
       try {
-        value = callMethod(member, actor as object, args) // one that is not there was refused
+        value = callMethod(member, actor, args)
         isLater = isThenable(value)
       } catch (error) {
         this.#fail(running, error)
@@ -229,13 +190,22 @@ export class Executor {
   }
 
   /** The outcome of the last command is there. */
-  #settle({ type, member, cast, keyed, outcomes, observation, lap }: Running): void {
-    if (keyed !== undefined && isExecuted(outcomes.last)) {
+  #settle({ type, member, cast, keyed, restore, outcomes, observation, lap }: Running): void {
+    if (restore === undefined || isReturned(outcomes.last)) {
+      cast.hasRun = true
+      if (member.kind === "command") cast.isWritten = true
+    } else {
+      cast.actor = restore()
+      outcomes.markUndone()
+    }
+    if (keyed !== undefined && isRemembered(outcomes.last)) {
+      cast.isWritten = true
       ;(cast.answers ??= new Answers()).add(keyed, outcomes.last, this.#options.clock())
       ;(cast.answered ??= new Set()).add(keyed.key)
     }
     lap?.(type, member, outcomes.last)
     observation?.end(outcomes.last)
+    outcomes.downgradeLast()
   }
 
   #observe(
@@ -259,7 +229,7 @@ export class Executor {
   /** The actor's new row, if it has one. What a query leaves behind, and what is no data, is forgotten. */
   #keep(
     execution: Execution,
-    { definition, actor, answers, row, kept, wasLater }: Cast,
+    { definition, actor, answers, row, kept, wasLater, hasRun, isWritten }: Cast,
     index: number,
     outcomes: Outcomes,
   ): Uint8Array | undefined {
@@ -278,7 +248,8 @@ export class Executor {
     if (next === undefined) return undefined
     const isChanged = state !== undefined || row === undefined || !isSame(row, next)
     const wasThere = state !== undefined || (row !== undefined && isOfVersion(row, next))
-    if (execution.kind === "query" && isChanged && wasThere)
+    const isCommand = execution.kind === "command" && isWritten === true
+    if (!isCommand && hasRun === true && isChanged && wasThere)
       return refuse("QueryChangedState", "a query changed the actor, which was undone: make it a command")
     if (state === undefined && wasLater !== true) {
       const left = kept ?? { row: undefined, instance: actor, answers }
@@ -287,7 +258,7 @@ export class Executor {
       left.answers = answers
       this.#kept.set(target.id, left)
     }
-    return isChanged && execution.kind === "command" ? next : undefined
+    return isChanged && isCommand ? next : undefined
   }
 }
 
@@ -307,7 +278,14 @@ interface Job {
   readonly execution: Execution
   readonly casts: ReadonlyArray<Cast>
   readonly outcomes: Outcomes
+  readonly savepoints: Savepoints
   next: number
+}
+
+/** A command that may run. */
+interface Admitted extends Pick<Running, "member" | "keyed" | "restore"> {
+  readonly actor: object
+  readonly args: Array<unknown>
 }
 
 /** A command that has begun. */
@@ -317,6 +295,8 @@ interface Running {
   readonly cast: Cast
   /** Where its caller may ask for it again. */
   readonly keyed: KeyedCall | undefined
+  /** With `onError: "rollback"`. */
+  readonly restore: Restore | undefined
   readonly context: OnceContext
   readonly outcomes: Outcomes
   readonly observation: Observation | undefined
@@ -325,7 +305,11 @@ interface Running {
 
 interface Cast {
   readonly definition: ActorDefinition | undefined
-  readonly actor: object | undefined
+  actor: object | undefined
+  /** A call has run on it, and was not rolled back. */
+  hasRun?: boolean
+  /** A command has left something to store. Queries and refused calls never create an actor. */
+  isWritten?: boolean
   answers: Answers | undefined
   /** Idempotency keys that were used in this execution. */
   answered?: Set<string>
@@ -334,73 +318,6 @@ interface Cast {
   wasLater?: boolean
   /** As it was kept, if it was. */
   readonly kept: Kept | undefined
-}
-
-/** Where a command stands that runs once. */
-interface Place {
-  readonly execution: Execution
-  readonly target: ExecutedActor
-  readonly index: number
-  readonly keyed: KeyedCall | undefined
-}
-
-/** What a command that runs once may know. */
-class OnceContext implements ActorContext {
-  readonly #options: ExecutorOptions
-  readonly #of: Place
-  #isOver = false
-
-  constructor(options: ExecutorOptions, of: Place) {
-    this.#options = options
-    this.#of = of
-  }
-
-  end(): void {
-    this.#isOver = true
-  }
-
-  get now(): number {
-    return this.#live().clock()
-  }
-
-  /** There is no position in a log. */
-  get seq(): number {
-    this.#live()
-    return 0
-  }
-
-  get key(): string {
-    this.#live()
-    return this.#of.target.key
-  }
-
-  get caller(): string {
-    this.#live()
-    return this.#of.execution.client
-  }
-
-  get id(): string {
-    this.#live()
-    const { execution, target, index, keyed } = this.#of
-    // whoever asks again is another client, and the primary may have died after it had used the outside world
-    if (keyed !== undefined) return digest(encode([target.type, target.key, keyed.key]))
-    return `${execution.client}/${execution.session}/${execution.number + index}`
-  }
-
-  random(): number {
-    return this.#live().random()
-  }
-
-  uuid(): string {
-    return this.#live().uuid()
-  }
-
-  #live(): ExecutorOptions {
-    if (!this.#isOver) return this.#options
-    throw new Error(
-      "an actor's context was used after its command had ended: read what you need during the command",
-    )
-  }
 }
 
 /** The actor, or why there is none. */

@@ -39,6 +39,33 @@ export const guard = {
     return violation
   },
 
+  /** Runs code whose violation does not count against the running command. Other errors are thrown. */
+  tolerate<Result>(run: () => Result): {
+    readonly result?: Result
+    readonly violation: Nondeterminism | undefined
+  } {
+    const before = violation
+    violation = undefined
+    try {
+      return { result: run(), violation }
+    } catch (cause) {
+      if (violation === undefined) throw cause
+      return { violation }
+    } finally {
+      violation = before
+    }
+  },
+
+  /** Runs commands that have written their console output before. */
+  withoutConsole(run: () => void): void {
+    isMuted = true
+    try {
+      run()
+    } finally {
+      isMuted = false
+    }
+  },
+
   /** Runs what no call of its own makes happen, such as the second run of a command that is checked: what was admitted stays silent. */
   silently<Result>(run: () => Result): Result {
     const before = isSilent
@@ -100,6 +127,7 @@ export type Admitted = (call: {
 
 const admitted = new WeakSet<object>()
 let isSilent = false
+let isMuted = false
 
 /** What tells and answers nothing may use clocks and timers to do it. */
 function unguarded<Result>(run: () => Result): Result {
@@ -344,7 +372,7 @@ function allow(owner: object, members: ReadonlyArray<string>): void {
       member,
       (original) =>
         function (...args) {
-          return unguarded(() => Reflect.apply(original, this, args))
+          return isMuted ? undefined : unguarded(() => Reflect.apply(original, this, args))
         },
     )
 }

@@ -13,7 +13,7 @@ import {
   Unsupported,
   writeRefused,
 } from "@lockstep/core"
-import type { Member } from "./actor-class.ts"
+import type { ActorDefinition, Member } from "./actor-class.ts"
 
 // A call with an idempotency key has { args, key } in the place of its list of arguments. The actor remembers what it came to, in a field of its row that its
 // class does not see, and that changes with the command or not at all. So neither sessions nor protocols know of it.
@@ -36,6 +36,16 @@ export interface KeyedCall {
   readonly key: string
   /** Names the method and the arguments. It only has to find mistakes, and each key of each actor has one, so it is short. */
   readonly digest: string
+  /** The caller that the key is to belong to; undefined if keys are shared or callers have no names. */
+  readonly owner?: string | undefined
+}
+
+/** The `owner` of a call's key. */
+export function keyOwnerOf(
+  { idempotencyKeys }: ActorDefinition,
+  callerName: string | undefined,
+): string | undefined {
+  return idempotencyKeys === "shared" ? undefined : callerName
 }
 
 /** Throws {@link InvalidArgument}. */
@@ -94,10 +104,16 @@ export class Answers {
   }
 
   /** Writes what the call came to when it was executed, or why it is none that can be asked for again. False where it is to be executed. */
-  write(writer: ByteWriter, { key, digest: asked }: KeyedCall, nowMs: number): boolean {
+  write(writer: ByteWriter, { key, digest: asked, owner }: KeyedCall, nowMs: number): boolean {
     const answer = this.#all.get(key)
     if (answer === undefined || isOver(answer, nowMs)) return false
-    if (answer.called === asked) writer.raw(answer.outcome)
+    if (owner !== undefined && answer.owner !== undefined && answer.owner !== owner)
+      writeRefused(
+        writer,
+        "InvalidArgument",
+        `the idempotency key ${JSON.stringify(key)} belongs to another caller: use another key, or give the class idempotencyKeys: "shared"`,
+      )
+    else if (answer.called === asked) writer.raw(answer.outcome)
     else
       writeRefused(
         writer,
@@ -108,12 +124,12 @@ export class Answers {
   }
 
   /** The call was executed now, and came to this. */
-  add({ key, digest: called }: KeyedCall, came: Uint8Array, nowMs: number): void {
+  add({ key, digest: called, owner }: KeyedCall, came: Uint8Array, nowMs: number): void {
     const all = this.#all
     this.#row = undefined
     this.#delete(key)
     const outcome = came.length > ANSWER_BYTES_MAX ? tooLarge(came.length) : new Uint8Array(came)
-    all.set(ownText(key), { called, outcome, atMs: Math.floor(nowMs) })
+    all.set(ownText(key), { called, outcome, atMs: Math.floor(nowMs), owner })
     this.#bytes += key.length + outcome.length
     for (const [oldest, answer] of all) {
       const isFull = all.size > KEYS_MAX || this.#bytes > ANSWERS_BYTES_MAX
@@ -142,17 +158,35 @@ interface Answer {
   readonly called: string
   readonly outcome: Uint8Array
   readonly atMs: number
+  readonly owner?: string | undefined
 }
 
+/**
+ * The owners of keys are stored as a last answer under this key, which no call can have. So a release that
+ * does not know of owners reads the row, and keeps them.
+ */
+const OWNERS = ""
+
 function writeAnswers(answers: ReadonlyMap<string, Answer>): Uint8Array {
-  const writer = new ByteWriter()
-  for (const [key, { called, outcome, atMs }] of answers) {
-    writer.string(key)
-    writer.string(called)
-    writer.bytes(outcome)
-    writer.varint(atMs)
+  const [writer, owners] = [new ByteWriter(), new ByteWriter()]
+  let latestMs = 0
+  for (const [key, answer] of answers) {
+    writeAnswer(writer, key, answer)
+    if (answer.owner === undefined) continue
+    owners.string(key)
+    owners.varint(answer.atMs)
+    owners.string(answer.owner)
+    latestMs = answer.atMs
   }
+  if (owners.length > 0) writeAnswer(writer, OWNERS, { called: "", outcome: owners.view(), atMs: latestMs })
   return new Uint8Array(writer.view())
+}
+
+function writeAnswer(writer: ByteWriter, key: string, { called, outcome, atMs }: Answer): void {
+  writer.string(key)
+  writer.string(called)
+  writer.bytes(outcome)
+  writer.varint(atMs)
 }
 
 function readAnswers(row: Uint8Array): Map<string, Answer> {
@@ -160,6 +194,13 @@ function readAnswers(row: Uint8Array): Map<string, Answer> {
   const reader = new ByteReader(row)
   while (reader.remaining > 0)
     answers.set(reader.string(), { called: reader.string(), outcome: reader.bytes(), atMs: reader.varint() })
+  const owners = new ByteReader(answers.get(OWNERS)?.outcome ?? new Uint8Array())
+  answers.delete(OWNERS)
+  while (owners.remaining > 0) {
+    const [key, atMs, owner] = [owners.string(), owners.varint(), owners.string()]
+    const answer = answers.get(key)
+    if (answer?.atMs === atMs) answers.set(key, { ...answer, owner })
+  }
   return answers
 }
 

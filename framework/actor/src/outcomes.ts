@@ -1,9 +1,18 @@
-import { ByteWriter, type Refusal, writeRefused } from "@lockstep/core"
+import {
+  ByteWriter,
+  downgradeOutcome,
+  isReturnedAt,
+  markUndone,
+  type Refusal,
+  writeRefused,
+} from "@lockstep/core"
 import type { Answers, KeyedCall } from "./idempotency.ts"
 import { RESULT_BYTES_MAX, writeOutcome, writeThrown, writeTooLarge } from "./outcome.ts"
 
 /** What the commands of one execution come to, one after the other, as bytes in one place. */
 export class Outcomes {
+  /** The client that will read them. */
+  client = ""
   readonly #writer = new ByteWriter(1024)
   /** Where each of them ends. */
   #ends: Array<number> = []
@@ -46,13 +55,30 @@ export class Outcomes {
   refused(reason: Refusal, detail: string): void {
     writeRefused(this.#writer, reason, detail)
     this.#ends.push(this.#writer.length)
+    this.downgradeLast()
   }
 
   /** The next command may have been executed before: whether it was, and then what it came to stands here. */
   repeated(answers: Answers | undefined, call: KeyedCall, nowMs: number): boolean {
     if (answers?.write(this.#writer, call, nowMs) !== true) return false
     this.#ends.push(this.#writer.length)
+    this.downgradeLast()
     return true
+  }
+
+  /** The last command failed, and was rolled back. */
+  markUndone(): void {
+    this.#ends.pop()
+    markUndone(this.#writer, this.#ends.at(-1) ?? 0)
+    this.#ends.push(this.#writer.length)
+  }
+
+  /** Puts the last outcome into a format that the client reads. */
+  downgradeLast(): void {
+    const start = this.#ends.at(-2) ?? 0
+    if (isReturnedAt(this.#writer, start)) return
+    downgradeOutcome(this.#writer, start, this.client)
+    this.#ends[this.#ends.length - 1] = this.#writer.length
   }
 
   /** What this command did stays, whatever is undone. */

@@ -66,7 +66,7 @@ function toReturn(schema: StandardSchemaV1, result: unknown): unknown {
 }
 
 /** Undefined where the schema refuses, throws or has to wait: a replica does not. */
-function remake(
+export function remake(
   schema: StandardSchemaV1 | undefined,
   data: unknown,
 ): { readonly value: unknown } | undefined {

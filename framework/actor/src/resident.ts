@@ -1,5 +1,7 @@
 import { ownText } from "@lockstep/core"
+import type { PastCall } from "./call.ts"
 import type { Answers } from "./idempotency.ts"
+import type { UndoLog } from "./undo-log.ts"
 
 /** An actor's place in memory. */
 export class Resident {
@@ -17,6 +19,8 @@ export class Resident {
   keptBytes = 0
   /** Where commands are checked: the state that the last one left. */
   left: Buffer | undefined
+  /** With `onError: "rollback"`. Dropped whenever the actor is encoded as a row. */
+  undo: UndoLog<PastCall> | undefined = undefined
 
   constructor(home: Map<string, Resident>, key: string, actor: object) {
     this.home = home

@@ -162,6 +162,6 @@ Replicated({ name: "Purse", version: 1, mode })(Purse)
 it("is no number: a call without its argument changes nothing", () => {
   const stage = new Stage("checked", Purse)
   stage.call(Purse, "deposit", 5)
-  expect(stage.call(Purse, "deposit")).toMatchObject({ _tag: "Threw", code: "TypeError" })
+  expect(stage.call(Purse, "deposit")).toMatchObject({ _tag: "Refused", reason: "InvalidArgument" })
   expect(stage.call(Purse, "deposit", 1)).toEqual(returned(6))
 })

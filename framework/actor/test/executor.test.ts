@@ -335,6 +335,7 @@ describe("where replicas tell each other operations", () => {
   /** An actor is a list, and what was done to it is what was added. */
   const state = {
     checkFields: () => undefined,
+    savepoint: () => expect.fail("the class does not roll back"),
     wake: (_: unknown, row: Uint8Array | undefined) => {
       const items = row === undefined ? [] : (decode(Buffer.from(row)) as Array<string>) // as below
       return Object.assign(new Shelf(), { items, junk: items.length })

@@ -131,7 +131,7 @@ describe("an argument of which its schema makes an instance", () => {
       }
     }
     const forged = new Stage("checked", Later).send(Later, "alice", "take", encode([{ cents: 1 }, [0]]))
-    expect(forged).toMatchObject({ _tag: "Threw", code: "TypeError" })
+    expect(forged).toMatchObject({ _tag: "Refused", reason: "InvalidArgument" })
     await new Promise((resolve) => setImmediate(resolve)) // a rejection that nobody handles fails the run
   })
 
@@ -139,7 +139,7 @@ describe("an argument of which its schema makes an instance", () => {
     const send = (...args: ReadonlyArray<unknown>) =>
       new Stage("checked", Shop).send(Shop, "alice", "pay", encode(args))
     expect(send({ cents: 100 }, 1, [0])).toEqual(returned(1))
-    expect(send({ cents: "much" }, 1, [0])).toMatchObject({ _tag: "Threw", code: "TypeError" })
+    expect(send({ cents: "much" }, 1, [0])).toMatchObject({ _tag: "Refused", reason: "InvalidArgument" })
     for (const places of [[], [2], [-1], [0.5], ["0"], [0, 0, 0], 0, null])
       expect(send({ cents: 100 }, 1, places)).toMatchObject({ _tag: "Refused", reason: "InvalidArgument" })
   })

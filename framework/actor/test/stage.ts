@@ -30,6 +30,8 @@ export const START_MS = 1_700_000_000_000
 /** The actors of one replica, called one command at a time, without a log. */
 export class Stage {
   readonly actors: Actors
+  client = "client"
+  semantics: number | undefined
   #seq = 0
   #passedMs = 0
   #changes: Changes | undefined
@@ -67,7 +69,7 @@ export class Stage {
 
   /** As `callKey`, with whatever bytes the envelope held. */
   send(actorClass: ActorClass, key: string, member: string, args: Buffer): Outcome {
-    const target = this.actors.find(define(actorClass).type, member)
+    const target = this.actors.find(define(actorClass).type, member, this.semantics)
     if (typeof target === "string") throw new Error(target)
     const writer = new ByteWriter()
     const seq = ++this.#seq
@@ -76,7 +78,7 @@ export class Stage {
       seq,
       index: 0,
       nowMs: START_MS + this.#passedMs + seq,
-      caller: "client",
+      caller: this.client,
       session: 1,
       number: seq,
     }

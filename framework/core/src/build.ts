@@ -86,3 +86,18 @@ export function differences(from: Build, to: Build): ReadonlyArray<string> {
     return /^[0-9a-f]{8,}$/.test(after) ? name : `${name} ${before} → ${after}`
   })
 }
+
+/**
+ * The version of the rules by which a state machine turns log entries into outcomes and state. It is part of
+ * every build. Since version 3, replicas validate arguments, queries create no actors, and an idempotency key
+ * belongs to its caller and is remembered whenever changes stay.
+ */
+export const SEMANTICS = 3
+
+/** The rules of logs that record no version. Version 1 differs only in calls that its clients cannot make. */
+export const LEGACY_SEMANTICS = 2
+
+/** The version of the rules that this build executes with. */
+export function semanticsOf({ parts }: Build): number {
+  return Number(parts.get("framework") ?? SEMANTICS)
+}

@@ -80,6 +80,11 @@ export class ByteWriter {
     return { buffer: this.#buffer, start, end: this.#length }
   }
 
+  /** The byte that was written at this index. */
+  at(index: number): number {
+    return this.#buffer[index] ?? 0
+  }
+
   /** The bytes so far, until the next write. */
   view(): Buffer {
     return this.#buffer.subarray(0, this.#length)

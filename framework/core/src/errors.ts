@@ -44,6 +44,21 @@ export class InvalidArgument extends LockstepError {
   }
 }
 
+/** The method's `allow` list does not name this caller. Nothing was executed. */
+export class Forbidden extends LockstepError {
+  readonly _tag = "Forbidden"
+  override readonly name = "Forbidden"
+  readonly tookEffect = "no"
+  readonly target: string
+  readonly detail: string
+
+  constructor(target: string, detail: string) {
+    super(`${target}: ${detail}. The command was not executed; connect as a caller that the method allows.`)
+    this.target = target
+    this.detail = detail
+  }
+}
+
 /** A bound was reached, or the log takes no entries. Nothing was executed. Slow down, then try again. */
 export class Overloaded extends LockstepError {
   readonly _tag = "Overloaded"
@@ -253,6 +268,7 @@ function nameOf(errorClass: object): unknown {
 recogniseCopies({
   LockstepError,
   InvalidArgument,
+  Forbidden,
   Overloaded,
   NotEnoughReplicas,
   NoQuorum,

@@ -1,6 +1,7 @@
 import {
   ByteWriter,
   decodeOutcomes,
+  markUndone,
   splitOutcomes,
   type Outcome,
   type Refusal,
@@ -28,6 +29,7 @@ const refusals = [
   "AsyncCommand",
   "SessionExpired",
   "NumberReused",
+  "Forbidden",
 ] as const satisfies ReadonlyArray<Refusal>
 
 const outcome: fc.Arbitrary<Outcome> = fc.oneof(
@@ -43,6 +45,7 @@ const outcome: fc.Arbitrary<Outcome> = fc.oneof(
 function written(outcomes: ReadonlyArray<Outcome>): Buffer {
   const writer = new ByteWriter(16)
   for (const one of outcomes) {
+    const start = writer.length
     switch (one._tag) {
       case "Returned":
         writeReturned(writer, one.value)
@@ -53,6 +56,7 @@ function written(outcomes: ReadonlyArray<Outcome>): Buffer {
       case "Refused":
         writeRefused(writer, one.reason, one.detail)
     }
+    if ("isUndone" in one) markUndone(writer, start)
   }
   return writer.take()
 }
@@ -99,8 +103,9 @@ describe("the outcomes of a batch", () => {
   })
 
   it.for([
-    ["a kind that there is not", "03"],
-    ["a refusal that there is not", "020c00"],
+    ["a kind that there is not", "04"],
+    ["an undone result", "030000"],
+    ["a refusal that there is not", "020d00"],
     ["a code that is no text", "01000400"],
     ["a value that is none", "0013"],
   ] as const)("are malformed with %s", ([, hex]) => {

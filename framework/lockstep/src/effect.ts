@@ -11,6 +11,7 @@ import {
   type Overloaded,
   recogniseCopies,
   type SessionExpired,
+  type Forbidden,
 } from "@lockstep/core"
 import type { ReadQuorumOf, ReadsOf } from "@lockstep/replication"
 import * as runtime from "@lockstep/runtime"
@@ -32,6 +33,7 @@ import { Attempts, type Retrying } from "./attempts.ts"
 /** Every way in which a call can end without a value. */
 export type CallError =
   | InvalidArgument
+  | Forbidden
   | Overloaded
   | NotEnoughReplicas
   | NoQuorum

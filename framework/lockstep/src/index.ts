@@ -39,6 +39,7 @@ export {
   ActorError,
   Diverged,
   type Effect as CommandEffect,
+  Forbidden,
   InvalidArgument,
   LockstepError,
   NoQuorum,

@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto"
-import { type GroupName, Partition, type ReplicaId, type Roster } from "@lockstep/core"
+import { type GroupName, Partition, type ReplicaId, type Roster, SEMANTICS } from "@lockstep/core"
 import type { StreamInfo } from "@nats-io/jetstream"
 import { type Adjustment, adjustLog } from "./adjust.ts"
 import type { Connection } from "./connection.ts"
@@ -31,6 +31,8 @@ export interface GroupDescriptor {
   readonly logIds: ReadonlyArray<string>
   /** Of a signed group: the public key that issues the credentials of its callers, replicas and operators. */
   readonly authority?: string
+  /** The version of the execution rules that the group was created with; undefined before version 3. */
+  readonly semantics?: number
   /** Bytes of one entry, at most. */
   readonly entryBytesMax: number
   /** Batches from one checkpoint to the next. */
@@ -97,6 +99,7 @@ export async function createGroup(
     logConfig(group, Partition(index), log, {
       ...identityMetadata({ logId: randomUUID(), ...(authority !== undefined && { authority }) }),
       [GENESIS_KEY]: replicas.join(","),
+      [META.semantics]: String(SEMANTICS),
       [META.partitions]: String(partitions),
       [META.checkpoints]: String(options.checkpointEveryBatches),
       [META.checkpointBytes]: String(checkpointEveryBytes(log)),
@@ -191,6 +194,7 @@ export async function describeGroup(
     partitions,
     logIds,
     ...signed,
+    ...(META.semantics in metadata && { semantics: Number(metadata[META.semantics]) }),
     entryBytesMax: entryBytesMax(connection, first),
     checkpointEveryBatches: Number(metadata[META.checkpoints]),
     checkpointEveryBytes: Number(metadata[META.checkpointBytes] ?? Number.POSITIVE_INFINITY),
@@ -207,6 +211,7 @@ function entryBytesMax({ nats }: Connection, { config }: StreamInfo): number {
 /** Logs of one group, at most: each is a Raft group of its own. */
 export const PARTITIONS_MAX = 256
 const META = {
+  semantics: "lockstep.semantics",
   partitions: "lockstep.partitions",
   checkpoints: "lockstep.checkpoint_every_batches",
   checkpointBytes: "lockstep.checkpoint_every_bytes",

@@ -9,7 +9,12 @@ import { entriesSubject, streamName } from "./subjects.ts"
 export type Environment = "development" | "production"
 
 /** Unsafe settings that an operator may accept, by name. */
-export type Acceptance = "single-copy-log" | "sync-interval" | "unverified-sync-interval" | "other-engine"
+export type Acceptance =
+  | "single-copy-log"
+  | "sync-interval"
+  | "unverified-sync-interval"
+  | "other-engine"
+  | "unverified-callers"
 
 export interface LogSettings {
   /** Servers that hold each entry: 1 in development, 3 or 5 in production. */

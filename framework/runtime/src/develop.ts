@@ -54,6 +54,7 @@ export async function develop(
             actors,
             replica,
             environment: "development",
+            accept: ["unverified-callers"],
             create: { replicas: names, partitions: options.partitions ?? 1 },
             onEvent: (event) => (options.onEvent ?? mistakesOf(actors))({ ...event, replica }),
           },
@@ -100,6 +101,7 @@ export async function developSites(
           actors,
           replica,
           environment: "development",
+          accept: ["unverified-callers"],
           create: { replicas },
         } as const
         const running = await host({ ...options, onEvent: told })

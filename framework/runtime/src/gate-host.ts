@@ -49,8 +49,9 @@ export class GateHost implements Disposable {
     invariant(roster !== undefined && logId !== undefined, "a gate is of one of the group's partitions")
     const place = { group, partition, replica: GATE }
     const { quorum: votes, holders } = cautionOf(actors, of.group)
+    const callers = of.group.authority === undefined ? "anonymous" : "named"
     this.#gate = new Gate(
-      { ...place, roster, logId, build, definitions: defineAll(actors), determinism: "guarded" },
+      { ...place, roster, logId, build, callers, definitions: defineAll(actors), determinism: "guarded" },
       { votes, holders, from, stated: stated && defineAll(stated.actors) },
     )
     this.#transfers = new Transfers(connection, place, undefined, (peer, answer) =>

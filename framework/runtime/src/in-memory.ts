@@ -33,6 +33,7 @@ import { Waiting } from "./waiting.ts"
 /** A command, and the machine's time. */
 interface Executing {
   readonly callee: Callee
+  readonly client: string
   /** Canonical bytes of the list of arguments. */
   readonly args: Buffer
   readonly number: number
@@ -60,6 +61,8 @@ export interface Attempt {
 export interface InMemoryOptions {
   /** Milliseconds since 1970. Default: the machine's clock. */
   readonly clock?: () => number
+  /** The name that `allow` and `context.callerName` see. Default: none. */
+  readonly callerName?: string
   /**
    * Where it says so, an attempt ends as if too few replicas had answered in time: with NoQuorum, or OutcomeUnknown where there is a primary. The command
    * is executed all the same, once, and whoever waits for it again makes the next attempt. Default: every attempt is answered.
@@ -74,6 +77,7 @@ export interface InMemoryOptions {
  */
 export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOptions = {}): Client {
   const { clock = Date.now, isUndecided = () => false } = options
+  const client = options.callerName === undefined ? CALLER : `${options.callerName}--${CALLER}`
   const definitions = defineAll(actors)
   const group = groupOf(definitions)
   for (const actorClass of actors) {
@@ -98,7 +102,7 @@ export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOpt
         new Waiting([callee, given, undefined], { resolve, reject: refuse }, made).settle(outcome)
       })
     const own = number++
-    const answer = executor.run({ callee, args, number: own, nowMs, state }).then(settle)
+    const answer = executor.run({ callee, client, args, number: own, nowMs, state }).then(settle)
     answer.catch(() => undefined) // whoever waits for it is told
     const request = [callee, given, undefined] as const
     const { type } = callee.definition
@@ -122,14 +126,14 @@ class Voted {
   readonly #writer = new ByteWriter()
 
   constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
-    this.#actors = new Actors({ definitions, determinism: "checked" })
+    this.#actors = new Actors({ definitions, determinism: "checked", callers: "named" })
   }
 
-  async run({ callee, args, number, nowMs }: Executing): Promise<Executed> {
+  async run({ callee, client, args, number, nowMs }: Executing): Promise<Executed> {
     const { definition, member, key } = callee
     const target = this.#actors.find(definition.type, member.name)
     if (typeof target === "string") return { outcome: unknown(target, callee), thrown: undefined }
-    const position = { log: "memory", seq: number + 1, index: 0, nowMs, caller: CALLER, session: 1, number }
+    const position = { log: "memory", seq: number + 1, index: 0, nowMs, caller: client, session: 1, number }
     this.#writer.reset()
     this.#actors.execute(this.#writer, target, { key, readArgs: () => new ByteReader(args) }, position)
     const [outcome] = decodeOutcomes(this.#writer.take(), 1)
@@ -161,11 +165,12 @@ class Once {
     return executed
   }
 
-  #execute(id: string, { callee, args, number, nowMs, state }: Executing): Promise<Executed> {
+  #execute(id: string, { callee, client, args, number, nowMs, state }: Executing): Promise<Executed> {
     const { definition, member, key } = callee
     let thrown: unknown
     const executor = new Executor({
       definitions: this.#definitions,
+      callers: "named",
       clock: this.#clock,
       random: Math.random,
       uuid: randomUUID,
@@ -176,7 +181,7 @@ class Once {
     })
     const execution = {
       token: 0,
-      client: CALLER,
+      client,
       session: 1,
       number,
       actors: [{ type: definition.type, key, id, row: this.#rows.get(id) }],

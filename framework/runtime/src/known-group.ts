@@ -51,6 +51,7 @@ export function decodeGroup(bytes: Uint8Array): GroupDescriptor {
       partitions,
       logIds,
       ...(typeof given.authority === "string" && { authority: given.authority }),
+      ...(given.semantics !== undefined && { semantics: count(given.semantics) }),
       entryBytesMax: count(given.entryBytesMax),
       checkpointEveryBatches: count(given.checkpointEveryBatches),
       checkpointEveryBytes: count(given.checkpointEveryBytes ?? Number.POSITIVE_INFINITY), // JSON has no infinity

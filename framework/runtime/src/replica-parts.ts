@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto"
-import { type ActorDefinition, type Determinism, Executor } from "@lockstep/actor"
-import { type Build, genesisRoster, type Partition, type ReplicaId } from "@lockstep/core"
+import { type ActorDefinition, type Callers, type Determinism, Executor } from "@lockstep/actor"
+import { type Build, genesisRoster, LEGACY_SEMANTICS, type Partition, type ReplicaId } from "@lockstep/core"
 import type { Connection, Environment, GroupDescriptor } from "@lockstep/nats"
 import {
   OrphanedReplica,
@@ -97,6 +97,7 @@ export class ReplicaParts {
     if (mode.traits.executes !== "all")
       this.executor = new Executor({
         definitions,
+        callers: this.#callers,
         clock: Date.now,
         random: Math.random,
         uuid: randomUUID,
@@ -143,6 +144,8 @@ export class ReplicaParts {
       definitions,
       determinism,
       build,
+      callers: this.#callers,
+      semantics: group.semantics ?? LEGACY_SEMANTICS,
       mayWaive: environment === "development",
       acceptsEngines: options.accept?.includes("other-engine") === true,
       caution: cautionOf(options.actors, group),
@@ -166,6 +169,12 @@ export class ReplicaParts {
     this.#surroundings.replications.end()
     await this.journal?.close()
     this.checkpoints?.close()
+  }
+
+  get #callers(): Callers {
+    const { group, options } = this.#started
+    const isNamed = group.authority !== undefined || options.accept?.includes("unverified-callers") === true
+    return isNamed ? "named" : "anonymous"
   }
 
   /** Which replica it is, and of which log. */

@@ -2,6 +2,7 @@ import { type Callee, decodeResult } from "@lockstep/actor"
 import {
   ActorError,
   type Canonical,
+  Forbidden,
   InvalidArgument,
   type LockstepError,
   type Outcome,
@@ -94,13 +95,7 @@ export class Waiting implements Submission {
       case "Returned":
         return this.#return(outcome.value)
       case "Threw":
-        return this.reject(
-          new ActorError({
-            code: outcome.code,
-            data: outcome.data,
-            message: `${target(this.callee)} refused: ${outcome.code}`,
-          }),
-        )
+        return this.reject(thrown(this.callee, outcome))
       case "Refused":
         return this.reject(refusal(this.callee, outcome))
     }
@@ -115,13 +110,25 @@ export class Waiting implements Submission {
   }
 }
 
-function refusal(callee: Callee, { reason, detail }: Outcome & { _tag: "Refused" }): LockstepError {
+function thrown(callee: Callee, { code, data, isUndone }: Outcome & { _tag: "Threw" }): ActorError {
+  const isUnchanged = isUndone === true || callee.member.kind === "query"
+  return new ActorError({
+    code,
+    data,
+    message: `${target(callee)} ${isUnchanged ? `refused: ${code}` : `failed: ${code}. ${KEPT}`}`,
+    tookEffect: isUndone === true ? "no" : "yes",
+  })
+}
+
+function refusal(callee: Callee, { reason, detail, isUndone }: Outcome & { _tag: "Refused" }): LockstepError {
   switch (reason) {
     case "Postponed": // the protocols send it again, and tell nobody
     case "UnknownActor":
     case "UnknownMethod":
     case "InvalidArgument":
       return new InvalidArgument(target(callee), detail)
+    case "Forbidden":
+      return new Forbidden(target(callee), detail)
     case "SessionExpired":
     case "NumberReused":
       return new SessionExpired(target(callee))
@@ -130,15 +137,21 @@ function refusal(callee: Callee, { reason, detail }: Outcome & { _tag: "Refused"
     case "StateUnsupported":
     case "QueryChangedState":
     case "Nondeterminism":
-    case "AsyncCommand":
+    case "AsyncCommand": {
+      const isKept = isUndone !== true && reason !== "StateUnsupported" && reason !== "QueryChangedState"
+      const effect = isKept ? KEPT : "The state is as it was before the call."
       return new ActorError({
         code: reason,
         data: detail,
-        message: `${target(callee)}: ${reason}: ${detail}`,
-        tookEffect: reason === "StateUnsupported" || reason === "QueryChangedState" ? "no" : "yes",
+        message: `${target(callee)}: ${reason}: ${detail}${callee.member.kind === "query" ? "" : `. ${effect}`}`,
+        tookEffect: isKept ? "yes" : "no",
       })
+    }
   }
 }
+
+const KEPT =
+  'Any changes that it made before the error were kept; onError: "rollback" on the class undoes them.'
 
 function target(callee: Callee): string {
   return `${callee.definition.type}(${JSON.stringify(callee.key)}).${callee.member.name}`

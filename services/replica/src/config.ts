@@ -63,6 +63,7 @@ const RISKS: Readonly<Record<Acceptance, true>> = {
   "sync-interval": true,
   "unverified-sync-interval": true,
   "other-engine": true,
+  "unverified-callers": true,
 }
 
 /** Every setting, and what it is. */

@@ -155,11 +155,15 @@ describe("a setting is refused by its name", () => {
     ["CREATE_REPLICAS", "r0,,r2", /must be the names of the group's replicas, comma separated/],
     ["TRUNCATE_MARGIN_ENTRIES", "-1", /must be a whole number from 0: this replica truncates/],
     ["DETERMINISM", "yes", /must be guarded or checked, and the same for all replicas/],
-    ["ACCEPT", "all", /out of single-copy-log, sync-interval, unverified-sync-interval, other-engine$/],
+    [
+      "ACCEPT",
+      "all",
+      /out of single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
+    ],
     [
       "ACCEPT",
       "single-copy-log,sync",
-      /out of single-copy-log, sync-interval, unverified-sync-interval, other-engine$/,
+      /out of single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
     ],
   ])("where it is wrong: LOCKSTEP_%s=%s", ([name, given, wanted]) =>
     Effect.gen(function* () {

@@ -77,12 +77,13 @@ export class Execution {
   }
 
   /** Exactly once: only a batch that was never seen is executed. One that is executed once more after a restart is not watched. */
-  admit(batch: Batch, isReplayed: boolean): Answer | undefined {
+  admit(batch: Batch, isReplayed: boolean, semantics: number): Answer | undefined {
     const admission = this.#sessions.admit(batch, this.#past.seq)
     switch (admission._tag) {
       case "Fresh": {
         const answer = this.#apply(
           batch,
+          semantics,
           isReplayed ? undefined : this.#observer,
           isReplayed ? undefined : this.#stopwatch,
         )
@@ -102,12 +103,17 @@ export class Execution {
     }
   }
 
-  #apply(batch: Batch, observer: Observer | undefined, stopwatch: Stopwatch | undefined): Answer {
+  #apply(
+    batch: Batch,
+    semantics: number,
+    observer: Observer | undefined,
+    stopwatch: Stopwatch | undefined,
+  ): Answer {
     const writer = this.#outcomes
     writer.reset()
     const room = this.#sessions.room(batch)
     const nowMs = Number(this.#past.timeNs / 1_000_000n)
-    const targets = batch.methods.map(({ type, member }) => this.#actors.find(type, member))
+    const targets = batch.methods.map(({ type, member }) => this.#actors.find(type, member, semantics))
     const { client: caller, session, number } = batch
     // one for all of them: nobody looks at it once a command has ended
     const position = { log: this.#log, seq: this.#past.seq, index: 0, nowMs, caller, session, number }

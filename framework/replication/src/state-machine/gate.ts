@@ -1,5 +1,5 @@
 import { Actors } from "@lockstep/actor"
-import { type Answer, type Batch, type Entry, type ReplicaId, SessionTable } from "@lockstep/core"
+import { type Answer, type Batch, type Entry, type ReplicaId, SEMANTICS, SessionTable } from "@lockstep/core"
 import { authentic } from "../authentic.ts"
 import type { Checkpoint, TransferAnswer } from "../checkpoint.ts"
 import type { Attached } from "../log.ts"
@@ -117,7 +117,9 @@ export class Gate {
   #restore(checkpoint: Checkpoint): void {
     const header = decodeHeader(checkpoint.header)
     // refuses what a replica refuses when it starts
-    new Turn(this.#options, { votes: this.#votes, roster: header.roster, keepsCopies: true }).restore(header)
+    const turn = new Turn(this.#options, { votes: this.#votes, roster: header.roster, keepsCopies: true })
+    turn.restore(header)
+    if (this.#stated !== undefined) this.#stated.semantics = turn.semantics
     this.#own.restore(checkpoint)
     this.#stated?.restore(checkpoint)
     this.#past.restore(header)
@@ -139,6 +141,7 @@ export class Gate {
 
 /** The state that one build makes of a log. */
 class Machine {
+  semantics: number = SEMANTICS
   readonly #actors: Actors
   readonly #sessions = new SessionTable()
   readonly #execution: Execution
@@ -164,7 +167,7 @@ class Machine {
     if (envelope?._tag === "Opening") this.#execution.open(envelope)
     if (envelope?._tag !== "Batch") return undefined
     const before = this.executed
-    const answer = this.#execution.admit(envelope, true)
+    const answer = this.#execution.admit(envelope, true, this.semantics)
     this.#actors.takeUncaught() // they are in the answer
     return answer !== undefined && this.executed > before ? { batch: envelope, answer } : undefined
   }

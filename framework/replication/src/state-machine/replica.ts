@@ -371,7 +371,9 @@ export class StateMachineReplica implements ReplicaProtocol {
     const isReplayed = this.#isReplaying && this.#options.takesOverAt === undefined
     const execution = this.#execution
     const answer =
-      envelope._tag === "Opening" ? execution.open(envelope) : execution.admit(envelope, isReplayed)
+      envelope._tag === "Opening"
+        ? execution.open(envelope)
+        : execution.admit(envelope, isReplayed, this.#turn.semantics)
     if (answer === undefined || isReplayed || !this.#turn.mayTell(envelope.client, answer, true)) return
     this.#vote(envelope.client, answer, outputs, "designated")
   }

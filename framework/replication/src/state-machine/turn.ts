@@ -12,6 +12,8 @@ import {
   type ReplicaId,
   type Roster,
   type Schema,
+  SEMANTICS,
+  semanticsOf,
 } from "@lockstep/core"
 import type { ReplicaOptions } from "../mode.ts"
 import type { BuildStatus } from "../status.ts"
@@ -34,6 +36,7 @@ export class Turn {
   readonly #built: Build | undefined
   readonly #acceptsEngines: boolean
   readonly #mayWaive: boolean
+  readonly #firstSemantics: number
   readonly #stated: StatedBuild
   /** It takes part in what the log states: others could begin with what it keeps. */
   readonly #speaks: boolean
@@ -46,9 +49,11 @@ export class Turn {
   #ticks = 0
 
   constructor(
-    { replica, build, acceptsEngines, mayWaive, takesOverAt, shelf, checkpointEveryBatches }: ReplicaOptions,
+    options: ReplicaOptions,
     how: { readonly votes: number; readonly roster: Roster; readonly keepsCopies: boolean },
   ) {
+    const { replica, build, acceptsEngines, mayWaive, takesOverAt, shelf, checkpointEveryBatches } = options
+    this.#firstSemantics = options.semantics ?? SEMANTICS
     this.#replica = replica
     this.#built = build
     this.#acceptsEngines = acceptsEngines === true
@@ -82,6 +87,12 @@ export class Turn {
   /** What it executes another build has executed before, and it says nothing of it yet. */
   get takesOver(): boolean {
     return this.#takesOverAt !== undefined
+  }
+
+  /** The execution rules for the entry that was read last. They follow from the log, so a replay uses the same. */
+  get semantics(): number {
+    const { statement } = this.#stated
+    return statement === undefined ? this.#firstSemantics : semanticsOf(statement.build)
   }
 
   get isStated(): boolean {

@@ -1,13 +1,7 @@
 import { type ActorDefinition, type Determinism, guard } from "@lockstep/actor"
-import { type Build, digest, type Digest } from "@lockstep/core"
+import { type Build, digest, type Digest, SEMANTICS } from "@lockstep/core"
 import { engine } from "./engine.ts"
 import { modulesOf } from "./modules.ts"
-
-/**
- * Counts what the framework itself makes of a log: a release that comes to other outcomes, or to another state, of the same entries has another one. A part
- * of every build.
- */
-const SEMANTICS = 2
 
 /**
  * With what this process executes. `name`: what its author calls it, in place of the code of its modules: for a bundle that is built on each machine, or
@@ -15,13 +9,18 @@ const SEMANTICS = 2
  */
 export function describeBuild(
   definitions: ReadonlyMap<string, ActorDefinition>,
-  options: { readonly determinism: Determinism; readonly name?: string | undefined },
+  options: {
+    readonly determinism: Determinism
+    readonly name?: string | undefined
+    readonly onWarning?: (detail: string) => void
+  },
 ): Build {
   const all = [...definitions.values()].toSorted((a, b) => (a.type < b.type ? -1 : 1))
-  const { files, packages } =
+  const { files, packages, warnings } =
     options.name === undefined
       ? modulesOf(all.map(({ actorClass }) => actorClass))
-      : { files: [], packages: new Map<string, string>() }
+      : { files: [], packages: new Map<string, string>(), warnings: [] }
+  for (const warning of warnings) options.onWarning?.(warning)
   const code = new Map<string, string>([
     ["framework", String(SEMANTICS)],
     ["determinism", options.determinism],
@@ -61,7 +60,7 @@ function briefly(all: ReadonlyArray<readonly [string, string]>): ReadonlyMap<str
 }
 
 function short(text: string): string {
-  return digest(Buffer.from(text)).slice(0, 8)
+  return digest(Buffer.from(text.replaceAll("\r\n", "\n"))).slice(0, 8)
 }
 
 /** By method, and what is left of the class: so that an operator reads what has changed. */

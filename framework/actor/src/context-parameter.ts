@@ -1,0 +1,131 @@
+/**
+ * The role of a method's last parameter. Types are erased at run time, where `coupon?: Coupon` and
+ * `context: ActorContext` look alike, so the role is read from the method's source.
+ *
+ * - `"context"`: named and used like the context.
+ * - `"either"`: named or used like the context, or not used at all.
+ * - `"unknown"`: only passed on to other functions.
+ * - `"argument"`: used as the context cannot be.
+ */
+export type ParameterRole = "context" | "either" | "unknown" | "argument"
+
+/** The role of the parameter at this index. Calls of the class's own helpers are followed. */
+export function roleOf(method: unknown, index: number, prototype: object, depth = 0): ParameterRole {
+  if (typeof method !== "function" || depth > HELPER_DEPTH_MAX) return "unknown"
+  const tokens = tokensOf(Function.prototype.toString.call(method))
+  const { items, end } = listAt(tokens, tokens.indexOf("("))
+  const parameter = items[index] ?? []
+  const [name] = parameter
+  if (name === undefined || name === "...") return "either"
+  if (name === "{") return roleOfMembers(keysAt(parameter, 0))
+  if (name === "[") return "argument"
+  const uses = [...tokens.keys()]
+    .filter((at) => at > end && tokens[at] === name && isVariable(tokens, at))
+    .map((at) => useAt(tokens, at))
+  const members = uses.flatMap((use) => use.members ?? [])
+  const readsContext = members.some((member) => DISTINCT_MEMBERS.has(member))
+  const readsOthers = roleOfMembers(members) === "argument"
+  if (CONTEXT_NAME.test(name)) {
+    if (readsOthers) return readsContext ? "either" : "argument"
+    return readsContext ? "context" : "either"
+  }
+  if (readsContext) return "either"
+  if (readsOthers || parameter.length > 1 || uses.some((use) => !use.members && !use.call)) return "argument"
+  // a minifier leaves no name to go by
+  if (members.length > 0 || uses.length === 0 || name.length <= 2) return "either"
+  const roles = uses.map(({ call }) =>
+    call?.helper === undefined
+      ? "unknown"
+      : roleOf(Reflect.get(prototype, call.helper), call.index, prototype, depth + 1),
+  )
+  if (roles.includes("argument")) return "argument"
+  return roles.every((role) => role === "unknown") ? "unknown" : "either"
+}
+
+const CONTEXT_NAME = /context|ctx/i
+/** Members of the context that ordinary data seldom has. */
+const DISTINCT_MEMBERS: ReadonlySet<string> = new Set([
+  "now",
+  "seq",
+  "caller",
+  "callerName",
+  "random",
+  "uuid",
+])
+const MEMBERS: ReadonlySet<string> = new Set([...DISTINCT_MEMBERS, "id", "key"])
+const HELPER_DEPTH_MAX = 4
+
+function roleOfMembers(members: ReadonlyArray<string>): ParameterRole {
+  return members.every((member) => MEMBERS.has(member)) ? "either" : "argument"
+}
+
+type Tokens = ReadonlyArray<string>
+
+/** One use of a variable: members are read, or it is passed to a call, or neither. */
+interface Use {
+  readonly members?: ReadonlyArray<string>
+  readonly call?: { readonly helper: string | undefined; readonly index: number }
+}
+
+function useAt(tokens: Tokens, at: number): Use {
+  const [before = "", after = "", member = ""] = [tokens[at - 1], tokens[at + 1], tokens[at + 2]]
+  // `coupon?.id` expects that there may be no coupon
+  if (after === "." || (after === "?." && member !== "id" && member !== "key")) return { members: [member] }
+  if (before === "=" && tokens[at - 2] === "}") return { members: keysAt(tokens, openingOf(tokens, at - 2)) }
+  if (!"(,".includes(before) || !"),".includes(after)) return {}
+  const open = openingOf(tokens, at)
+  const callee = tokens[open - 1] ?? ""
+  if (tokens[open] !== "(" || ["if", "while", "switch", "push", "add", "set"].includes(callee)) return {}
+  const index = listAt([...tokens.slice(open, at + 1), ")"], 0).items.length - 1
+  return { call: { helper: tokens[open - 3] === "this" ? callee : undefined, index } }
+}
+
+/** False for a property of the same name. */
+function isVariable(tokens: Tokens, at: number): boolean {
+  const before = tokens[at - 1] ?? ""
+  return before !== "." && before !== "?." && !("{,".includes(before) && tokens[at + 1] === ":")
+}
+
+function keysAt(tokens: Tokens, open: number): ReadonlyArray<string> {
+  return listAt(tokens, open).items.flatMap(([key]) => key ?? [])
+}
+
+/** The comma-separated items inside the bracket at `open`, and the index of the closing bracket. */
+function listAt(
+  tokens: Tokens,
+  open: number,
+): { readonly items: ReadonlyArray<Tokens>; readonly end: number } {
+  const items: Array<Array<string>> = [[]]
+  let end = open + 1
+  for (let depth = 0; end < tokens.length; end++) {
+    const token = tokens[end] ?? ""
+    depth += nesting(token)
+    if (depth < 0) break
+    if (token === "," && depth === 0) items.push([])
+    else items.at(-1)?.push(token)
+  }
+  return { items, end }
+}
+
+/** The index of the innermost bracket that is open before `at`. */
+function openingOf(tokens: Tokens, at: number): number {
+  let open = at
+  for (let depth = 0; depth <= 0 && open > 0;) depth += nesting(tokens[--open] ?? "")
+  return open
+}
+
+function nesting(token: string): number {
+  return "([{".includes(token) ? 1 : ")]}".includes(token) ? -1 : 0
+}
+
+/** Drops comments, and the text of templates around their expressions. */
+function tokensOf(source: string): Tokens {
+  return [...source.matchAll(TOKEN)].flatMap(([token]) => {
+    if (/^\/[/*]/.test(token)) return []
+    if (!token.startsWith("`")) return token
+    return [...token.matchAll(/\$\{([^}]*)/g)].flatMap(([, code = ""]) => tokensOf(`[${code}]`))
+  })
+}
+
+const TOKEN =
+  /\/\*[^]*?\*\/|\/\/.*|"(?:\\[^]|[^"\\\n])*"|'(?:\\[^]|[^'\\\n])*'|`(?:\\[^]|[^`\\])*`|[#$\p{ID_Continue}]+|\.\.\.|\?\.|\S/gu

@@ -1,0 +1,119 @@
+import { isDeepStrictEqual } from "node:util"
+import { decode, encode, Unsupported } from "@lockstep/core"
+import type { StandardSchemaV1 } from "@standard-schema/spec"
+import type { ActorDefinition, Member } from "../actor-class.ts"
+import { countProblem } from "../argument-bytes.ts"
+import { complaint, hintProblem } from "../arguments.ts"
+import { isToRemake, remake } from "../remade.ts"
+import type { Validator } from "./validator.ts"
+import { validatorOf } from "./vendors.ts"
+
+/**
+ * Checks a call's arguments against the replica's own class, and fills in defaults in place. Returns the
+ * reason to refuse the call, if there is one.
+ */
+export function enforceArguments(member: Member, args: Array<unknown>): string | undefined {
+  const { args: schemas } = member
+  if (schemas === undefined)
+    return countProblem(member, args) ?? contextProblem(member, args) ?? hintProblem(member, args)
+  const tooMany = args.length > schemas.length ? countProblem(member, args) : undefined
+  if (tooMany !== undefined) return tooMany
+  const instances = isToRemake(schemas, args) ? (args.pop() as ReadonlyArray<number>) : undefined // checked
+  const given = args.length
+  const validators = validatorsOf(member, schemas)
+  for (let i = 0; i < schemas.length; i++) {
+    if (i >= given || instances?.includes(i) === true) {
+      // no caller sent this schema's output, so the whole schema runs
+      const made = remake(schemas[i], args[i])
+      if (made === undefined) return `argument ${i + 1} is ${i < given ? "refused by its schema" : "missing"}`
+      args[i] = i < given ? made.value : unshared(made.value)
+      continue
+    }
+    const problem = validate(validators[i] as Validator, args, i) // one for each schema
+    if (problem !== undefined) return `argument ${i + 1}: ${problem.slice(0, PROBLEM_LENGTH_MAX)}`
+  }
+  return undefined
+}
+
+/** One sentence for each argument whose schema replicas cannot enforce in full. */
+export function schemaWarnings({ members }: ActorDefinition): ReadonlyArray<string> {
+  return [...members.values()].flatMap((member) =>
+    validatorsOf(member, member.args ?? []).flatMap(({ gaps }, i) =>
+      gaps.length === 0 ? [] : warning(member, i, gaps.join(", ")),
+    ),
+  )
+}
+
+const PROBLEM_LENGTH_MAX = 1000
+
+function validate(validator: Validator, args: Array<unknown>, index: number): string | undefined {
+  try {
+    const sent = args[index]
+    const result = validator.validate(sent)
+    if (result instanceof Promise) {
+      // Zod answers so when a check or a default throws
+      result.catch(() => undefined)
+      return THREW
+    }
+    if (result.issues !== undefined) return complaint(result.issues)
+    const isUsable = typeof sent !== "object" ? result.value === sent : isSameData(result.value, sent)
+    if (!isUsable) args[index] = unshared(result.value)
+    return undefined
+  } catch {
+    return THREW
+  }
+}
+
+const THREW = "its schema threw at the replica, or needs a default that depends on the clock or on chance"
+
+function isSameData(validated: unknown, sent: unknown): boolean {
+  return !Object.isFrozen(sent) && isDeepStrictEqual(validated, sent)
+}
+
+/** A schema may freeze its output, or give one default object to every call. An actor needs its own copy. */
+function unshared(value: unknown): unknown {
+  try {
+    return decode(encode(value))
+  } catch (cause) {
+    if (cause instanceof Unsupported) return value // an instance that the schema just made
+    throw cause
+  }
+}
+
+/** Without schemas, only the number of arguments shows whether the last parameter gets the context. */
+function contextProblem(
+  { parameters, lastParameter }: Member,
+  args: ReadonlyArray<unknown>,
+): string | undefined {
+  if (lastParameter === "argument" || lastParameter === "unknown")
+    return args.length < parameters
+      ? `argument ${parameters} is missing. An optional parameter needs schemas in \`args\`, and a parameter for the context should be named \`context\``
+      : undefined
+  if (args.length < parameters) return undefined
+  const last = args.at(-1)
+  const isForged = typeof last === "object" && last !== null && "callerName" in last
+  return lastParameter === "context" || isForged
+    ? `${args.length} arguments were given, and ${parameters - 1} are taken`
+    : undefined
+}
+
+const VALIDATORS = new WeakMap<Member, ReadonlyArray<Validator>>()
+
+/** Made on first use: callers never need them. */
+function validatorsOf(member: Member, schemas: ReadonlyArray<StandardSchemaV1>): ReadonlyArray<Validator> {
+  const known = VALIDATORS.get(member)
+  if (known !== undefined) return known
+  const validators = schemas.map((schema, i) => {
+    let hasWarned = false
+    return validatorOf(schema, (reason) => {
+      if (!hasWarned) process.emitWarning(warning(member, i, `a check that ${reason}`), "LockstepWarning")
+      hasWarned = true
+    })
+  })
+  VALIDATORS.set(member, validators)
+  return validators
+}
+
+function warning({ target }: Member, index: number, gap: string): string {
+  return `${target}, argument ${index + 1}: replicas cannot enforce ${gap}. Only callers with this version of the class run it; move it into the method if it protects the state`
+}

@@ -1,0 +1,189 @@
+// oxlint-disable no-underscore-dangle -- `_zod` is the name that Zod chose
+import { isDeepStrictEqual } from "node:util"
+import { DEPTH_MAX } from "@lockstep/core"
+import type { StandardSchemaV1 } from "@standard-schema/spec"
+import { attempt, type OnSkip, type Validated, type Validator } from "./validator.ts"
+
+/** The internals of a Zod 4 schema, as `zod/v4/core` describes them for library authors. */
+interface Zod extends StandardSchemaV1 {
+  readonly _zod: {
+    readonly def: Definition
+    readonly constr: new (def: Definition) => Zod
+    readonly bag: { readonly Class?: unknown }
+    readonly innerType?: Zod
+    run: Run
+  }
+}
+
+interface Definition {
+  readonly [name: string]: unknown
+  readonly type: string
+  readonly checks?: ReadonlyArray<Check>
+}
+
+interface Check {
+  readonly _zod: {
+    readonly def: { readonly check: string; readonly fn?: unknown }
+    readonly onattach: ReadonlyArray<unknown>
+    readonly check: (payload: Payload) => unknown
+  }
+}
+
+interface Payload {
+  value: unknown
+  readonly issues: Array<unknown>
+}
+
+type Run = (payload: Payload, context: object) => Payload
+
+/** Whether this is a schema of Zod 4. */
+export function isZod(value: unknown): value is Zod {
+  return typeof value === "object" && value !== null && "_zod" in value && "~standard" in value
+}
+
+/** Validates with a copy of the schema that lacks its transforms and asynchronous checks. */
+export function zodValidator(schema: Zod, onSkip: OnSkip): Validator {
+  const outputs = new OutputSchemas(onSkip)
+  const { validate } = outputs.of(schema, [])["~standard"]
+  return {
+    validate: (value) => validate(value) as Validated, // the copy is synchronous
+    gaps: [...new Set(outputs.gaps)],
+  }
+}
+
+/** These choose or combine their parts by the input, which cannot be told from a transformed output. */
+const CHOOSING: ReadonlySet<string> = new Set(["union", "intersection"])
+const TRANSFORMING: ReadonlySet<string> = new Set(["transform", "success", "promise", "function"])
+const SCHEMAS_MAX = 10_000
+
+type Path = ReadonlyArray<string>
+
+/** Derives schemas that accept every output of the original, and change none. */
+class OutputSchemas {
+  readonly gaps: Array<string> = []
+  readonly #onSkip: OnSkip
+  /** Stand-ins for the schemas being derived, which recursive schemas refer to. */
+  readonly #open = new Map<Zod, Zod>()
+  #count = 0
+
+  constructor(onSkip: OnSkip) {
+    this.#onSkip = onSkip
+  }
+
+  of(schema: Zod, path: Path): Zod {
+    const open = this.#open.get(schema)
+    if (open !== undefined) return open
+    if (this.#open.size > DEPTH_MAX || ++this.#count > SCHEMAS_MAX)
+      return this.#skip(schema, "the deepest levels", [])
+    this.#open.set(
+      schema,
+      withRun(schema, (payload, context) => derived._zod.run(payload, context)),
+    )
+    const derived: Zod = this.#derive(schema, path)
+    this.#open.delete(schema)
+    return derived
+  }
+
+  #derive(schema: Zod, path: Path): Zod {
+    const { def, bag } = schema._zod
+    const { type, checks = [] } = def
+    const overwrite = checks.findLastIndex((check) => check._zod.def.check === "overwrite")
+    const isPlainString = type === "string" && def["format"] === undefined
+    if (TRANSFORMING.has(type) || (overwrite >= 0 && !isPlainString))
+      return this.#skip(schema, "a transform", path)
+    if (overwrite >= 0) this.#note("a transform", path)
+    if (bag.Class === Buffer) return this.#skip(schema, "a Buffer, which arrives as a Uint8Array,", path)
+    if (isAsync(def["fn"])) return this.#skip(schema, "an asynchronous check", path)
+    const gapsBefore = this.gaps.length
+    const parts = this.#parts(schema, path)
+    if (CHOOSING.has(type) && this.gaps.length > gapsBefore) return this.#skip(schema, `the ${type}`, path)
+    const kept = checks.slice(overwrite + 1).flatMap((check) => this.#check(check, path))
+    const derived = copy(schema, { ...parts, checks: kept })
+    return type === "default" ? acceptingDefault(derived) : derived
+  }
+
+  /** The properties of the definition that differ in the derived schema. */
+  #parts({ _zod: { def, innerType } }: Zod, path: Path): Partial<Definition> {
+    const { type, in: input, out, fn } = def
+    if (type === "pipe" && isZod(input) && isZod(out)) {
+      const skipped = this.#skip(input, "a transform", path)
+      return { in: skipped, out: this.of(out, path), transform: (value: unknown) => value }
+    }
+    if (type === "lazy" && innerType !== undefined) {
+      const inner = this.of(innerType, path)
+      return { getter: () => inner, _cachedInner: inner }
+    }
+    if (type === "custom" && typeof fn === "function") {
+      const tolerant = (value: unknown): unknown => {
+        let isSkipped = false
+        const onSkip: OnSkip = (reason) => {
+          isSkipped = true
+          this.#onSkip(reason)
+        }
+        return attempt((): unknown => fn(value), onSkip) ?? isSkipped
+      }
+      return { fn: tolerant }
+    }
+    const parts: Record<string, unknown> = {}
+    for (const name of Object.keys(def)) {
+      if (name === "checks" || name === "defaultValue") continue
+      const part = def[name]
+      if (isZod(part)) parts[name] = this.of(part, path)
+      else if (Array.isArray(part) && part.every(isZod)) parts[name] = part.map((item) => this.of(item, path))
+      else if (name === "shape") {
+        const fields = Object.entries(part as Record<string, Zod>) // of an object schema
+        parts[name] = Object.fromEntries(fields.map(([key, field]) => [key, this.of(field, [...path, key])]))
+      }
+    }
+    return parts
+  }
+
+  #check(original: Check, path: Path): ReadonlyArray<Check> {
+    const { def } = original._zod
+    if (def.check !== "custom") return [original]
+    if (isAsync(def.fn)) {
+      this.#note("an asynchronous check", path)
+      return []
+    }
+    const check = (payload: Payload): unknown => attempt(() => original._zod.check(payload), this.#onSkip)
+    return [{ _zod: { def, onattach: [], check } }]
+  }
+
+  #skip(schema: Zod, gap: string, path: Path): Zod {
+    this.#note(gap, path)
+    return withRun(schema, (payload) => payload)
+  }
+
+  #note(gap: string, path: Path): void {
+    this.gaps.push(path.length === 0 ? gap : `${gap} at .${path.join(".")}`)
+  }
+}
+
+/** Zod does not validate a default, so `z.string().min(1).default("")` has the output `""`. */
+function acceptingDefault(schema: Zod): Zod {
+  return withRun(schema, (payload, context) => {
+    const { value } = payload
+    const result = schema._zod.run(payload, context)
+    const isDefault = result.issues.length > 0 && isDeepStrictEqual(value, schema._zod.def["defaultValue"])
+    return isDefault ? { value, issues: [] } : result
+  })
+}
+
+function withRun(schema: Zod, run: Run): Zod {
+  const made = copy(schema, {})
+  made._zod.run = run
+  return made
+}
+
+/** Copies descriptors: `defaultValue` is a getter, and must stay one. */
+function copy({ _zod: { def, constr } }: Zod, changes: Partial<Definition>): Zod {
+  const descriptors = {
+    ...Object.getOwnPropertyDescriptors(def),
+    ...Object.getOwnPropertyDescriptors(changes),
+  }
+  return new constr(Object.defineProperties({ type: def.type }, descriptors))
+}
+
+function isAsync(value: unknown): boolean {
+  return typeof value === "function" && value.constructor.name === "AsyncFunction"
+}

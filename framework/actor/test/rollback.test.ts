@@ -1,0 +1,98 @@
+import { type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
+import { ActorError, encode, LEGACY_SEMANTICS } from "@lockstep/core"
+import fc from "fast-check"
+import { describe, expect, it } from "vitest"
+import { z } from "zod"
+import { mode, returned, Stage } from "./stage.ts"
+
+class Items {
+  items: Array<{ n: number; id: string }> = []
+  last: object | undefined = undefined
+
+  @Command({ args: [z.int().nonnegative()] })
+  add(n: number, context: ActorContext): number {
+    this.items.push({ n, id: context.uuid() })
+    if (n === 0) throw new ActorError("Zero")
+    if (n === 1) Date.now()
+    return this.items.length
+  }
+
+  /** Leaves a state that cannot be encoded until a checkpoint repairs it. */
+  @Command()
+  alias(): void {
+    this.last = this.items.at(-1)
+  }
+
+  @Query()
+  count(): number {
+    return this.items.length
+  }
+}
+
+@Replicated({ name: "Items", version: 1, mode, onError: "rollback" })
+class Atomic extends Items {
+  @Query({ allow: ["office"] })
+  secret(): void {}
+}
+
+@Replicated({ name: "Items", version: 1, mode })
+class Plain extends Items {}
+
+describe("rollback", () => {
+  it.each(["guarded", "checked"] as const)(
+    "leaves the state of a replica that never saw the failed commands, %s",
+    (determinism) => {
+      const step = fc.oneof(
+        { arbitrary: fc.nat(30), weight: 30 },
+        fc.constantFrom("alias", "checkpoint", "rest"),
+      )
+      const property = fc.property(fc.array(step, { maxLength: 150, size: "max" }), (steps) => {
+        const [atomic, plain] = [new Stage(determinism, Atomic), new Stage(determinism, Plain)]
+        const [changes] = [atomic.noteChanges(), plain.noteChanges()]
+        const [got, wanted] = [[], []] as [Array<unknown>, Array<unknown>]
+        for (const [seq, each] of [...steps, "checkpoint"].entries()) {
+          const run = (stage: Stage): unknown => {
+            if (each === "checkpoint") return stage.takeChanges(seq)
+            return each === "alias" ? stage.call(Plain, each) : stage.call(Plain, "add", each)
+          }
+          if (each === "rest") changes.rest()
+          else if (each === 0 || each === 1) {
+            run(atomic)
+            plain.call(Plain, "count")
+          } else {
+            got.push(run(atomic))
+            wanted.push(run(plain))
+          }
+        }
+        expect(got).toEqual(wanted)
+      })
+      fc.assert(property, { numRuns: 20 })
+    },
+  )
+
+  it("uses outcome format 2 only for clients that read it, also in a remembered answer", () => {
+    const stage = new Stage("guarded", Atomic)
+    const calls = () => [
+      stage.send(Atomic, "a", "add", encode({ args: [0], key: "k" })),
+      stage.call(Atomic, "secret"),
+    ]
+    stage.client = "c1_0"
+    expect(calls()).toMatchObject([{ code: "Zero", isUndone: true }, { reason: "Forbidden" }])
+    stage.client = "c1-0"
+    expect(calls()).toEqual([
+      { _tag: "Threw", code: "Zero", data: undefined },
+      { _tag: "Refused", reason: "InvalidArgument", detail: expect.stringContaining("only a signed group") },
+    ])
+  })
+})
+
+describe("an entry of an earlier release", () => {
+  it("is executed by the rules that it was answered under", () => {
+    const stage = new Stage("guarded", Plain)
+    stage.semantics = LEGACY_SEMANTICS
+    stage.callKey(Plain, "read", "count")
+    expect(stage.actors.size).toBe(1)
+    for (let i = 0; i < 2; i++) stage.send(Plain, "alice", "add", encode({ args: [1], key: "k" }))
+    expect(stage.call(Plain, "add", -5)).toEqual(returned(3))
+  })
+})
