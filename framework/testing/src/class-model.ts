@@ -1,5 +1,6 @@
-import { type ActorDefinition, callMethod, revive, stateOf } from "@lockstep/actor"
+import { type ActorDefinition, revive, stateOf } from "@lockstep/actor"
 import { ActorError, decode, encode, encodeState, Unsupported } from "@lockstep/core"
+import { callAtomically } from "./atomically.ts"
 import type { SequentialModel } from "./linearizability.ts"
 
 /**
@@ -15,7 +16,7 @@ export function classModel(definition: ActorDefinition): SequentialModel<string>
       if (member === undefined) return undefined
       const actor = revive(definition, Buffer.from(state, "latin1"))
       const given = decode(encode(args)) as Array<unknown> // a list, as it was; the actor may keep it
-      const real = outputOf(() => decode(encode(callMethod(member, actor, given))))
+      const real = outputOf(() => decode(encode(callAtomically(definition, member, actor, given))))
       if (output !== undefined && !encode(real).equals(encode(output))) return undefined
       const after = stateOf(actor)
       return after instanceof Unsupported ? state : after.toString("latin1") // such a command is undone

@@ -44,6 +44,7 @@ export class SimulatedExecutor {
     const skewMs = world.integer(0, 1_000_000)
     this.#executor = new Executor({
       definitions,
+      callers: "unrestricted",
       clock: () => skewMs + Math.floor(schedule.nowMs * timeRate),
       random: () => world.real(),
       uuid: () => `${world.bits().toString(16)}-${world.bits().toString(16)}`,

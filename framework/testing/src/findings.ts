@@ -23,7 +23,12 @@ export class Findings {
 /** Whether the black-box checker finds the history of a run right; undefined where the workload has no model. */
 export function judgeHistory(world: World, findings: Findings): Verdict | undefined {
   // its model knows nothing of what an actor remembers, and for how long
-  if (world.records.some(({ call }) => call.idempotencyKey !== undefined)) return undefined
+  if (
+    world.records.some(
+      ({ call }) => call.idempotencyKey !== undefined && !world.workload.unmodelled.has(call.member),
+    )
+  )
+    return undefined
   const verdict = world.workload.checkHistory?.(operationsOf(world), { stepsMax: STEPS_MAX })
   if (verdict?._tag === "NotLinearizable")
     findings.found("histories are linearizable", [

@@ -113,6 +113,7 @@ export class SimulatedReplica {
       ...membership,
       ...settings,
       replica,
+      callers: "unrestricted",
       shelf: disk,
       ...attendant.begin(from?.restore?.header),
       staged: mode.storage === "copies" ? disk.held : disk.stage.digests(),

@@ -90,7 +90,8 @@ export class Register {
   }
 }
 
-@Replicated({ name: "simulation/Bank", version: 1, mode })
+/** A transfer debits before it checks, so only the rollback conserves the money. */
+@Replicated({ name: "simulation/Bank", version: 1, mode, onError: "rollback" })
 class Bank {
   balances = new Map<string, bigint>()
 
@@ -104,8 +105,8 @@ class Bank {
   @Command()
   transfer(from: string, to: string, amount: bigint): bigint {
     const balance = this.balances.get(from) ?? 0n
-    if (balance < amount) throw new ActorError("InsufficientFunds", { balance })
     this.balances.set(from, balance - amount)
+    if (balance < amount) throw new ActorError("InsufficientFunds", { balance })
     this.balances.set(to, (this.balances.get(to) ?? 0n) + amount)
     return this.balances.get(from) ?? 0n
   }
@@ -154,6 +155,14 @@ class Board {
     this.delayMinutes += flight.delay
     this.destinations.set(flight.destination, (this.destinations.get(flight.destination) ?? 0) + 1)
     return this.departures
+  }
+
+  /** Fails after a change that stays. Its error shows how often it ran. */
+  @Command()
+  divert(): void {
+    const diverted = (this.destinations.get("diverted") ?? 0) + 1
+    this.destinations.set("diverted", diverted)
+    throw new ActorError("Diverted", { diverted })
   }
 
   @Query()
@@ -235,16 +244,19 @@ export const WORKLOADS: ReadonlyArray<Workload> = [
     name: "departures",
     actorClass: Board,
     checkHistory: checkerFor(boardModel),
+    unmodelled: ["divert"],
     next(random) {
       const origin = random.pick(AIRPORTS)
       if (random.chance(0.25)) return call("board", origin)
-      return call("depart", origin, {
+      const flight = {
         date: `2001/01/0${random.integer(1, 9)}`,
         delay: random.integer(-10, 60),
         distance: random.integer(100, 2000),
         origin,
         destination: random.pick(AIRPORTS),
-      })
+      }
+      if (flight.delay > 50) return { ...call("divert", origin), idempotencyKey: flight.destination }
+      return call("depart", origin, flight)
     },
   }),
 ]

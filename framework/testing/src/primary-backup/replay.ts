@@ -1,5 +1,6 @@
-import { type ActorDefinition, callMethod, wake } from "@lockstep/actor"
+import { type ActorDefinition, wake } from "@lockstep/actor"
 import { ActorError, type Canonical, decode, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
+import { callAtomically } from "../atomically.ts"
 import type { CallRecord } from "../caller.ts"
 import type { Page } from "./chronicle.ts"
 import type { Execution } from "../order.ts"
@@ -58,7 +59,7 @@ export function replay(history: ReadonlyArray<Pick<Page, "record">>, of: ReplayO
     const member = definition.members.get(call.member)
     if (member === undefined || looksAtWorld(call, definition)) return told
     const args = decode(encode(call.args)) as Array<Canonical> // a list, as it was; the actor may keep it
-    return outputOf(() => callMethod(member, actor, args))
+    return outputOf(() => callAtomically(definition, member, actor, args))
   }
   const note = (id: string, execution: Execution): void =>
     void executions.set(id, [...(executions.get(id) ?? []), execution])

@@ -1,4 +1,4 @@
-import { type ActorContext, type ActorDefinition, callMethod, CommandContext } from "@lockstep/actor"
+import { type ActorContext, type ActorDefinition, CommandContext } from "@lockstep/actor"
 import {
   ActorError,
   type Batch,
@@ -16,6 +16,7 @@ import {
   type SessionLimits,
   traceWithin,
 } from "@lockstep/core"
+import { callAtomically } from "../atomically.ts"
 import { idOf } from "../naming.ts"
 import type { Execution } from "../order.ts"
 import type { Output } from "../workload.ts"
@@ -146,7 +147,7 @@ export class Reference {
       const isKnown = before !== undefined && nowMs - before.atMs < REMEMBERED_MS
       const output = isKnown
         ? before.output
-        : outcomeOf(() => callMethod(member, actor, withContext(member, args, this.#context)))
+        : outcomeOf(() => callAtomically(definition, member, actor, withContext(member, args, this.#context)))
       if (name !== undefined && !isKnown) this.#answers.set(name, { output, atMs: nowMs })
       this.#context.end()
       answer.bytes += bytesOf(output)
