@@ -5,6 +5,7 @@ import { commandLine, misuse } from "../command-line.ts"
 import { measureActors } from "./actors.ts"
 import { measureCheckpointCost } from "./checkpoint-cost.ts"
 import { measureCodedCheckpoints } from "./coded-checkpoints.ts"
+import { measureCommands } from "./commands.ts"
 import { measureComparison } from "./comparison.ts"
 import { measureFaults } from "./faults.ts"
 import { measureIdleActors } from "./idle-actors.ts"
@@ -27,6 +28,7 @@ const SUBJECTS: Readonly<Record<string, (scale: Scale) => Promise<Table>>> = {
   comparison: measureComparison,
   peers: measurePeers,
   variants: measureVariants,
+  commands: measureCommands,
   faults: measureFaults,
   modes: measureModes,
   merging: measureMerging,

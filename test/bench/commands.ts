@@ -1,0 +1,131 @@
+import { type ActorClass, Actors, Command, defineAll, Executor, Replicated } from "@lockstep/actor"
+import { ActorError, ByteReader, ByteWriter, decodeOutcomes, encode, invariant } from "@lockstep/core"
+import { z } from "zod"
+import { MODES } from "./counter.ts"
+import { median } from "./measure.ts"
+import type { Scale } from "./scale.ts"
+import type { Row, Table } from "./table.ts"
+
+const SIZES = { counter: 0, "1 MB actor": 10_000 }
+const VARIANTS = {
+  plain: {},
+  validated: { isValidated: true },
+  rollback: { onError: "rollback" },
+  "1 % fail": { onError: "rollback", failEvery: 100 },
+} satisfies Record<string, Variant>
+
+interface Variant {
+  readonly isValidated?: boolean
+  readonly onError?: "rollback"
+  readonly failEvery?: number
+}
+
+/** Executes a batch, and returns how many of its commands ran. */
+type Engine = (batch: ReadonlyArray<Buffer>) => number
+
+/** The processor time that rollback and validation add to one command at one replica. */
+export async function measureCommands(scale: Scale): Promise<Table> {
+  const [rounds, forMs] = scale === "quick" ? [1, 1] : [5, 500]
+  const engines = [
+    ["state machine", stateMachineOf, 64],
+    ["primary, single calls", primaryOf, 1],
+    ["primary, batches of 64", primaryOf, 64],
+  ] as const
+  const rows = engines.flatMap(([name, engineOf, batchSize]) =>
+    Object.entries(SIZES).map(([size, notes]): Row => {
+      const cells = Object.entries(VARIANTS).map(([figure, variant]) => ({
+        figure,
+        time: timerOf(
+          engineOf(classOf(variant, scale === "quick" ? notes / 100 : notes)),
+          variant,
+          batchSize,
+        ),
+        samples: new Array<number>(),
+      }))
+      for (let round = 0; round < rounds; round++)
+        for (const cell of cells) cell.samples.push(cell.time(forMs))
+      const figures = Object.fromEntries(cells.map(({ figure, samples }) => [figure, median(samples)]))
+      return { name: `${name}: ${size}`, figures }
+    }),
+  )
+  return {
+    title: "Rollback and validation",
+    settings: {
+      measured: "processor time per command on one actor, in this process, without network or disk",
+      rounds: `${rounds} of ${forMs} ms, in turns`,
+    },
+    columns: Object.keys(VARIANTS).map((title) => ({
+      title,
+      figure: title,
+      format: (us) => `${us.toFixed(2)} µs`,
+    })),
+    rows,
+  }
+}
+
+function timerOf(engine: Engine, { failEvery }: Variant, batchSize: number): (forMs: number) => number {
+  const [good, bad] = [encode([{ amount: 1 }]), encode([{ amount: 0 }])]
+  let executed = 0
+  const argsOf = (_: unknown, i: number): Buffer =>
+    failEvery !== undefined && (executed + i + 1) % failEvery === 0 ? bad : good
+  return (forMs) => {
+    const [before, cpu, untilMs] = [executed, process.cpuUsage(), performance.now() + forMs]
+    do executed += engine(Array.from({ length: batchSize }, argsOf))
+    while (performance.now() < untilMs)
+    const { user, system } = process.cpuUsage(cpu)
+    return (user + system) / (executed - before)
+  }
+}
+
+function classOf({ isValidated, onError }: Variant, notes: number): ActorClass {
+  const initial = Array.from({ length: notes }, (_, i) => String(i).padEnd(100))
+  @Replicated({ name: "Counter", version: 1, mode: MODES["state machine"], onError: onError ?? "keep" })
+  class Counter {
+    value = 0
+    notes = [...initial]
+
+    @Command({ args: isValidated === true ? [z.object({ amount: z.int().nonnegative() })] : undefined })
+    add({ amount }: { amount: number }): number {
+      this.value += amount
+      if (amount === 0) throw new ActorError("Nothing")
+      return this.value
+    }
+  }
+  return Counter
+}
+
+function stateMachineOf(actorClass: ActorClass): Engine {
+  const actors = new Actors({ definitions: defineAll([actorClass]), determinism: "guarded" })
+  const [target, writer] = [actors.find("Counter", "add"), new ByteWriter()]
+  invariant(typeof target !== "string", "the counter is hosted")
+  const position = { log: "log", seq: 1, index: 0, nowMs: 0, caller: "c", session: 1, number: 0 }
+  return (batch) => {
+    writer.reset()
+    for (const args of batch)
+      actors.execute(writer, target, { key: "a", readArgs: () => new ByteReader(args) }, position)
+    return countExecuted(writer.view(), batch.length)
+  }
+}
+
+function primaryOf(actorClass: ActorClass): Engine {
+  const world = { clock: () => 0, random: () => 0, uuid: () => "", onUncaught: () => undefined }
+  const executor = new Executor({ definitions: defineAll([actorClass]), ...world })
+  let row: Uint8Array | undefined
+  return (batch) => {
+    const commands = batch.map((args) => ({ actor: 0, member: "add", args, trace: undefined }))
+    const actors = [{ type: "Counter", key: "a", id: "a", row }]
+    let count = 0
+    executor.run(
+      { token: 0, client: "c", session: 1, number: 0, room: 1e6, kind: "command", actors, commands },
+      (done) => {
+        row = done.rows[0] ?? row
+        count = countExecuted(done.outcomes, batch.length)
+      },
+    )
+    return count
+  }
+}
+
+function countExecuted(outcomes: Uint8Array, count: number): number {
+  return decodeOutcomes(outcomes, count).filter(({ _tag }) => _tag !== "Refused").length
+}
