@@ -1,7 +1,12 @@
 import { Command, connect, Replicated, stateMachine } from "lockstep"
 import { develop } from "lockstep/develop"
 
-@Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
+@Replicated({
+  name: "Counter",
+  version: 1,
+  onError: "rollback",
+  mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
+})
 class Counter {
   value = 0
 

@@ -5,7 +5,12 @@ const Owner = Schema.toStandardSchemaV1(Schema.String.check(Schema.isMinLength(1
 const Amount = Schema.toStandardSchemaV1(Schema.BigInt.check(Schema.isGreaterThanBigInt(0n)))
 
 /** All accounts of one branch: a transfer touches two of them, and is one command, so nobody sees half of it. */
-@Replicated({ name: "bank/Branch", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
+@Replicated({
+  name: "bank/Branch",
+  version: 1,
+  onError: "rollback",
+  mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
+})
 export class Branch {
   balances = new Map<string, bigint>()
 
@@ -16,7 +21,7 @@ export class Branch {
     return balance
   }
 
-  /** Refuses before it changes anything: what a command did before it threw stays done. */
+  /** Moves the whole amount or nothing: a command that throws is rolled back. */
   @Command({ args: [Owner, Owner, Amount] })
   transfer(from: string, to: string, amount: bigint): bigint {
     const balance = this.balances.get(from) ?? 0n

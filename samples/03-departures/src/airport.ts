@@ -28,6 +28,7 @@ const LATEST = 8
 @Replicated({
   name: "departures/Airport",
   version: 1,
+  onError: "rollback",
   mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
 })
 export class Airport {

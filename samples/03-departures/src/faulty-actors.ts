@@ -8,6 +8,7 @@ import { Airport, type Board, type Flight } from "./airport.ts"
 @Replicated({
   name: "departures/Airport",
   version: 1,
+  onError: "rollback",
   mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
 })
 class FaultyAirport extends Airport {

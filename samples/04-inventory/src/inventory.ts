@@ -17,7 +17,12 @@ export interface Reservation {
 
 /** The stock of one item. For each reservation a shipment is booked with a carrier, which knows nothing of replicas. */
 export function inventoryOf(replication: Replication) {
-  @Replicated({ name: "inventory/Item", version: 1, mode: primaryBackup({ replication }) })
+  @Replicated({
+    name: "inventory/Item",
+    version: 1,
+    onError: "rollback",
+    mode: primaryBackup({ replication }),
+  })
   class Item {
     inStock = 100_000
     reservations: Array<Reservation> = []

@@ -4,7 +4,7 @@ import { Command, crdt, LWWRegister, multiMaster, ORMap, PNCounter, Query, Repli
 export type Items = Readonly<Record<string, number>>
 
 /** A cart that every site may change at any time, also while it reaches no other. Nothing of what they did is lost. */
-@Replicated({ name: "cart/Cart", version: 1, mode: multiMaster({ conflicts: crdt() }) })
+@Replicated({ name: "cart/Cart", version: 1, onError: "rollback", mode: multiMaster({ conflicts: crdt() }) })
 export class Cart {
   readonly pieces = new ORMap<string, PNCounter>(() => new PNCounter())
 
@@ -26,7 +26,12 @@ export class Cart {
 }
 
 /** The same cart as one value, for comparison: of two sites that change it at the same time, the later one overwrites the other. */
-@Replicated({ name: "cart/OverwrittenCart", version: 1, mode: multiMaster({ conflicts: crdt() }) })
+@Replicated({
+  name: "cart/OverwrittenCart",
+  version: 1,
+  onError: "rollback",
+  mode: multiMaster({ conflicts: crdt() }),
+})
 export class OverwrittenCart {
   readonly value = new LWWRegister<Items>()
 

@@ -4,6 +4,7 @@ import { Command, lastWriteWins, leaderless, Query, Replicated } from "lockstep"
 @Replicated({
   name: "sessions/Session",
   version: 1,
+  onError: "rollback",
   mode: leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() }),
 })
 export class Session {
