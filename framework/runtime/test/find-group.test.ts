@@ -2,8 +2,9 @@ import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { LogUnavailable, startServer } from "@lockstep/nats"
-import { Command, connect, host, Replicated } from "lockstep"
+import { Command, connect, host, Replicated, stateMachine } from "lockstep"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { walletIn } from "../../../test/conformance/wallet.ts"
 import { solitary } from "../../../test/solitary.ts"
 import { Counter } from "./actors.ts"
 
@@ -38,6 +39,8 @@ describe("where the log is away", () => {
     await using replica = await host({ ...site, replica: "r0", actors: [Tally] })
     await using client = await connect(site)
     expect(client.group).toEqual(replica.group)
+    const Other = walletIn(stateMachine({ faults: 0, faultModel: "crash" }))
+    await expect(async () => client.actor(Other, "a").balance()).rejects.toThrow("hosts only solitary")
     expect(await client.actor(Tally, "a").add(2)).toBe(2)
   })
 
