@@ -114,7 +114,8 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     const environment = options.environment ?? currentEnvironment()
     const determinism = options.determinism ?? (environment === "production" ? "guarded" : "checked")
     const { describeBuild } = await import("./build/build.ts") // it takes time that callers need not
-    const build = describeBuild(definitions, { determinism, name: options.build })
+    const onWarning = (detail: string): void => onEvent({ event: "build-warning", detail })
+    const build = describeBuild(definitions, { determinism, name: options.build, onWarning })
     const all = { connection, group, replica, definitions, options, determinism, build, environment, ahead }
     const shapes = await ShapeHistory.check(all)
     stateContract(connection, { group: group.group, replica }, contract)

@@ -1,4 +1,10 @@
-import { type ActorClass, type ActorDefinition, define, DefinitionError } from "@lockstep/actor"
+import {
+  type ActorClass,
+  type ActorDefinition,
+  define,
+  DefinitionError,
+  schemaWarnings,
+} from "@lockstep/actor"
 import type { Mode } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import type { Caution, Reads, ReplicationMode } from "@lockstep/replication"
@@ -64,12 +70,13 @@ export function modeNotHosted(
   })
 }
 
-/** What the modes of these classes warn of: each thing once, with the classes that it is about. */
+/** What the modes and schemas of these classes warn of: each thing once, with the classes that it is about. */
 export function warningsOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): ReadonlyArray<string> {
-  return [...Map.groupBy(actors, (actorClass) => hostable(actorClass, group).warning)].flatMap(
+  const ofModes = [...Map.groupBy(actors, (actorClass) => hostable(actorClass, group).warning)].flatMap(
     ([warning, classes]) =>
       warning === undefined ? [] : `${classes.map(({ name }) => name).join(", ")}: ${warning}`,
   )
+  return [...ofModes, ...actors.flatMap((actorClass) => schemaWarnings(define(actorClass)))]
 }
 
 /** Whether queries of a class can be told to miss something. Throws TypeError. */
