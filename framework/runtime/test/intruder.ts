@@ -42,7 +42,7 @@ export async function intrude(servers: string): Promise<Intruder> {
   const connection = await openConnection({ servers, name: "intruder" })
   const client = ClientId("intruder")
   const append = async (payload: Uint8Array): Promise<number> => {
-    const ack = await connection.nats.request("cmd.main.0.client.intruder", payload)
+    const ack = await connection.nats.request("cmd.main.0.client.intruder", payload, { timeout: 60_000 })
     return ack.json<{ readonly seq: number }>().seq
   }
   const session = SessionId(await append(encodeOpening({ client, number: 0 })))
