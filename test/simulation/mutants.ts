@@ -293,7 +293,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: ACTORS,
     find: "this.#rollBack(definition, resident, undo)",
     replace: "",
-    seed: 0,
+    seed: 4,
     seedsMax: 100,
   },
   {
@@ -302,7 +302,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: "actor/src/executor.ts",
     find: "cast.actor = restore()",
     replace: "cast.isWritten = true",
-    seed: 0,
+    seed: 1,
     seedsMax: 100,
     mode: "primary-backup",
   },
@@ -312,7 +312,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: ACTORS,
     find: "isRemembered(outcome))",
     replace: "isReturnedAt(writer, start))",
-    seed: 0,
+    seed: 5,
     seedsMax: 100,
   },
   {

@@ -68,6 +68,7 @@ export class Replicas implements AsyncDisposable {
     }
     const env = {
       NODE_ENV: "development",
+      LOCKSTEP_ACCEPT: "unverified-callers",
       NODE_OPTIONS: `${process.env["NODE_OPTIONS"] ?? ""} --enable-source-maps`,
     }
     const made = new ReplicaProcess(settings, env, (line) => {

@@ -1,0 +1,133 @@
+import { Command, define, Replicated, schemaWarnings } from "@lockstep/actor"
+import type { StandardSchemaV1 } from "@standard-schema/spec"
+import { Schema } from "effect"
+import * as v from "valibot"
+import { describe, expect, it, vi } from "vitest"
+import { z } from "zod"
+import { mode, returned, Stage } from "./stage.ts"
+
+function echoOf(schema: StandardSchemaV1) {
+  @Replicated({ name: "Echo", version: 1, mode })
+  class Echo {
+    @Command({ args: [schema] })
+    echo(value: unknown): unknown {
+      return Array.isArray(value) ? value.push(0) : value
+    }
+  }
+  const stage = new Stage("guarded", Echo)
+  return {
+    send: (...args: Array<unknown>) => stage.call(Echo, "echo", ...args),
+    warnings: schemaWarnings(define(Echo)),
+  }
+}
+
+const refused = { _tag: "Refused", reason: "InvalidArgument" }
+const effect = Schema.toStandardSchemaV1
+const Positive = Schema.Number.check(Schema.isGreaterThan(0))
+const double = z
+  .int()
+  .max(5)
+  .transform((n) => n * 2)
+const Tree: z.ZodType = z.object({
+  n: z.int(),
+  get next() {
+    return Tree.optional()
+  },
+})
+const Shape = z.discriminatedUnion("is", [
+  z.object({ is: z.literal("dot") }),
+  z.object({ is: z.literal("line"), n: z.int() }),
+])
+
+describe("a replica's validation", () => {
+  it.each<[string, StandardSchemaV1, unknown, unknown]>([
+    ["a refinement", z.int().refine((n) => n % 2 === 0), 2, 3],
+    ["a custom type", z.custom((n) => n === 1 || undefined), 1, 2],
+    [
+      "a default that its own check refuses",
+      z.object({ a: z.string().min(2).default("") }),
+      { a: "" },
+      { a: "x" },
+    ],
+    ["a recursive object", Tree, { n: 1, next: { n: 2 } }, { n: 1, next: { n: "2" } }],
+    ["a lazy schema", z.json(), { a: [1] }, { a: [1n] }],
+    ["a discriminated union", Shape, { is: "line", n: 1 }, { is: "line" }],
+    ["a record", z.record(z.enum(["a"]), z.email()), { a: "a@example.com" }, { a: "a" }],
+    ["an Effect schema", effect(Schema.Struct({ n: Positive })), { n: 1 }, { n: -1 }],
+    ["a Valibot schema", v.object({ n: v.pipe(v.number(), v.minValue(1)) }), { n: 1 }, { n: -1 }],
+  ])("enforces %s", (_, schema, good, bad) => {
+    const { send, warnings } = echoOf(schema)
+    expect(send(good)).toEqual(returned(good as never))
+    expect(send(bad)).toMatchObject(refused)
+    expect(warnings).toEqual([])
+  })
+
+  it.each<[string, StandardSchemaV1, unknown, unknown]>([
+    ["a transformed field", z.object({ a: double, b: z.int() }), { a: 10, b: 1 }, { a: 10 }],
+    ["a transform before a pipe", double.pipe(z.int().positive()), 10, -2],
+    ["trimming", z.string().min(3).trim().max(4), "a", "abcde"],
+    ["a codec", z.codec(z.string(), z.int(), { decode: Number, encode: String }), 1, "1"],
+    [
+      "an Effect transformation",
+      effect(Schema.Struct({ a: Schema.NumberFromString, n: Positive })),
+      { a: 1, n: 1 },
+      { a: 1, n: -1 },
+    ],
+  ])("checks the output of %s, and warns", (_, schema, output, bad) => {
+    const { send, warnings } = echoOf(schema)
+    expect(send(output)).toEqual(returned(output as never))
+    expect(send(bad)).toMatchObject(refused)
+    expect(warnings).toEqual([
+      expect.stringContaining("Echo/echo, argument 1: replicas cannot enforce a transform"),
+    ])
+  })
+
+  it.each<[string, StandardSchemaV1]>([
+    ["a union with a transform", z.xor([double, z.int().min(6)])],
+    [
+      "a Valibot transform",
+      v.pipe(
+        v.number(),
+        v.transform((n) => n * 2),
+      ),
+    ],
+    [
+      "an unknown library",
+      { "~standard": { version: 1, vendor: "own", validate: (n) => ({ value: Number(n) * 2 }) } },
+    ],
+  ])("leaves %s to the caller, and warns", (_, schema) => {
+    const { send, warnings } = echoOf(schema)
+    expect(send(10)).toEqual(returned(10))
+    expect(warnings).toHaveLength(1)
+  })
+
+  it.each<[string, z.ZodNumber]>([
+    ["calls Date.now", z.number().refine((ms) => ms > Date.now())],
+    ["is asynchronous", z.number().refine(() => Promise.reject(new Error("no database here")))],
+  ])("skips a check that %s, warns once, and enforces the others", (reason, schema) => {
+    using warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined)
+    const { send } = echoOf(schema.refine((n) => n > 0))
+    expect([send(1), send(-1)]).toMatchObject([returned(1), refused])
+    expect(warn.mock.calls).toEqual([[expect.stringContaining(reason), "LockstepWarning"]])
+  })
+
+  it("refuses a call that needs a default from the clock", () => {
+    const { send } = echoOf(z.object({ at: z.number().default(() => Date.now()) }))
+    expect([send({ at: 1 }), send({}), send()]).toMatchObject([returned({ at: 1 }), refused, refused])
+  })
+
+  it("runs the whole schema once for an argument that the caller does not know", () => {
+    expect(echoOf(double.prefault(2)).send()).toEqual(returned(4))
+  })
+
+  it("gives the method a value of its own to change", () => {
+    const shared: Array<number> = []
+    const { send } = echoOf(
+      z
+        .array(z.int())
+        .readonly()
+        .default(() => shared),
+    )
+    expect([send([1]), send(), send(undefined), shared]).toEqual([returned(2), returned(1), returned(1), []])
+  })
+})
