@@ -8,6 +8,12 @@ it("makes a leaderless group, upgrades it, and removes a replica under load", as
   const manifest = await group.render()
   group.supervisor.start()
   await group.succeed("apply")
+  using misreading = group.upgrade(counter({ mode, fields: "value = 1" }), "--watch", "0")
+  expect(await misreading.ended).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/Counter.*`value` has another default.*new name/),
+  })
+  expect(group.restarts).toEqual([])
   using upgrade = group.upgrade(counter({ mode, before: "// new" }))
   expect(await upgrade.ended).toMatchObject({ code: 0 })
   await using caller = await group.caller()
@@ -28,6 +34,12 @@ it("makes a multi-master group, upgrades it, and refuses other replicas", async 
   await group.succeed("apply")
   await using caller = await group.caller()
   await caller.add("ada")
+  using misreading = group.upgrade(counter({ mode, fields: "total = 0" }), "--watch", "0")
+  expect(await misreading.ended).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/Counter.*`value` is gone.*keep the field/),
+  })
+  expect(group.restarts).toEqual([])
   using upgrade = group.upgrade(counter({ mode, before: "// new" }))
   expect(await upgrade.ended).toMatchObject({ code: 0 })
   expect(await caller.add("ada")).toBe(2)

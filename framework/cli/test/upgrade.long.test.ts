@@ -98,6 +98,12 @@ it("says that a primary has no gate, and restarts it last", { timeout: 180_000 }
   await using caller = await group.caller()
   await using load = new Load(caller.add)
   const primary = (await group.survey()).replicas[0]?.partitions[0]?.term?.primary
+  using misreading = group.upgrade(counter({ mode, fields: "value = 0; fee = 2" }), "--watch", "0")
+  expect(await misreading.ended).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/Counter.*`fee` is new.*version 2/),
+  })
+  expect(group.restarts).toEqual([])
   using upgrade = group.upgrade(counter({ mode, before: "// new" }))
   expect(await upgrade.ended).toMatchObject({ code: 0, stderr: expect.stringContaining("There is no gate") })
   await load.round()

@@ -21,7 +21,7 @@ interface FieldShape {
 export function shapeOf(definition: ActorDefinition): ClassShape {
   const state = mergingStateOf(definition)
   const fields = Object.entries(newActor(definition.actorClass)).flatMap(([path, value]) =>
-    state === undefined ? plainFields(path, value) : { path, ...state.describeField?.(value) },
+    state === undefined ? plainFields(path, value) : Object.assign({ path }, state.describeField?.(value)),
   )
   return { type: definition.type, version: definition.version, fields }
 }

@@ -4,7 +4,7 @@ import { compareStamps, type Stamp } from "./clock.ts"
 import { decodePlaces, encodePlaces } from "./document-format.ts"
 import { applyFolds, planFolds } from "./folds.ts"
 import { Kind } from "./kind.ts"
-import { type Part, Parts, type Seen } from "./parts.ts"
+import { type Part, Parts } from "./parts.ts"
 import { keyOf, kindOf, type PlaceName, Places } from "./places.ts"
 import { valueOf } from "./text.ts"
 import type { Dot, VersionVector, Writer } from "./version.ts"
@@ -108,8 +108,6 @@ export class Document {
     applyFolds(this.#fields, stable, decodePlaces(plan))
   }
 }
-
-export const EVERYTHING: Seen = { has: () => true }
 
 /** What no longer counts, and what counts instead. */
 type Loss = readonly [Part, to: Part]

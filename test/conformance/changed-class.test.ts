@@ -1,0 +1,88 @@
+import { define, Executor } from "@lockstep/actor"
+import { decodeOutcomes, encode } from "@lockstep/core"
+import { checkShapes, shapeOf } from "@lockstep/runtime"
+import { type ActorClass, Command, lastWriteWins, multiMaster, primaryBackup, Replicated } from "lockstep"
+import { describe, expect, it } from "vitest"
+import { accountIn } from "./changed-class.ts"
+
+const primary = primaryBackup({ replication: "synchronous" })
+const merging = multiMaster({ conflicts: lastWriteWins() })
+
+describe("the history of a class", () => {
+  const versioned = (fields: object, version = 1) =>
+    accountIn(primary, () => structuredClone({ ...fields }), { version })
+  const merged = (fields: object) => accountIn(merging, () => ({ ...fields }))
+
+  it("allows reordered fields and other initial values where rows hold every field", () => {
+    expect(after([versioned({ a: 0, b: null })], versioned({ b: { c: 1 }, a: 7 }))).not.toThrow()
+  })
+
+  it("requires a migration for a new version, and allows going back to a known one", () => {
+    const [first, second] = [versioned({ a: 0 }), versioned({ b: 0 }, 2)]
+    expect(after([first], second)).toThrow("a migration from version 1")
+    expect(after([first, second], first)).not.toThrow()
+  })
+
+  it("allows a merging field to be replaced in two steps, and remembers the removed one", () => {
+    const history = [merged({ a: 0 }), merged({ a: 0, b: 0 })]
+    expect(after(history, merged({ b: 0 }))).not.toThrow()
+    expect(after([...history, merged({ b: 0 })], merged({ a: 1, b: 0 }))).toThrow("`a` has another default")
+  })
+})
+
+describe("a primary's row whose class is not on record", () => {
+  @Replicated({ name: "Account", version: 1, mode: primary })
+  class WithFee {
+    cents = 0
+    fee = 2
+    coupon?: number = 50
+
+    @Command()
+    total(): number {
+      const total = this.cents + this.fee - (this.coupon ?? 0)
+      delete this.coupon
+      return total
+    }
+  }
+  const rowWith = (field: string) =>
+    run(
+      accountIn(primary, () => ({ [field]: 0 })),
+      { member: "add", args: [field, 100] },
+    ).row
+
+  it.each(["command", "query"] as const)("gets added fields, but not deleted ones, in a %s", (kind) => {
+    const { outcome } = run(WithFee, { member: "total", row: rowWith("cents"), kind })
+    expect(outcome).toMatchObject({ value: 102 })
+  })
+
+  it("is refused and kept if a field was renamed", () => {
+    expect(run(WithFee, { member: "total", row: rowWith("euros") })).toMatchObject({
+      outcome: { detail: expect.stringMatching(/Account.*`euros` is gone.*version 2/) },
+      row: undefined,
+    })
+  })
+})
+
+function after(history: ReadonlyArray<ActorClass>, next: ActorClass): () => void {
+  return () => checkShapes([define(next)], history.map(define).map(shapeOf))
+}
+
+interface Call {
+  readonly member: string
+  readonly args?: ReadonlyArray<unknown>
+  readonly row?: Uint8Array | undefined
+  readonly kind?: "command" | "query"
+}
+
+function run(actorClass: ActorClass, { member, args = [], row, kind = "command" }: Call) {
+  const definitions = new Map([["Account", define(actorClass)]])
+  const world = { clock: () => 0, random: () => 0, uuid: () => "", onUncaught: () => undefined }
+  const actors = [{ type: "Account", key: "ada", id: "ada", row }]
+  const commands = [{ actor: 0, member, args: encode(args), trace: undefined }]
+  let result: { readonly outcome?: unknown; readonly row?: Uint8Array | undefined } = {}
+  new Executor({ definitions, ...world }).run(
+    { token: 1, client: "c", session: 1, number: 1, room: 1024, kind, actors, commands },
+    ({ outcomes, rows }) => (result = { outcome: decodeOutcomes(outcomes, 1)[0], row: rows[0] }),
+  )
+  return result
+}
