@@ -74,7 +74,8 @@ it("a developer is warned once, and told of mistakes whichever replica coordinat
   await using group = await develop([Loose])
   expect(told.mock.calls).toEqual([[expect.stringMatching(/^Loose: These quorums need not overlap/)]])
   await using client = await connect({ servers: group.servers })
-  for (const key of "abcdefgh") await expect(client.actor(Loose, key).append("")).rejects.toThrow(/refused/)
+  for (const key of "abcdefgh")
+    await expect(client.actor(Loose, key).append("")).rejects.toThrow(/failed: Error/)
   expect(told.mock.calls.filter(([text]) => String(text).includes("nothing to append"))).toHaveLength(8)
 }, 30_000)
 

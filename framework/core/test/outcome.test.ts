@@ -29,6 +29,7 @@ const refusals = [
   "AsyncCommand",
   "SessionExpired",
   "NumberReused",
+  "Postponed",
   "Forbidden",
 ] as const satisfies ReadonlyArray<Refusal>
 

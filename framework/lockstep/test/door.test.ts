@@ -16,6 +16,7 @@ const VALUES = {
     "DefinitionError",
     "Diverged",
     "EWFlag",
+    "Forbidden",
     "GroupMismatch",
     "HandOverUnfinished",
     "InvalidArgument",

@@ -145,7 +145,7 @@ describe("what an actor throws", () => {
       code: "TooFew",
       data: { coins: 3n, wanted: [5n] },
       tookEffect: "yes",
-      message: 'test/Purse("thrifty").take refused: TooFew',
+      message: expect.stringContaining('test/Purse("thrifty").take failed: TooFew'),
     })
     expect(await purse.take(1n)).toBe(2n)
   })

@@ -45,7 +45,7 @@ it("time passes when a test says so, on all replicas", async () => {
 
 it("what a class throws by mistake is told once, with its text", async () => {
   const told = vi.spyOn(process.stderr, "write").mockReturnValue(true)
-  await expect(client.actor(Ticket, "12b").sell()).rejects.toThrow(/refused: Error/)
+  await expect(client.actor(Ticket, "12b").sell()).rejects.toThrow(/failed: Error/)
   await vi.waitFor(() => expect(told).toHaveBeenCalled())
   expect(told.mock.calls.map(([text]) => String(text).split("\n")[0])).toEqual([
     expect.stringMatching(/^Ticket\/sell threw at entry \d+: Error: no seats left$/),
