@@ -2,7 +2,11 @@
 
 export type JournalInput =
   /** All that was written to the journal, up to this write, is on the disk. */
-  { readonly _tag: "Journaled"; readonly write: number }
+  | { readonly _tag: "Journaled"; readonly write: number }
+  /** The disk refuses a write. The shell retries it, so pending writes may still reach the disk. */
+  | { readonly _tag: "JournalFailed"; readonly error: string }
+  /** The disk accepts writes again. */
+  | { readonly _tag: "JournalResumed" }
 
 export type JournalOutput =
   /**
@@ -17,3 +21,5 @@ export type JournalOutput =
     }
   /** A checkpoint on the disk holds all that the journal says below this position. */
   | { readonly _tag: "Trim"; readonly below: number }
+  /** A replica that began with `disk: "lost"` has its state back, on its disk: its next start is `"intact"`. */
+  | { readonly _tag: "Recovered" }

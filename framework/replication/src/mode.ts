@@ -110,6 +110,14 @@ export interface Caution {
   readonly holders: number
 }
 
+/**
+ * What a replica's disk holds at its start, by recorded fact.
+ * - `"first-start"`: nothing, and the replica has never acknowledged anything.
+ * - `"intact"`: all that the replica has acknowledged.
+ * - `"lost"`: perhaps less, though not always nothing. It is not ready and counts in no quorum until `Recovered`.
+ */
+export type DiskState = "first-start" | "intact" | "lost"
+
 export interface ReplicaOptions extends Membership {
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
@@ -157,6 +165,10 @@ export interface ReplicaOptions extends Membership {
   readonly incarnation?: string
   /** What is in the journal on this replica's disk, in its order, as far as it is whole. */
   readonly journal?: Iterable<Uint8Array>
+  /** For modes that read no log. Default: `"intact"`. */
+  readonly disk?: DiskState
+  /** The operator's override for a lost disk: recover from the peers that answer, without waiting for the rest. */
+  readonly acceptsDataLoss?: boolean
   /** Watches commands that are traced, where the protocol executes them itself. */
   readonly observer?: Observer
   /** Measures commands, likewise. */

@@ -229,6 +229,8 @@ export class ReplicaHost {
       case "Trim":
         used(this.#parts.journal).trim(output.below)
         return this.#parts.checkpoints?.release(output.below)
+      case "Recovered":
+        return
       case "Persist":
         return used(this.#parts.checkpoints).keep(output.changes)
       case "Request":
