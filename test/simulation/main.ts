@@ -32,6 +32,7 @@ Runs the protocols in simulated worlds, one for each seed, and tells which rules
   --workload NAME      only worlds with this workload, such as counter
   --history FILE       writes the calls as JSON lines (docs/history-format.md)
   --traces FILE        writes a hash of what happened in each world: a change that changes nothing leaves all of them equal
+  --workers N          how many threads: one for each core by default
   --no-shrink          does not look for a smaller world that breaks the same rule
   --json               prints the totals for a machine
 
@@ -47,6 +48,7 @@ const { values: options } = commandLine(USAGE, {
     purpose: { type: "string" },
     workload: { type: "string" },
     history: { type: "string" },
+    workers: { type: "string", default: String(availableParallelism()) },
     traces: { type: "string" },
     "no-shrink": { type: "boolean", default: false },
     json: { type: "boolean", default: false },
@@ -84,6 +86,9 @@ function print(run: Run): void {
   const lines = [
     JSON.stringify(run.scenario, undefined, 2),
     `${(run.virtualMs / 1000).toFixed(1)} virtual seconds, ${run.entries} entries; calls: ${answered} answered, ${failed} failed, ${indeterminate} indeterminate; trace ${run.traceHash}`,
+    ...Object.entries(run.judgement.excused ?? {}).map(
+      ([limit, count]) => `excused ${count} times: ${limit}`,
+    ),
     ...run.failures.map(({ rule, detail }) => `BROKEN: ${rule}\n  ${detail}`),
     run.failures.length === 0 ? "every rule holds" : "",
   ]
@@ -113,7 +118,7 @@ async function runMany(first: number, seeds: number): Promise<void> {
     }
     await worker.terminate()
   }
-  await Promise.all(Array.from({ length: availableParallelism() }, work))
+  await Promise.all(Array.from({ length: Math.max(1, wholeNumber(options.workers)) }, work))
   if (process.stderr.isTTY) process.stderr.write("\r\u001B[K")
   if (options.traces !== undefined) writeFileSync(options.traces, linesOf(traces))
   report(totals, failed, (performance.now() - start) / 1000)
@@ -165,7 +170,7 @@ function report(totals: Totals, failed: ReadonlyArray<Done["failed"][number]>, s
   const table = (counts: Readonly<Record<string, number>>): ReadonlyArray<string> =>
     Object.entries(counts)
       .toSorted(([, a], [, b]) => b - a)
-      .map(([name, count]) => `    ${name.padEnd(28)}${count.toLocaleString("en-US").padStart(12)}`)
+      .map(([name, count]) => `    ${name.padEnd(56)}${count.toLocaleString("en-US").padStart(12)}`)
   const lines = [
     `  ${totals.seeds.toLocaleString("en-US")} seeds in ${seconds.toFixed(0)} s: ${(totals.virtualMs / 3_600_000).toFixed(1)} virtual hours, ${totals.entries.toLocaleString("en-US")} log entries; ${totals.repeated} seeds run twice, with equal traces`,
     `  calls: ${totals.answered.toLocaleString("en-US")} answered (${share(totals.answered)}), ${totals.failed.toLocaleString("en-US")} failed (${share(totals.failed)}), ${totals.indeterminate.toLocaleString("en-US")} indeterminate (${share(totals.indeterminate)})`,
@@ -175,6 +180,9 @@ function report(totals: Totals, failed: ReadonlyArray<Done["failed"][number]>, s
     ...(Object.keys(totals.primaries).length === 0 ? [] : ["  primaries", ...table(totals.primaries)]),
     "  faults",
     ...table(totals.faults),
+    ...(Object.keys(totals.excused).length === 0
+      ? []
+      : ["  excused, by documented limit", ...table(totals.excused)]),
     "  checked, by checker",
     ...table(totals.checked),
     `    histories that were given up for want of steps: ${totals.outOfSteps}`,

@@ -14,6 +14,13 @@ const TOLD_MAX = 3
 /** The rules that a run broke, as they are found. */
 export class Findings {
   readonly failures: Array<Failure> = []
+  /** How often each documented limit of the mode explained what would otherwise break a rule. */
+  readonly excused: Record<string, number> = {}
+
+  /** `limit` names a limit that the mode's page states. A count of 0 is printed too. */
+  excuse(limit: string, count = 1): void {
+    this.excused[limit] = (this.excused[limit] ?? 0) + count
+  }
 
   found(rule: string, details: ReadonlyArray<string>): void {
     for (const detail of details.slice(0, TOLD_MAX)) this.failures.push({ rule, detail })

@@ -20,6 +20,8 @@ export interface Judgement {
     /** Queries that may be old. */
     readonly freshness?: number
   }
+  /** How often each documented limit of the mode explained what would otherwise break a rule. */
+  readonly excused?: Readonly<Record<string, number>>
   /** What became of primaries, where there are such. */
   readonly primaries: Readonly<Record<string, number>>
   /** Keys whose history was too entangled for the step budget. */

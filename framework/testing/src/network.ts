@@ -5,6 +5,8 @@ import type { Schedule } from "./schedule.ts"
 export interface NetworkRates {
   /** Of an exponential distribution above a minimum of 0.1 ms. */
   readonly delayMeanMs: number
+  /** Added to every delay, as between distant sites. Default: 0. */
+  readonly latencyMs?: number
   readonly loss: number
   readonly duplication: number
   /** The share of messages that take a hundred times as long. */
@@ -18,6 +20,11 @@ export function drawRates(random: Random): NetworkRates {
     duplication: random.pick([0, 0, 0.01, 0.1]),
     straggling: random.pick([0, 0, 0.02]),
   }
+}
+
+/** Like {@link drawRates}, but in some worlds a round trip outlasts the protocols' short timeouts. */
+export function drawWideAreaRates(random: Random): NetworkRates {
+  return { ...drawRates(random), latencyMs: random.pick([0, 0, 0, 40, 150]) }
 }
 
 /** How a message travels: over a connection it arrives once at most, by itself it may also arrive twice. */
@@ -59,7 +66,7 @@ export class Network {
   /** How long a message takes that is under way now. */
   delayMs(): number {
     const slow = !this.#healed && this.#random.chance(this.#rates.straggling) ? 100 : 1
-    return 0.1 + this.#random.exponential(this.#rates.delayMeanMs) * slow
+    return 0.1 + (this.#rates.latencyMs ?? 0) + this.#random.exponential(this.#rates.delayMeanMs) * slow
   }
 
   /** Messages in this direction are lost, also those that are under way. */

@@ -38,8 +38,7 @@ export interface Attendant {
   /** Another life begins, with this checkpoint. */
   begin(
     header: Uint8Array | undefined,
-  ): Pick<ReplicaOptions, "build" | "definitions" | "incarnation" | "journal"> &
-    Partial<Pick<ReplicaOptions, "roster">>
+  ): Pick<ReplicaOptions, "build" | "definitions" | "incarnation" | "journal"> & Partial<ReplicaOptions>
   /** The protocol takes a step. Yields what the replica says of it. */
   step(protocol: ReplicaProtocol, input: ReplicaInput, now: Now): ReadonlyArray<ReplicaOutput>
   /** The replica is about to carry this out. */

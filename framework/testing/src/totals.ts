@@ -13,6 +13,8 @@ export class Totals {
   repeated = 0
   readonly checked: Record<string, number> = {}
   readonly faults: Record<string, number> = {}
+  /** How often each documented limit of the mode explained what would otherwise break a rule. */
+  readonly excused: Record<string, number> = {}
   readonly purposes: Record<string, number> = {}
   /** What became of primaries, where there are such. */
   readonly primaries: Record<string, number> = {}
@@ -27,6 +29,7 @@ export class Totals {
     this.indeterminate += judgement.indeterminate
     this.outOfSteps += judgement.outOfSteps
     sum(this.checked, judgement.checked)
+    sum(this.excused, judgement.excused ?? {})
     sum(this.faults, run.faults)
     sum(this.purposes, { [scenario.purpose]: 1 })
     sum(this.primaries, judgement.primaries)
@@ -43,6 +46,7 @@ export class Totals {
     this.outOfSteps += other.outOfSteps
     this.repeated += other.repeated
     sum(this.checked, other.checked)
+    sum(this.excused, other.excused)
     sum(this.faults, other.faults)
     sum(this.purposes, other.purposes)
     sum(this.primaries, other.primaries)
