@@ -4,7 +4,7 @@ import { compareStamps, type Stamp } from "./clock.ts"
 import { decodePlaces, encodePlaces } from "./document-format.ts"
 import { applyFolds, planFolds } from "./folds.ts"
 import { Kind } from "./kind.ts"
-import { type Part, Parts } from "./parts.ts"
+import { type Part, Parts, type Seen } from "./parts.ts"
 import { keyOf, kindOf, type PlaceName, Places } from "./places.ts"
 import { valueOf } from "./text.ts"
 import type { Dot, VersionVector, Writer } from "./version.ts"
@@ -96,6 +96,13 @@ export class Document {
   /** What every replica has seen need not be told apart any more. No value changes. */
   fold(stable: VersionVector): void {
     this.#fields.fold(stable)
+  }
+
+  /** Like `fold`, for counters only. */
+  foldCounters(stable: Seen, places = this.#fields): void {
+    for (const [, place] of places.entries())
+      if (place instanceof Places) this.foldCounters(stable, place)
+      else if (place.kind === Kind.Counter) place.fold(stable)
   }
 
   /** Folding as an operation, which comes to the same everywhere even if somebody writes without having seen `stable`. Changes nothing. */
