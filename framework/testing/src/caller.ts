@@ -32,6 +32,8 @@ export interface CallRecord {
   seq: number | undefined
   /** Every error that the caller was told, retries included. */
   readonly errors: Array<LockstepError>
+  /** When each of them came. */
+  readonly failedAtMs: Array<number>
   /** Whether it may have taken effect, as far as the caller knows. */
   tookEffect: Effect
 }
@@ -134,6 +136,7 @@ export class Caller {
       output: undefined,
       seq: undefined,
       errors: [],
+      failedAtMs: [],
       tookEffect: "unknown",
     }
     onRecord(record)
@@ -158,6 +161,7 @@ export class Caller {
     if (settlement._tag === "Failed") {
       const { error } = settlement
       record.errors.push(error)
+      record.failedAtMs.push(schedule.nowMs)
       record.tookEffect = error.tookEffect
       const number = isUndecided(error) && isHopeless?.(record) !== true ? error.command?.number : undefined
       if (number !== undefined && !this.#stopped && record.errors.length < 20 && random.chance(0.8)) {

@@ -1,3 +1,4 @@
+import type { ReplicaInput } from "@lockstep/replication"
 import type { Random } from "./random.ts"
 import type { Schedule } from "./schedule.ts"
 
@@ -27,6 +28,9 @@ const RETRY_MS = 100
  * beginning is there, or nothing; and perhaps only some of a write's records.
  */
 export class DiskJournal {
+  /** Called when writes begin to fail, and when they succeed again. */
+  onHealth: ((input: ReplicaInput) => void) | undefined
+  #isFailing = false
   readonly #options: DiskJournalOptions
   /** Records that are on the disk, the first at this position. */
   #first = 1
@@ -110,7 +114,9 @@ export class DiskJournal {
     const life = this.#life
     if (isFull())
       return schedule.after(RETRY_MS, `${name} journals again`, () => {
-        if (life === this.#life) this.#again()
+        if (life !== this.#life) return
+        this.#setFailing(true)
+        this.#again()
       })
     const count = this.#unsynced.length
     schedule.after(0.2 + random.exponential(2) + slowMs(), `${name} journals`, () => {
@@ -119,8 +125,15 @@ export class DiskJournal {
       for (const write of written) this.#put(write)
       const last = written.at(-1)
       this.#again()
+      this.#setFailing(false)
       last?.done(last.write)
     })
+  }
+
+  #setFailing(isFailing: boolean): void {
+    if (isFailing === this.#isFailing) return
+    this.#isFailing = isFailing
+    this.onHealth?.(isFailing ? { _tag: "JournalFailed", error: "ENOSPC" } : { _tag: "JournalResumed" })
   }
 
   #again(): void {
@@ -143,6 +156,7 @@ export class DiskJournal {
     const unsynced = this.#unsynced
     this.#unsynced = []
     this.#isSyncing = false
+    this.#isFailing = false
     this.#life++
     return unsynced
   }

@@ -2,6 +2,7 @@ import { bucketDigest, BUCKETS, type Digest } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
+  type DiskState,
   type Library,
   type Probation,
   placeOf,
@@ -42,6 +43,9 @@ export class SimulatedDisk implements Shelf, Library {
   /** When peers read of which checkpoint last. */
   readonly #readAtMs = new Map<number, number>()
   readonly journal: DiskJournal
+  /** What the next start is told. As in production, a restored copy or a shortened journal passes for intact. */
+  state: DiskState = "first-start"
+  #copiedState: DiskState = "lost"
   isFull = false
   /** How much longer a sync takes. */
   slowMs = 0
@@ -173,6 +177,7 @@ export class SimulatedDisk implements Shelf, Library {
 
   /** Checkpoints are gone, with what is known of the replica's trial. */
   forgetCheckpoints(): void {
+    this.state = "lost"
     this.#kept = []
     this.probation = undefined
     this.#pending = []
@@ -195,12 +200,14 @@ export class SimulatedDisk implements Shelf, Library {
   /** Somebody makes a copy of the disk. */
   backUp(): void {
     this.#copy = this.#kept.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
+    this.#copiedState = this.state
     this.journal.backUp()
   }
 
   /** Somebody puts the copy back, while the replica is down. */
   rollBack(): void {
     this.#kept = this.#copy.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
+    this.state = this.#copiedState
     this.journal.rollBack()
   }
 

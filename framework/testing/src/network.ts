@@ -39,6 +39,8 @@ export class Network {
   readonly #cuts = new Map<string, number>()
   /** Messages that were lost, doubled or cut off. */
   readonly counts = { lost: 0, doubled: 0, cut: 0, delivered: 0 }
+  /** Called for each message that is lost by chance, or straggles for `delayMs`. */
+  onMishap: ((from: string, to: string, delayMs: number) => void) | undefined
   #healed = false
 
   constructor(schedule: Schedule, random: Random, rates: NetworkRates) {
@@ -54,6 +56,7 @@ export class Network {
     }
     if (!this.#healed && this.#random.chance(this.#rates.loss)) {
       this.counts.lost++
+      this.onMishap?.(from, to, 0)
       return
     }
     this.#carry(from, to, what, deliver)
@@ -93,7 +96,10 @@ export class Network {
   }
 
   #carry(from: string, to: string, what: string, deliver: () => void): void {
-    this.#schedule.after(this.delayMs(), `${from}>${to} ${what}`, () => {
+    const delayMs = this.delayMs()
+    const { latencyMs = 0, delayMeanMs } = this.#rates
+    if (delayMs > latencyMs + 10 * delayMeanMs) this.onMishap?.(from, to, delayMs)
+    this.#schedule.after(delayMs, `${from}>${to} ${what}`, () => {
       if (this.isCut(from, to)) this.counts.cut++
       else {
         this.counts.delivered++

@@ -53,6 +53,8 @@ export class SimulatedReplica {
     this.#options = options
     this.replica = options.replica
     this.#process = new SimulatedProcess(options.schedule, options.replica)
+    if (!options.mode.uses.includes("log"))
+      options.disk.journal.onHealth = (input) => this.#receive("the journal", () => this.#step(input))
     this.start()
   }
 
@@ -109,12 +111,15 @@ export class SimulatedReplica {
 
   #begin(from: Pick<ReplicaOptions, "restore" | "shardOf" | "takesOverAt"> | undefined): ReplicaProtocol {
     const { mode, membership, settings, disk, replica, attendant } = this.#options
+    const { state } = disk
+    if (state === "first-start") disk.state = "intact"
     return mode.replica({
       ...membership,
       ...settings,
       replica,
       callers: "unrestricted",
       shelf: disk,
+      disk: state,
       ...attendant.begin(from?.restore?.header),
       staged: mode.storage === "copies" ? disk.held : disk.stage.digests(),
       ...from,
@@ -193,6 +198,9 @@ export class SimulatedReplica {
         return this.#options.toPeers(this.replica, output.bytes, output.to)
       case "Journal":
         return this.#journal(output)
+      case "Recovered":
+        this.#options.disk.state = "intact"
+        return
       case "Trim":
         this.#options.disk.journal.trim(output.below)
         return this.#options.disk.release(output.below)
