@@ -159,6 +159,8 @@ export interface ReplicaOptions extends Membership {
   readonly shelf?: Shelf
   /** Bytes of actors that stay in memory, about, although the shelf holds them. */
   readonly actorBytesMax?: number
+  /** Out-of-order records that are buffered per writer. The simulator lowers it. */
+  readonly bufferedRecordsMax?: number
   /** Buckets that need not be fetched of a peer's checkpoint: an earlier attempt has staged them, or they are as in the one that is kept. */
   readonly staged?: Iterable<Digest>
   /** Tells this life of the replica from all others, before and after it. (The shell draws it at random.) */

@@ -20,6 +20,7 @@ export interface ExecutorOptions {
   readonly timeRate: number
   /** The share of executions that take long. */
   readonly lingering: number
+  readonly onLinger?: (delayMs: number) => void
   /** How actors are kept, where the mode has a way of its own. */
   readonly state?: ConvergingState | undefined
 }
@@ -57,7 +58,9 @@ export class SimulatedExecutor {
   run(execution: Execution, done: (executed: Executed) => void): void {
     const { schedule, random, replica, lingering } = this.#options
     this.#executor?.run(execution, (executed) => {
-      const delayMs = random.exponential(random.chance(lingering) ? LINGERING_MS : 0.3)
+      const lingers = random.chance(lingering)
+      const delayMs = random.exponential(lingers ? LINGERING_MS : 0.3)
+      if (lingers) this.#options.onLinger?.(delayMs)
       schedule.after(delayMs, `${replica} has executed`, () => done(executed))
     })
   }

@@ -32,6 +32,16 @@ export class HybridClock {
     this.#clockErrorMs = options.clockErrorMs ?? CLOCK_ERROR_MS
   }
 
+  /** The latest time that it has stamped or heard. */
+  get ms(): number {
+    return this.#ms
+  }
+
+  /** Returns to the wall clock, if that was set back by more than the permitted error. */
+  correct(wallMs: number): void {
+    if (this.isTooFarAhead(this, wallMs)) this.#ms = Math.floor(wallMs)
+  }
+
   /** The stamp of the next record. */
   tick(wallMs: number): Stamp {
     const ms = Math.floor(wallMs)
@@ -41,7 +51,7 @@ export class HybridClock {
   }
 
   /** Whoever took such a stamp would have to write in the future from then on, and so would everybody who hears of it. */
-  isTooFarAhead(stamp: Stamp, wallMs: number): boolean {
+  isTooFarAhead(stamp: Pick<Stamp, "ms">, wallMs: number): boolean {
     return stamp.ms > wallMs + this.#clockErrorMs
   }
 

@@ -99,7 +99,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
         if (this.#nearest.adopt(input.roster)) this.#dispatch(input.nowMs)
         break
       case "Compare":
-        this.#askAll(this.#nearest.voters)
+        this.#survey(input.nowMs)
         break
       case "Retry":
         this.#retry(input.number, input.call, input.nowMs)
@@ -121,7 +121,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     if (!this.busy) return
     if (this.#session.inFlight.size === 0) this.#nearest.reconsider(nowMs)
     if (this.#nearest.place === undefined) return this.#locate(nowMs)
-    if (this.#nearest.looksForLocal(nowMs)) this.#askAll(this.#nearest.voters)
+    if (this.#nearest.looksForLocal(nowMs)) this.#survey(nowMs)
     const session = this.#session
     for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
       // a replica knows a session by its client, so nobody has to open it
@@ -154,6 +154,12 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     if (whom.needsRoster) this.#session.say({ _tag: "Refresh" })
   }
 
+  /** Asks all voters, and checks whether sites were added or retired. */
+  #survey(nowMs: number): void {
+    this.#askAll(this.#nearest.voters)
+    if (this.#nearest.isRosterDue(nowMs)) this.#session.say({ _tag: "Refresh" })
+  }
+
   /** Who is there, and how far? */
   #askAll(voters: ReadonlyArray<ReplicaId>): void {
     const bytes = encodeQuestion({
@@ -172,7 +178,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
       const reply = decodeReply(Buffer.from(vote.statement, "latin1"))
       if (vote.replica !== from) throw new Malformed("a vote in another name")
       if (reply._tag === "Here") this.#learn(vote.replica, reply)
-      this.#take(reply, vote)
+      this.#take(reply, vote, nowMs)
       if (this.#nearest.hear(vote.replica, reply, nowMs)) this.#turnTo(nowMs)
       this.#dispatch(nowMs)
     } catch (cause) {
@@ -182,9 +188,9 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
   }
 
   /** A replica lacks something that this client has seen. Perhaps nobody has it any more. */
-  #doubt(): void {
+  #doubt(nowMs: number): void {
     this.#doubted ??= { since: this.#questions, seen: this.#seen.vector.copy(), found: new Map() }
-    this.#askAll(this.#nearest.voters)
+    this.#survey(nowMs)
   }
 
   /** A replica says what it has. What no replica has is lost for good, so nobody need have seen it. */
@@ -210,7 +216,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     }
   }
 
-  #take(reply: Reply, vote: Vote): void {
+  #take(reply: Reply, vote: Vote, nowMs: number): void {
     if (reply._tag === "Here") return
     const batch = this.#session.inFlight.get(reply.number)
     if (batch === undefined) return
@@ -227,11 +233,15 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
         if (vote.replica !== batch.sentTo?.replica) return
         if (!batch.takeBack(reply.copy) && reply.isFinal) this.#lost(batch)
         return
+      case "Unavailable":
+        if (vote.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
+        for (const copy of batch.copies) if (copy <= reply.copy) batch.takeBack(copy)
+        return
       case "Behind":
       case "Refused": {
         if (vote.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
         const detail = reply._tag === "Refused" ? reply.detail : BEHIND
-        if (reply._tag === "Behind") this.#doubt()
+        if (reply._tag === "Behind") this.#doubt(nowMs)
         return this.#session.refuse(batch, () => new Overloaded(`${vote.replica}: ${detail}`))
       }
     }

@@ -1,13 +1,21 @@
-import type { VersionVector, Writer } from "../merging/version.ts"
+import type { Dot, VersionVector, Writer } from "../merging/version.ts"
 import type { Written } from "./record.ts"
 
-/** Records that wait for others, at most: what does not fit is asked for again. */
-const EARLY_MAX = 16_384
+/** How far a buffered record may be ahead of its writer's last applied one. The rest is requested again. */
+const WINDOW = 16_384
 
-/** Records that came before others which they have seen. */
+/**
+ * The causal buffer: records that arrived before their causes. Each writer has its own window, so the record
+ * that can be applied next always fits, whatever else waits.
+ */
 export class Early {
   readonly #records = new Map<Writer, Map<number, Written>>()
+  readonly #window: number
   #size = 0
+
+  constructor(window = WINDOW) {
+    this.#window = window
+  }
 
   get isEmpty(): boolean {
     return this.#size === 0
@@ -28,17 +36,21 @@ export class Early {
     return due
   }
 
+  fits({ writer, seq }: Dot, applied: VersionVector): boolean {
+    return seq <= applied.last(writer) + this.#window
+  }
+
   add(written: Written): void {
     const { writer, seq } = written.record.dot
     const records = this.#records.get(writer) ?? new Map<number, Written>()
-    if (this.#size >= EARLY_MAX || records.has(seq)) return
+    if (records.has(seq)) return
     this.#records.set(writer, records.set(seq, written))
     this.#size++
   }
 
   /** Takes out a record that can be applied now, if there is one. */
-  take(applied: VersionVector, isAcceptable: (written: Written) => boolean): Written | undefined {
-    const written = this.#next(applied, isAcceptable)
+  take(applied: VersionVector): Written | undefined {
+    const written = this.#next(applied)
     if (written === undefined) return undefined
     const { writer, seq } = written.record.dot
     const records = this.#records.get(writer)
@@ -48,11 +60,10 @@ export class Early {
     return written
   }
 
-  #next(applied: VersionVector, isAcceptable?: (written: Written) => boolean): Written | undefined {
+  #next(applied: VersionVector): Written | undefined {
     for (const [writer, records] of this.#records) {
       const written = records.get(applied.last(writer) + 1)
-      if (written !== undefined && isNext(written, applied) && isAcceptable?.(written) !== false)
-        return written
+      if (written !== undefined && isNext(written, applied)) return written
     }
     return undefined
   }

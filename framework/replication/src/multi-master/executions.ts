@@ -1,5 +1,5 @@
 import type { Executed } from "@lockstep/actor"
-import { type Batch, type ClientId, encodeVote, RecentMap } from "@lockstep/core"
+import { type Batch, type ClientId, encodeVote, invariant, RecentMap } from "@lockstep/core"
 import type { HybridClock } from "../merging/clock.ts"
 import { VersionVector } from "../merging/version.ts"
 import { Turns } from "../turns.ts"
@@ -43,6 +43,8 @@ export class Executions {
   readonly #begun = new Map<string, VersionVector>()
   /** What callers were told instead of an answer: all other copies of such a batch are told the same. */
   readonly #refusals = new RecentMap<string, Reply>(2 * REFUSALS, () => 1)
+  /** The last copy of each batch that was sent elsewhere: no copy up to it is executed here. */
+  readonly #redirected = new RecentMap<string, { readonly copy: number }>(2 * REFUSALS, () => 1)
   #toldStable = NOTHING_SEEN
   #toldStableMs = Number.NEGATIVE_INFINITY
   #tokens = 0
@@ -72,19 +74,19 @@ export class Executions {
   ask(question: BatchQuestion, sinceMs = this.#state.nowMs): void {
     const batch = envelopeOf(question.client, question.envelope)
     if (batch?._tag !== "Batch") return
-    const { ledger, nowMs, identity } = this.#state
+    const { ledger, nowMs, identity, readiness } = this.#state
     const isRead = isQuery(batch, this.#state.options.definitions)
     if (!isRead && this.#isKnown(batch, question)) return
-    const refusal = this.#refusals.get(keyOf(batch))
+    const key = keyOf(batch)
+    const refusal = this.#refusals.get(key)
     if (refusal !== undefined) return this.#tell(batch.client, refusal)
+    if (readiness.isUnavailable || question.copy <= (this.#redirected.get(key)?.copy ?? -1))
+      return this.#redirect(batch, question)
     const isBehind = !ledger.history.covers(question.seen)
     if (isBehind && nowMs >= sinceMs + BEHIND_MS)
       return this.#decline(batch, { _tag: "Behind", run: identity.run, number: batch.number })
-    const behindMs = ledger.ms - this.#state.wallMs
-    if (!isRead && behindMs > this.#state.conflicts.clockErrorMs)
-      return this.#refuse(batch, `its clock is ${Math.ceil(behindMs)} ms behind that of another replica`)
     if (this.#isFull) return this.#refuse(batch, "the replica has too much to do")
-    if (!this.#state.isReady || isBehind || (!isRead && identity.writer(ledger.applied, nowMs) === undefined))
+    if (!readiness.isReady || isBehind || (!isRead && identity.writer(ledger.applied, nowMs) === undefined))
       this.#held.push({ question, sinceMs })
     else if (isRead) this.#read(batch)
     else this.#execute(batch)
@@ -135,7 +137,8 @@ export class Executions {
   }
 
   #execute(batch: Batch): void {
-    const { ledger } = this.#state
+    const { ledger, readiness } = this.#state
+    invariant(readiness.isRecovered && readiness.role === "voter", "only a recovered voter executes commands")
     this.#underway.add(keyOf(batch))
     let [after, stable] = [ledger.applied, NOTHING_SEEN]
     let folds: ReadonlyArray<Uint8Array> = []
@@ -149,7 +152,8 @@ export class Executions {
       end: ({ outcomes, rows }, actors) => {
         const { identity, nowMs, wallMs, say } = this.#state
         const writer = identity.writer(ledger.applied, nowMs)
-        if (writer === undefined) return void this.#begun.delete(keyOf(batch)) // it had one when this began
+        invariant(writer !== undefined, "a replica that executes commands has a name to write under")
+        invariant(after.covers(stable), "a record folds only what its commands saw")
         const { client, session, number, settledBelow, commands } = batch
         const record: OperationRecord = {
           dot: { writer, seq: ledger.applied.last(writer) + 1 },
@@ -245,6 +249,18 @@ export class Executions {
     const { identity, options, ledger } = this.#state
     const isFinal = replica === options.replica && identity.isWhole(ledger.applied)
     this.#tell(client, { _tag: "Unrecorded", run: identity.run, number, copy, isFinal })
+  }
+
+  #redirect(batch: Batch, { copy }: BatchQuestion): void {
+    const { identity, readiness } = this.#state
+    const about = { run: identity.run, number: batch.number, copy }
+    this.#redirected.set(keyOf(batch), {
+      copy: Math.max(copy, this.#redirected.get(keyOf(batch))?.copy ?? 0),
+    })
+    // Clients that do not know `Unavailable` resend after this, until the process has stopped.
+    if (readiness.leavingSinceMs !== undefined)
+      this.#tell(batch.client, { _tag: "Unrecorded", ...about, isFinal: false })
+    this.#tell(batch.client, { _tag: "Unavailable", ...about })
   }
 
   #refuse(batch: Batch, detail: string): void {

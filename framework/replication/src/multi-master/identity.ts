@@ -16,7 +16,7 @@ export class Identity {
   readonly #replica: ReplicaId
   /** The name that is on the disk. */
   readonly #former: Writer | undefined
-  readonly #peers: ReadonlyArray<ReplicaId>
+  readonly #peers: () => ReadonlyArray<ReplicaId>
   /** What peers said when they had heard this run, and what they said last. What an earlier one has sent does not reach them any more. */
   readonly #said = new Map<ReplicaId, { readonly first: Seen; readonly last: Seen }>()
   #writer: Writer | undefined
@@ -26,7 +26,7 @@ export class Identity {
     readonly replica: ReplicaId
     readonly incarnation: string
     readonly former: Writer | undefined
-    readonly peers: ReadonlyArray<ReplicaId>
+    readonly peers: () => ReadonlyArray<ReplicaId>
   }) {
     this.run = digest(of.incarnation).slice(0, 8)
     this.#replica = of.replica
@@ -49,10 +49,11 @@ export class Identity {
   isWhole(applied: VersionVector): boolean {
     const isHere = (vector: VersionVector): boolean =>
       vector.entries().every(([writer, seq]) => !isOf(writer, this.#replica) || seq <= applied.last(writer))
-    const all = this.#peers.flatMap((peer) => this.#said.get(peer) ?? [])
+    const peers = this.#peers()
+    const all = peers.flatMap((peer) => this.#said.get(peer) ?? [])
     const hasAllCauses = ({ seen }: Seen): boolean => all.every(({ first }) => seen.covers(first.seen))
     return (
-      all.length === this.#peers.length &&
+      all.length === peers.length &&
       all.every(
         ({ first, last }) =>
           isHere(first.seen) &&

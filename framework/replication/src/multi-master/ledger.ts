@@ -5,6 +5,7 @@ import {
   BATCH_OUTCOME_BYTES,
   type Digest,
   digest,
+  invariant,
   Malformed,
   SessionTable,
   StateTree,
@@ -150,6 +151,8 @@ export class Ledger {
       }
       this.#synced += written.length + (joined === undefined ? 0 : 1)
     }
+    invariant(this.#synced <= this.#position, "only what was journaled is synced")
+    invariant(this.applied.covers(this.durable), "what is durable has been applied")
     return done.flatMap(({ written }) => written)
   }
 
@@ -203,8 +206,9 @@ export class Ledger {
   }
 
   /** A checkpoint that is complete, and may be kept. One is begun if it is time for that. */
-  checkpoint(): CheckpointChanges | undefined {
-    if (this.#complete === undefined && this.#rows.isDue({ position: this.#position, log: 0 })) this.#begin()
+  checkpoint(clockMs: number): CheckpointChanges | undefined {
+    if (this.#complete === undefined && this.#rows.isDue({ position: this.#position, log: 0 }))
+      this.#begin(clockMs)
     this.#complete ??= this.#rows.complete()
     if (this.#complete === undefined || this.#complete.seq > this.#synced) return undefined
     const complete = this.#complete
@@ -240,6 +244,7 @@ export class Ledger {
 
   /** Lets go of records that all peers have, or that are too many. */
   trim(stable: VersionVector): void {
+    invariant(this.durable.covers(stable), "what is stable is on this replica's disk")
     this.recent.trim(this.#kept, stable)
   }
 
@@ -275,6 +280,7 @@ export class Ledger {
   }
 
   #apply({ record, bytes }: Written): ReadonlyArray<Overwritten> {
+    invariant(this.applied.covers(record.after), "a record is applied after its causes")
     this.#position++
     const lost: Array<Overwritten> = []
     for (const [i, { type, key, id, bytes: operations }] of record.rows.entries())
@@ -328,10 +334,10 @@ export class Ledger {
   }
 
   /** What was applied up to now is to be in a checkpoint. */
-  #begin(): void {
+  #begin(ms: number): void {
     this.#flush()
     const [position, seen, before] = [this.#position, this.applied.copy(), this.#taken]
-    const seal = sealing({ position, seen: this.history, before, writer: this.#writer, ms: this.#ms })
+    const seal = sealing({ position, seen: this.history, before, writer: this.#writer, ms })
     this.#taken = seen
     this.#takenBy.set(position, seen)
     this.#rows.begin({ position, log: 0 }, seal)

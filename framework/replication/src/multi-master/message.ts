@@ -15,7 +15,7 @@ export type Message =
       /** They were asked for, and there are more. */
       readonly isMore: boolean
     }
-  /** What this replica has on its disk, and which runs of the others it has heard last. */
+  /** What this replica has on its disk, and which runs of the roster's members it has heard last. */
   | {
       readonly _tag: "Seen"
       readonly run: Run
@@ -32,6 +32,9 @@ export type Message =
   | { readonly _tag: "Offer"; readonly checkpoint: number }
   /** The replica has seen this, and asks for what else there is. */
   | { readonly _tag: "Missing"; readonly seen: VersionVector }
+  /** Asks which run of the replica is alive now. */
+  | { readonly _tag: "Probe"; readonly nonce: string }
+  | { readonly _tag: "Echo"; readonly nonce: string; readonly run: Run }
 
 export function encodeMessage(message: Message): Buffer {
   writer.reset()
@@ -58,6 +61,13 @@ export function encodeMessage(message: Message): Buffer {
       break
     case "Offer":
       writer.varint(message.checkpoint)
+      break
+    case "Probe":
+      writer.string(message.nonce)
+      break
+    case "Echo":
+      writer.string(message.nonce)
+      writer.string(message.run)
       break
     case "Missing":
       message.seen.encode(writer)
@@ -94,11 +104,15 @@ function readMessage(_tag: Message["_tag"] | undefined, reader: ByteReader): Mes
       return { _tag, checkpoint: reader.varint() }
     case "Missing":
       return { _tag, seen: VersionVector.decode(reader) }
+    case "Probe":
+      return { _tag, nonce: reader.string() }
+    case "Echo":
+      return { _tag, nonce: reader.string(), run: reader.string() }
     default:
       throw new Malformed("no such message")
   }
 }
 
 const VERSION = 0x4d
-const TAGS = ["Records", "Seen", "Missing", "Offer"] as const
+const TAGS = ["Records", "Seen", "Missing", "Offer", "Probe", "Echo"] as const
 const writer = new ByteWriter(64 * 1024)

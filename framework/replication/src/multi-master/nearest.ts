@@ -58,6 +58,11 @@ export class Nearest {
     return true
   }
 
+  /** Whether to read the roster again now; backs off while it stays the same. */
+  isRosterDue(nowMs: number): boolean {
+    return this.#rosterNews.heard(nowMs)
+  }
+
   /** Nothing is under way, so no call overtakes another if it goes elsewhere. */
   reconsider(nowMs: number): void {
     if (this.#local !== undefined) this.#choose(this.#local.place, this.#local.heardAtMs)
@@ -88,12 +93,17 @@ export class Nearest {
     this.#askAtMs = nowMs + (this.#place === undefined ? LOCATE_MS : DOUBT_MS)
     if (this.#place !== undefined) this.#doubtedAtMs ??= nowMs
     if (this.#patience > 0) this.#patience--
-    const needsRoster = ++this.#asked > FRUITLESS && this.#rosterNews.heard(nowMs)
+    const needsRoster = ++this.#asked > FRUITLESS && this.isRosterDue(nowMs)
     return { voters: this.voters, needsRoster }
   }
 
   /** A replica says something. Yields whether another place is asked from here on. */
   hear(replica: ReplicaId, reply: Reply, nowMs: number): boolean {
+    if (reply._tag === "Unavailable") {
+      if (this.#local?.place.replica === replica) this.#local = undefined
+      if (this.#place?.replica === replica) this.leave()
+      return false
+    }
     const { run } = reply
     this.#asked = 0
     if (!this.voters.includes(replica)) return false

@@ -2,20 +2,18 @@ import type { VersionVector } from "../merging/version.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../mode.ts"
 import type { Identity } from "./identity.ts"
 import type { Ledger } from "./ledger.ts"
-import type { Conflicts } from "./rules.ts"
+import type { Readiness } from "./readiness.ts"
 import type { Shipments } from "./shipments.ts"
 
 /** What the parts of one replica share. */
 export interface ReplicaState {
   readonly options: ReplicaOptions
-  readonly conflicts: Conflicts
   readonly identity: Identity
   readonly ledger: Ledger
   readonly shipments: Shipments
   /** What all replicas have, as far as is known. */
   stable: VersionVector
-  /** It has caught up with the others since it began, as far as they could be reached: before that it would show callers what is long past. */
-  isReady: boolean
+  readonly readiness: Readiness
   /** By a clock that never goes back. */
   nowMs: number
   /** By the machine's clock. */

@@ -1,6 +1,6 @@
-import { encodeVote, Malformed, ReplicaId } from "@lockstep/core"
+import { encodeVote, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 import type { HaltReport } from "../halt.ts"
-import { HybridClock } from "../merging/clock.ts"
+import { HybridClock, type Stamp } from "../merging/clock.ts"
 import { VersionVector, Writer } from "../merging/version.ts"
 import type { Now, ReplicaInput, ReplicaOptions, ReplicaOutput, ReplicaProtocol } from "../mode.ts"
 import { initialStatus, type PeerLag, type ReplicaStatus } from "../status.ts"
@@ -11,15 +11,16 @@ import { Identity, isOf, replicaOf } from "./identity.ts"
 import { Ledger, type Overwritten, StoreDamaged } from "./ledger.ts"
 import { decodeMessage, encodeMessage, type Message } from "./message.ts"
 import { Peers } from "./peers.ts"
+import { Readiness } from "./readiness.ts"
 import { decodeRecord, type Written } from "./record.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { decodeQuestion, encodeReply } from "./request.ts"
 import type { Conflicts } from "./rules.ts"
 import { Shipments } from "./shipments.ts"
 
-/** So long a replica that begins waits to hear the others, and so long it tries to catch up with them at most, milliseconds. */
-const ALONE_MS = 250
-const CATCH_UP_MS = 30_000
+/** A replica that is told to stop gives its callers this long to move, and its peers this long to catch up. */
+const REDIRECT_MS = 50
+const HAND_OVER_MS = 300
 /** A replica tells what it has seen at least this often, milliseconds. */
 const SEEN_MS = 1000
 /** So many bytes of peers' records are gathered for one write of the journal, about. */
@@ -33,14 +34,15 @@ export class MultiMasterReplica implements ReplicaProtocol {
   readonly #identity: Identity
   readonly #clock: HybridClock
   readonly #executions: Executions
-  readonly #peers = new Peers()
-  readonly #early = new Early()
+  readonly #peers: Peers
+  readonly #readiness: Readiness
+  readonly #early: Early
   /** Whose clocks are too far ahead, as operators were told. */
-  readonly #ahead = new Set<ReplicaId>()
-  readonly #members: ReadonlyArray<ReplicaId>
+  readonly #ahead = new Set<Writer>()
+  #roster: Roster
   #fetch: CheckpointFetch | undefined
-  #beganAtMs: number | undefined
-  #isLeaving = false
+  /** Until `Recovered` is emitted. */
+  #isDiskLost: boolean
   #halted: HaltReport | undefined
   #outputs: Array<ReplicaOutput> = []
   #malformed = 0
@@ -56,21 +58,24 @@ export class MultiMasterReplica implements ReplicaProtocol {
     const { replica, incarnation = "only", roster } = options
     this.#options = options
     this.#ledger = new Ledger(options)
-    const members = [...roster.voters, ...roster.standbys].filter((other) => other !== replica)
-    this.#members = members
+    this.#roster = roster
+    this.#isDiskLost = options.disk === "lost"
+    this.#early = new Early(options.bufferedRecordsMax)
     for (const written of this.#ledger.early) this.#early.add(written)
     const former = this.#ledger.writer
-    this.#identity = new Identity({ replica, incarnation, former, peers: members })
+    const peers = (): ReadonlyArray<ReplicaId> => this.#peers.participants(this.#state.nowMs)
+    this.#identity = new Identity({ replica, incarnation, former, peers })
+    this.#peers = new Peers(replica, this.#identity.run, roster)
+    this.#readiness = new Readiness(options, this.#peers, this.#ledger)
     this.#clock = new HybridClock(former ?? Writer(replica, this.#identity.run), conflicts)
     if (this.#ledger.ms > 0) this.#clock.hear({ ms: this.#ledger.ms + 1, count: 0 })
     this.#state = {
       options,
-      conflicts,
       identity: this.#identity,
       ledger: this.#ledger,
-      shipments: new Shipments(options.shipments, members),
+      shipments: new Shipments(options.shipments, this.#peers.members),
       stable: new VersionVector(),
-      isReady: members.length === 0,
+      readiness: this.#readiness,
       nowMs: 0,
       wallMs: 0,
       executed: 0,
@@ -84,11 +89,12 @@ export class MultiMasterReplica implements ReplicaProtocol {
     return {
       ...initialStatus(this.#options),
       applied: position,
-      caughtUp: this.#state.isReady,
+      caughtUp: this.#readiness.isReady,
+      waits: this.#readiness.waits,
+      roster: this.#roster,
+      role: this.#readiness.role,
       halted: this.#halted,
-      mayLeave: this.#isLeaving
-        ? this.#executions.isIdle && this.#peers.holds(this.#ledger.durable)
-        : undefined,
+      mayLeave: this.#mayLeave(),
       actors,
       resident: actors,
       sessions,
@@ -99,11 +105,20 @@ export class MultiMasterReplica implements ReplicaProtocol {
       stateDigest: () => this.#ledger.digest(),
       documents: (type) => this.#ledger.documents(type),
       spread: () => ({
-        peers: new Map(this.#members.map((peer) => [peer, this.#lagOf(peer)])),
+        peers: new Map(this.#peers.members.map((peer) => [peer, this.#lagOf(peer)])),
         repairedBytes: this.#repairedBytes,
         retained: this.#ledger.recent.size,
       }),
     }
+  }
+
+  #mayLeave(): boolean {
+    const { leavingSinceMs, journalError } = this.#readiness
+    if (this.#halted !== undefined || journalError !== undefined) return true
+    if (leavingSinceMs === undefined || !this.#executions.isIdle) return false
+    const { nowMs, executed } = this.#state
+    if (executed === 0 || this.#peers.voters.length === 0) return true
+    return nowMs - leavingSinceMs >= (this.#peers.holds(this.#ledger.durable) ? REDIRECT_MS : HAND_OVER_MS)
   }
 
   #lagOf(peer: ReplicaId): PeerLag {
@@ -119,6 +134,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
     const state = this.#state
     state.nowMs = Math.max(state.nowMs, now?.monotonicMs ?? 0)
     state.wallMs = now?.wallMs ?? state.wallMs
+    if (now !== undefined) this.#clock.correct(now.wallMs)
     this.#outputs = []
     if (this.#halted !== undefined) return this.#outputs
     try {
@@ -159,19 +175,38 @@ export class MultiMasterReplica implements ReplicaProtocol {
       case "Answer":
         return this.#fetched(input)
       case "Leave":
-        this.#isLeaving = true
+        this.#readiness.leavingSinceMs ??= this.#state.nowMs
+        return this.#executions.goOn()
+      case "JournalFailed":
+        this.#readiness.journalError = input.error
+        return this.#executions.goOn()
+      case "JournalResumed":
+        this.#readiness.journalError = undefined
         return
+      case "Roster":
+        return this.#follow(input.roster)
       case "Tick":
         return this.#tick()
       default: // it uses nothing else
     }
   }
 
+  #follow(roster: Roster): void {
+    if (roster.epoch <= this.#roster.epoch) return
+    this.#roster = roster
+    this.#peers.follow(roster)
+    this.#readiness.follow(roster)
+    this.#state.shipments.follow(this.#peers.members)
+    this.#state.say({ _tag: "Report", event: { event: "membership", role: this.#readiness.role, ...roster } })
+    this.#catchUp()
+    this.#tellSeen()
+  }
+
   #ask({ bytes, server = "" }: ReplicaInput & { readonly _tag: "Message" }): void {
     const question = decodeQuestion(bytes)
     if ((this.#gatheredBytes ?? 0) > 0) this.#applyEarly()
     if (question._tag !== "Locate") return this.#executions.ask(question)
-    if (!this.#state.isReady) return
+    if (!this.#readiness.isReady || this.#readiness.isUnavailable) return
     const reply = encodeReply({
       _tag: "Here",
       run: this.#identity.run,
@@ -187,8 +222,11 @@ export class MultiMasterReplica implements ReplicaProtocol {
     if (message === undefined) return
     if (message._tag === "Missing") return this.#share(from, message)
     if (message._tag === "Offer") return this.#begin(from, message.checkpoint)
+    if (message._tag === "Echo") return this.#peers.echoed(from, message)
+    if (message._tag === "Probe")
+      return this.#send(from, { _tag: "Echo", nonce: message.nonce, run: this.#identity.run })
     const standing = this.#peers.hear(from, message.run, this.#state.nowMs)
-    if (standing === "former") return
+    if (standing === "former") return this.#send(from, { _tag: "Probe", nonce: this.#peers.nonceFor(from) })
     if (message._tag === "Records") this.#receive(from, message)
     else {
       this.#peers.saw(from, message)
@@ -228,42 +266,47 @@ export class MultiMasterReplica implements ReplicaProtocol {
     else this.#state.say(...outputs)
     if (state === undefined) return
     this.#ledger.join(state, this.#state.say)
-    this.#clock.hear({ ms: state.ms + 1, count: 0 })
+    if (!this.#clock.isTooFarAhead(state, this.#state.wallMs))
+      this.#clock.hear({ ms: state.ms + 1, count: 0 })
     this.#applyEarly()
     this.#executions.goOn()
     this.#askFor(from) // for what came since then
   }
 
   #checkpoint(): void {
-    const changes = this.#ledger.checkpoint()
+    const changes = this.#ledger.checkpoint(this.#clock.ms)
     if (changes !== undefined) this.#state.say({ _tag: "Persist", changes })
     if (this.#ledger.asks()) this.#state.say({ _tag: "Continue" })
   }
 
   /** Records that follow each other closely share one write of the journal (group commit), unless a caller asks for something meanwhile. */
   #receive(from: ReplicaId, { records, isMore }: Message & { readonly _tag: "Records" }): void {
-    const { applied } = this.#ledger
+    const { applied, position } = this.#ledger
     for (const bytes of records) {
       const record = decodeRecord(bytes)
-      if (!applied.has(record.dot)) this.#early.add({ record, bytes: Buffer.from(bytes) })
+      if (!this.#early.fits(record.dot, applied)) this.#applyEarly()
+      if (!applied.has(record.dot) && this.#early.fits(record.dot, applied))
+        this.#early.add({ record, bytes: Buffer.from(bytes) })
       if (this.#gatheredBytes !== undefined) this.#gatheredBytes += bytes.length
     }
-    const isAwaited = isMore || !this.#state.isReady || !this.#executions.isIdle
+    const isAwaited = isMore || !this.#readiness.isReady || !this.#executions.isIdle
     if (isAwaited || (this.#gatheredBytes ?? GATHERED_BYTES_MAX) >= GATHERED_BYTES_MAX) this.#applyEarly()
-    if (isMore) this.#askFor(from)
+    // A duplicate answer must not start a second stream of requests.
+    if (isMore && this.#ledger.position > position) this.#askFor(from)
   }
 
   /** Applies what waits, as far as nothing is missing before it. */
   #applyEarly(): void {
+    if (this.#readiness.journalError !== undefined) return // unwritten records would pile up in memory
     const { applied } = this.#ledger
     this.#gatheredBytes = 0
     const ready: Array<Written> = []
     const next = applied.copy()
     for (;;) {
-      const written = this.#early.take(next, (one) => this.#isInTime(one))
+      const written = this.#early.take(next)
       if (written === undefined) break
       next.advance(written.record.dot)
-      this.#clock.hear(written.record.stamp)
+      this.#observe(written.record.stamp)
       ready.push(written)
     }
     if (ready.length === 0) return
@@ -271,18 +314,17 @@ export class MultiMasterReplica implements ReplicaProtocol {
     this.#executions.goOn()
   }
 
-  /** What is stamped too far ahead is not taken before its time: everything that was written after it would have to be as far ahead. */
-  #isInTime({ record: { stamp } }: Written): boolean {
+  /** A stamp from too far ahead is reported and not followed, so that one wrong clock moves no other. */
+  #observe(stamp: Stamp): void {
     const { wallMs, say } = this.#state
-    const isInTime = !this.#clock.isTooFarAhead(stamp, wallMs)
-    const replica = replicaOf(stamp.writer)
-    if (isInTime) this.#ahead.delete(replica)
-    else if (!this.#ahead.has(replica)) {
-      this.#ahead.add(replica)
-      const aheadMs = Math.ceil(stamp.ms - wallMs)
+    if (!this.#clock.isTooFarAhead(stamp, wallMs)) {
+      this.#clock.hear(stamp)
+      this.#ahead.delete(stamp.writer)
+    } else if (!this.#ahead.has(stamp.writer)) {
+      this.#ahead.add(stamp.writer)
+      const [replica, aheadMs] = [replicaOf(stamp.writer), Math.ceil(stamp.ms - wallMs)]
       say({ _tag: "Report", event: { event: "clock-ahead", replica, aheadMs } })
     }
-    return isInTime
   }
 
   /** Each is told once: by whoever made the assignment that is gone. */
@@ -310,11 +352,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
     const { nowMs } = this.#state
     this.#identity.tick(nowMs)
     this.#ledger.tick()
-    this.#state.stable = this.#peers.stable(
-      this.#members,
-      this.#ledger.applied,
-      this.#executions.since(this.#ledger.applied),
-    )
+    const since = this.#executions.since(this.#ledger.durable)
+    this.#state.stable = this.#peers.stable(this.#ledger.applied, since, nowMs)
     this.#ledger.trim(this.#state.stable)
     if (this.#fetch?.isIdle(nowMs) === true) this.#fetch = undefined
     if (!this.#early.isEmpty) {
@@ -329,21 +368,21 @@ export class MultiMasterReplica implements ReplicaProtocol {
     if (nowMs >= this.#toldAtMs + SEEN_MS || this.#ledger.synced > this.#told) this.#tellSeen()
   }
 
-  /** Whether callers may be answered: also where nobody is there to catch up with, or that takes very long. */
   #catchUp(): void {
-    const state = this.#state
-    if (state.isReady) return
-    this.#beganAtMs ??= state.nowMs
-    const ms = state.nowMs - this.#beganAtMs
-    const isAlone =
-      ms >= ALONE_MS || this.#members.every((member) => this.#peers.seenBy(member) !== undefined)
-    state.isReady = (isAlone && !this.#peers.isAhead(this.#ledger.applied, state.nowMs)) || ms >= CATCH_UP_MS
+    this.#readiness.update(this.#state.nowMs)
+    if (!this.#isDiskLost || !this.#readiness.isRecovered) return
+    this.#isDiskLost = false
+    this.#state.say({ _tag: "Recovered" })
   }
 
   #askFor(to: ReplicaId): void {
+    if (this.#readiness.journalError !== undefined) return
     this.#peers.asked(to, this.#state.nowMs)
-    const bytes = encodeMessage({ _tag: "Missing", seen: this.#ledger.applied })
-    this.#state.say({ _tag: "Tell", to, bytes })
+    this.#send(to, { _tag: "Missing", seen: this.#ledger.applied })
+  }
+
+  #send(to: ReplicaId, message: Message): void {
+    this.#state.say({ _tag: "Tell", to, bytes: encodeMessage(message) })
   }
 
   #tellSeen(): void {

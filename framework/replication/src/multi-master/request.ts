@@ -38,6 +38,8 @@ export type Reply =
   | { readonly _tag: "Refused"; readonly run: Run; readonly number: number; readonly detail: string }
   /** Likewise: it lacks something that the client has seen, and has waited for that. Perhaps nobody has it any more. */
   | { readonly _tag: "Behind"; readonly run: Run; readonly number: number }
+  /** It cannot serve now. It has not executed the batch, and will execute no copy up to this one. */
+  | { readonly _tag: "Unavailable"; readonly run: Run; readonly number: number; readonly copy: number }
   /** `durable`: what it has on its disk. `server`: the one that it is connected to. */
   | {
       readonly _tag: "Here"
@@ -103,6 +105,7 @@ export function encodeReply(reply: Reply): Buffer {
     writer.varint(reply.copy)
     writer.byte(reply.isFinal ? 1 : 0)
   } else if (reply._tag === "Refused") writer.string(reply.detail)
+  else if (reply._tag === "Unavailable") writer.varint(reply.copy)
   return writer.take()
 }
 
@@ -131,6 +134,8 @@ function readReply(_tag: Reply["_tag"], run: Run, reader: ByteReader): Reply {
       return { _tag, run, number: reader.varint(), seen: History.decode(reader) }
     case "Unrecorded":
       return { _tag, run, number: reader.varint(), copy: reader.varint(), isFinal: reader.flag() }
+    case "Unavailable":
+      return { _tag, run, number: reader.varint(), copy: reader.varint() }
     case "Behind":
       return { _tag, run, number: reader.varint() }
     case "Refused":
@@ -145,5 +150,5 @@ export function sessionNamed(client: string, number: number): SessionId {
 
 const VERSION = 0x57
 const QUESTIONS = ["Execute", "Locate"] as const
-const REPLIES = ["Answered", "Unrecorded", "Refused", "Here", "Behind"] as const
+const REPLIES = ["Answered", "Unrecorded", "Refused", "Here", "Behind", "Unavailable"] as const
 const writer = new ByteWriter(4096)

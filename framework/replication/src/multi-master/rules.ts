@@ -9,7 +9,7 @@ export type Conflicts =
 
 /** How far replicas may trust each other's clocks. */
 export interface ClockOptions {
-  /** By how much the clocks of two replicas may differ, milliseconds. What is stamped later than that is not taken before its time. Default: 500. */
+  /** By how much the clocks of two replicas may differ, milliseconds. A clock further ahead is reported. Default: 500. */
   readonly clockErrorMs?: number
 }
 

@@ -14,12 +14,23 @@ interface Shipment {
 /** Records of traced commands on their way to the other replicas, for whoever watches. Where nothing is traced, there is nothing here. */
 export class Shipments {
   readonly #observer: ShipmentObserver | undefined
-  readonly #peers: ReadonlyArray<ReplicaId>
+  #peers: ReadonlyArray<ReplicaId>
   #shipments: Array<Shipment> = []
 
   constructor(observer: ShipmentObserver | undefined, peers: ReadonlyArray<ReplicaId>) {
     this.#observer = observer
     this.#peers = peers
+  }
+
+  /** The roster has changed: removed peers are no longer waited for. */
+  follow(peers: ReadonlyArray<ReplicaId>): void {
+    this.#peers = peers
+    for (const { lacking } of this.#shipments)
+      for (const [peer, observation] of lacking) {
+        if (peers.includes(peer)) continue
+        observation.end("removed")
+        lacking.delete(peer)
+      }
   }
 
   /** This replica has made a record. */

@@ -25,7 +25,9 @@ export function* readingsOf(deeds: Deeds, folded: VersionVector): Generator<Deed
       if (late.act === "forget" && missed.act === "tally" && missed.of === late.of)
         doubts.set(`${late.deed} ${missed.dot.writer}`, (all) => sparing(all, late, missed.dot.writer))
       else if (ASSIGNMENTS.has(late.act) && missed.act === late.act && missed.stamp.ms >= late.stamp.ms)
-        doubts.set(missed.deed, (all) => all.filter(({ deed }) => deed !== missed.deed))
+        doubts.set(missed.deed, (all) =>
+          all.map((one) => (one.deed === missed.deed ? { ...one, stamp: { ...one.stamp, ms: 0 } } : one)),
+        )
     }
   const tried = [...doubts.values()].slice(0, DOUBTS_MAX)
   for (let chosen = 1; chosen < 2 ** tried.length; chosen++)

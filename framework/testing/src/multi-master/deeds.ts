@@ -23,15 +23,12 @@ export interface Deed
   extends Omit<Account, "saw">, Pick<ReturnType<typeof decodeOperationRecord>, "dot" | "after"> {
   readonly saw: ReadonlySet<string>
   readonly stamp: Stamp
-  /** The disk of its replica had lost something before. */
+  /** When it was recorded, in virtual time. */
+  readonly atMs?: number
+  /** Its replica ran on a restored disk, under the override, or was retired. */
   readonly isAfterLoss: boolean
   /** In its record. */
   readonly index: number
-}
-
-/** Whether it can only be applied behind the other. */
-export function follows({ dot, after }: Deed, cause: Deed): boolean {
-  return after.has(cause.dot) || (dot.writer === cause.dot.writer && dot.seq > cause.dot.seq)
 }
 
 export function isAccount(value: unknown): value is Account {
@@ -71,8 +68,10 @@ function unseen(deeds: ReadonlyArray<Deed>, removals: ReadonlyArray<Deed>): Read
   return deeds.filter(({ deed, of }) => !removals.some((other) => other.of === of && other.saw.has(deed)))
 }
 
+/** An assignment replaces those that it saw; time decides among the rest. */
 function latestOf(deeds: ReadonlyArray<Deed>): string | null {
-  const [latest] = deeds.toSorted((a, b) => compareStamps(b.stamp, a.stamp) || b.index - a.index)
+  const standing = deeds.filter(({ deed }) => !deeds.some(({ saw }) => saw.has(deed)))
+  const [latest] = standing.toSorted((a, b) => compareStamps(b.stamp, a.stamp) || b.index - a.index)
   return latest?.of ?? null
 }
 

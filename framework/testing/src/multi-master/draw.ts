@@ -1,7 +1,7 @@
 import { crdt, lastWriteWins } from "@lockstep/replication"
-import { drawRates } from "../network.ts"
+import { drawWideAreaRates } from "../network.ts"
 import { NEVER, Random } from "../random.ts"
-import type { ScenarioLimits } from "../scenario.ts"
+import { MEMBERSHIP_CHANGES, type MembershipChange, type ScenarioLimits } from "../scenario.ts"
 import { drawSessionLimits } from "../session-limits.ts"
 import { drawOtherFaults, type Fault, ROBS } from "../faults.ts"
 import { MULTI_MASTER_FAULTS, type MultiMasterScenario, type Setting } from "./scenario.ts"
@@ -12,12 +12,19 @@ export function drawMultiMaster(seed: number, limits: ScenarioLimits): MultiMast
   const random = new Random(`multi-master ${seed}`)
   const setting = drawSetting(random, limits.rules)
   const { replicas, conflicts } = setting
-  const isLong = random.chance(0.1)
+  const isLong = random.chance(0.05)
   const durationMs = isLong ? random.integer(150_000, 300_000) : random.integer(6000, 20_000)
   const clients = random.pick([2, 3, 3, 5])
+  const changes = Array.from({ length: random.pick([0, 0, 0, 1, 2]) }, () => drawChange(random, durationMs))
+  const spares = changes.filter(({ kind }) => kind !== "remove").length
+  const workload = random.pick(
+    Object.values(MULTI_MASTER_WORKLOADS).filter(({ kind }) => kind === conflicts.kind),
+  )
   const events = [
     ...(isLong ? [drawLongSplit(random, durationMs)] : []),
-    ...drawReplicaFaults(random, { replicas, durationMs }).flatMap((fault) => aggravated(random, fault)),
+    ...drawReplicaFaults(random, { replicas: replicas + spares, durationMs }).flatMap((fault) =>
+      aggravated(random, fault),
+    ),
     ...drawOtherFaults(random, { clients, durationMs }),
   ]
   return {
@@ -26,12 +33,12 @@ export function drawMultiMaster(seed: number, limits: ScenarioLimits): MultiMast
     setting,
     purpose: "survive", // whatever goes wrong: there is no log to break, and nobody votes
     faults: replicas,
-    workload: limits.workload ?? MULTI_MASTER_WORKLOADS[conflicts.kind].name,
+    workload: limits.workload ?? workload.name,
     clients,
     callersPerClient: random.integer(1, 3),
     operations: limits.operations ?? random.integer(30, 90),
     durationMs,
-    network: drawRates(random),
+    network: drawWideAreaRates(random),
     events: events.filter(({ atMs }) => atMs < durationMs).toSorted((a, b) => a.atMs - b.atMs),
     brokenLog: undefined,
     deadlineMs: random.pick([2000, 10_000]),
@@ -40,20 +47,32 @@ export function drawMultiMaster(seed: number, limits: ScenarioLimits): MultiMast
     checkpointEveryBatches: random.pick([3, 10, 30, NEVER]),
     truncationMargin: NEVER,
     actorBytesMax: random.pick([0, 1000, NEVER]),
-    spares: 0,
-    sparesFromMs: 0,
-    changes: [],
+    spares,
+    sparesFromMs: (random.real() * durationMs) / 2,
+    changes,
   }
 }
 
 /** What a class states is not drawn. */
 function drawSetting(random: Random, rules: ScenarioLimits["rules"]): Setting {
-  const clockErrorMs = random.pick([100, 500])
+  const clockErrorMs = random.pick([100, 500, 5000])
   const kind = rules?.["conflicts"] ?? random.pick(["crdt", "last-write-wins"] as const)
   return {
     conflicts: kind === "crdt" ? crdt({ clockErrorMs }) : lastWriteWins({ clockErrorMs }),
     replicas: random.pick([3, 3, 4, 5]),
     lingering: random.pick([0, 0.02, 0.1]),
+    bufferedRecordsMax: random.pick([1, 4, 16_384]),
+    acceptsDataLoss: random.chance(0.1),
+  }
+}
+
+function drawChange(random: Random, worldMs: number): MembershipChange {
+  return {
+    kind: random.pick(MEMBERSHIP_CHANGES),
+    atMs: random.real() * worldMs,
+    target: undefined,
+    copiedAfterMs: random.pick([10, 1000, 3000]),
+    isContested: false,
   }
 }
 

@@ -7,7 +7,7 @@ import type { Judgement } from "../judgement.ts"
 import { checkTail } from "../tail.ts"
 import { readingsOf } from "./amnesia.ts"
 import type { Archive } from "./archive.ts"
-import { type Deed, follows, isAccount, isView, type Model, type View } from "./deeds.ts"
+import { type Deed, isAccount, isView, type Model, type View } from "./deeds.ts"
 import type { MultiMasterRun } from "./run.ts"
 import { MULTI_MASTER_WORKLOADS } from "./workloads.ts"
 
@@ -22,17 +22,20 @@ export function judgeMultiMaster(run: MultiMasterRun): Judgement {
   findings.found("no invariant of the framework is broken", brokenInvariants(world))
   run.invariants.judge(findings)
   findings.found("every command may be replicated", refused(records))
-  findings.found("nobody halts", halted(run))
+  findings.found("nobody halts", halted(run, findings))
   findings.found("everybody is served after the last fault", checkTail(finalCalls(world)))
-  findings.found("whoever reaches a sound replica is answered", run.calm.unanswered(records))
+  run.availability.judge(findings, run.archive.lossAtMs)
+  if (world.scenario.setting.acceptsDataLoss) findings.excuse("accepted data loss", run.unrecovered.length)
+  else findings.found("a replica that lost its disk recovers before it is ready", run.unrecovered)
+  findings.found("a wrong clock moves no other, and is forgotten once corrected", run.postdated)
   const last = lastLook(run)
   findings.found("every replica can be asked in the end", last.silent)
   findings.found("replicas that are connected come to one state", different(run))
-  findings.found("replicas that have one state have one digest", differentDigests(run))
   const known = Object.values(MULTI_MASTER_WORKLOADS).find(({ name }) => name === workload.name)
   if (known !== undefined) judgeDeeds(run, { model: known.model, last: last.views }, findings)
   return {
     failures: findings.failures,
+    excused: findings.excused,
     ...countCalls(records),
     checked: {
       order: known === undefined ? 0 : records.length,
@@ -45,30 +48,22 @@ export function judgeMultiMaster(run: MultiMasterRun): Judgement {
   }
 }
 
-function halted({ world }: MultiMasterRun): ReadonlyArray<string> {
-  const mayRot = (world.faults["disk-rotten"] ?? 0) > 0
-  return world.replicas.flatMap(({ replica, halts }) =>
-    halts
-      .filter(({ reason }) => reason !== "store-damaged" || !mayRot)
-      .map(({ reason, detail }) => `${replica}: ${reason}: ${detail}`),
-  )
+function halted({ world }: MultiMasterRun, findings: Findings): ReadonlyArray<string> {
+  return world.replicas.flatMap(({ replica, halts }, index) => {
+    const mayRot = world.scenario.events.some(
+      ({ kind, target }) => kind === "disk-rotten" && target === index,
+    )
+    const unexplained = halts.filter(({ reason }) => reason !== "store-damaged" || !mayRot)
+    findings.excuse("damaged disk", halts.length - unexplained.length)
+    return unexplained.map(({ reason, detail }) => `${replica}: ${reason}: ${detail}`)
+  })
 }
 
-/** Where the actors that a replica wakes are not, to the byte, those of the first. */
-function different({ world, rows }: MultiMasterRun): ReadonlyArray<string> {
-  const [first] = rows
-  return world.replicas.flatMap(({ replica }, i) =>
-    [...(first ?? [])].flatMap(([key, row]) =>
-      Buffer.compare(row ?? NOTHING, rows[i]?.get(key) ?? NOTHING) === 0
-        ? []
-        : [`${key} at ${replica} is not what it is at ${world.replicas[0]?.replica}`],
-    ),
-  )
-}
-
-function differentDigests({ world }: MultiMasterRun): ReadonlyArray<string> {
-  const digests = new Set(world.replicas.flatMap(({ protocol }) => protocol?.status.stateDigest() ?? []))
-  return digests.size <= 1 ? [] : [[...digests].join(", ")]
+/** The digest covers the bytes of every actor, so the class needs no query. */
+function different({ operator }: MultiMasterRun): ReadonlyArray<string> {
+  const digests = operator.voters.map(({ protocol }) => protocol?.status.stateDigest())
+  if (new Set(digests).size <= 1) return []
+  return [operator.voters.map(({ replica }, i) => `${replica} has ${digests[i]}`).join(", ")]
 }
 
 /** What actors were at any time, and what they are in the end, against what was done to them. */
@@ -86,25 +81,34 @@ function judgeDeeds(
   for (const [key, view] of last) views.push({ who: `the last look at ${key}`, view })
   findings.found(
     "an actor is what its commands have made of it",
-    views.flatMap(({ who, view }) => wrongView(view, archive, model).map((detail) => `${who}: ${detail}`)),
+    views.flatMap(({ who, view }) =>
+      wrongView(view, archive, model, findings).map((detail) => `${who}: ${detail}`),
+    ),
   )
-  findings.found("what was acknowledged is kept", forgotten(run, last))
+  findings.found("what was acknowledged is kept", forgotten(run, last, findings))
   findings.found("no command is applied twice", doubled(run, last))
-  findings.found("what a client has seen it sees again", forgetful(world))
-  findings.found("a command is stamped later than all that it saw", backdated(archive.deeds))
+  findings.found("what a client has seen it sees again", forgetful(run, findings))
+  findings.found("a command is stamped later than all that it saw", backdated(run, findings))
 }
 
-function wrongView({ saw, value }: View, { deeds, folded }: Archive, model: Model): ReadonlyArray<string> {
+function wrongView(
+  { saw, value }: View,
+  { deeds, folded }: Archive,
+  model: Model,
+  findings: Findings,
+): ReadonlyArray<string> {
   const seen = saw.flatMap((name) => deeds.get(name) ?? [])
   if (seen.length < saw.length) return ["it holds what nobody has written down"]
   const isSo = (reading: ReadonlyArray<Deed>): boolean => encode(model(reading)).equals(encode(value))
-  return isSo(seen) || [...readingsOf(seen, folded)].some(isSo)
-    ? []
-    : [`it is ${JSON.stringify(value)}, and should be ${JSON.stringify(model(seen))}`]
+  if (isSo(seen)) return []
+  if (![...readingsOf(seen, folded)].some(isSo))
+    return [`it is ${JSON.stringify(value)}, and should be ${JSON.stringify(model(seen))}`]
+  findings.excuse("writes behind compaction")
+  return []
 }
 
 /** Another process asks each replica for each actor, while it reaches no other one. */
-function lastLook({ world }: MultiMasterRun): {
+function lastLook({ world, operator }: MultiMasterRun): {
   readonly views: ReadonlyMap<string, View>
   readonly silent: ReadonlyArray<string>
 } {
@@ -117,7 +121,7 @@ function lastLook({ world }: MultiMasterRun): {
   if (client === undefined || query === undefined) return { views, silent }
   const keys = [...new Set(records.map(({ call }) => call.key))]
   const look = { type, member: query.name, args: encodeShared([]), reads: "eventual" } as const
-  for (const { replica } of replicas) {
+  for (const { replica } of operator.voters) {
     const others = replicas.filter((other) => other.replica !== replica)
     for (const other of others) network.cut("c0", other.replica)
     client.crash()
@@ -138,22 +142,19 @@ function lastLook({ world }: MultiMasterRun): {
   return { views, silent }
 }
 
-/** Commands that were answered, and are in no actor. What was on the disk of one replica only may go with it; and then nobody can apply what follows on that. */
+/** Commands that were answered, and are in no actor. */
 function forgotten(
   { archive, world }: MultiMasterRun,
   last: ReadonlyMap<string, View>,
+  findings: Findings,
 ): ReadonlyArray<string> {
-  const lost = [...archive.deeds.values()].filter(
-    ({ deed, key }) => archive.robbed.has(deed) && last.get(key)?.saw.includes(deed) === false,
-  )
   return world.records.flatMap(({ id, call, output }) => {
     const account = returned(output)
-    if (!isAccount(account) || archive.robbed.has(account.deed)) return []
-    const deed = archive.deeds.get(account.deed)
-    if (deed !== undefined && lost.some((cause) => follows(deed, cause))) return []
-    return last.get(call.key)?.saw.includes(account.deed) === false
-      ? [`${id} (${account.act} ${account.of}) was answered, and is gone`]
-      : []
+    if (!isAccount(account) || last.get(call.key)?.saw.includes(account.deed) !== false) return []
+    if (!archive.robbed.has(account.deed))
+      return [`${id} (${account.act} ${account.of}) was answered, and is gone`]
+    findings.excuse("the only copy was lost")
+    return []
   })
 }
 
@@ -166,8 +167,11 @@ function doubled({ archive }: MultiMasterRun, last: ReadonlyMap<string, View>): 
   })
 }
 
-/** Calls that did not see what their client had been told before it made them. One that was refused for that takes what is there. */
-function forgetful({ records, scenario }: MultiMasterRun["world"]): ReadonlyArray<string> {
+/** Calls that did not see what their client had been told before it made them. */
+function forgetful(
+  { world: { records }, archive }: MultiMasterRun,
+  findings: Findings,
+): ReadonlyArray<string> {
   const refusals = records.filter(({ errors }) => errors.some((error) => error instanceof Overloaded))
   const answered = records.flatMap((record) => {
     const value = returned(record.output)
@@ -175,35 +179,35 @@ function forgetful({ records, scenario }: MultiMasterRun["world"]): ReadonlyArra
     return [{ ...record, value, told: isAccount(value) ? [...value.saw, value.deed] : value.saw }]
   })
   return answered.flatMap(({ id, client, call, calledAtMs, returnedAtMs = Infinity, value }) => {
-    const sinceMs = refusals
-      .filter((other) => other.client === client && other.calledAtMs <= returnedAtMs)
-      .reduce(
-        (latest, other) =>
-          Math.max(latest, other.calledAtMs + (other.errors.length + 1) * scenario.deadlineMs),
-        0,
-      )
     const known = answered
       .filter((earlier) => earlier.client === client && earlier.call.key === call.key)
-      .filter(({ returnedAtMs: toldAtMs = Infinity }) => toldAtMs < calledAtMs && toldAtMs >= sinceMs)
+      .filter(({ returnedAtMs: toldAtMs = Infinity }) => toldAtMs < calledAtMs)
     const saw = new Set(value.saw)
-    const [missing] = known.flatMap(({ told }) => told.find((deed) => !saw.has(deed)) ?? [])
-    return missing === undefined ? [] : [`${id} did not see ${missing}, which its client knew of`]
+    const missing = known.flatMap(({ told }) => told.filter((deed) => !saw.has(deed)))
+    if (missing.length === 0) return []
+    const wasRefused = refusals.some((other) => other.client === client && other.calledAtMs <= returnedAtMs)
+    const unexplained = missing.find((deed) => !wasRefused || !archive.dropped.has(deed))
+    if (unexplained !== undefined) return [`${id} did not see ${unexplained}, which its client knew of`]
+    findings.excuse("a session forgets lost writes")
+    return []
   })
 }
 
 /** Lamport's clock condition. Commands of one record share its stamp. */
-function backdated(deeds: ReadonlyMap<string, Deed>): ReadonlyArray<string> {
-  return [...deeds.values()].flatMap(({ deed, saw, stamp, index }) => {
+function backdated({ archive: { deeds }, world }: MultiMasterRun, findings: Findings): ReadonlyArray<string> {
+  const wrongSinceMs = world.scenario.events.find(({ kind }) => kind === "clock")?.atMs ?? Infinity
+  return [...deeds.values()].flatMap(({ deed, saw, stamp, index, atMs = 0 }) => {
     const later = [...saw].find((name) => {
       const cause = deeds.get(name)
       return cause !== undefined && (compareStamps(cause.stamp, stamp) || cause.index - index) >= 0
     })
-    return later === undefined ? [] : [`${deed} saw ${later}, and is not stamped later`]
+    if (later === undefined) return []
+    if (atMs < wrongSinceMs) return [`${deed} saw ${later}, and is not stamped later`]
+    findings.excuse("wrong clocks")
+    return []
   })
 }
 
 function returned(output: CallRecord["output"]): unknown {
   return output !== undefined && "returned" in output ? output.returned : undefined
 }
-
-const NOTHING = Buffer.alloc(0)

@@ -1,5 +1,12 @@
 import type { ReplicaId } from "@lockstep/core"
+import {
+  decodeOperationRecord,
+  type DiskState,
+  type ReplicaOutput,
+  type ReplicaStatus,
+} from "@lockstep/replication"
 import type { CallerOptions } from "../caller.ts"
+import type { SimulatedDisk } from "../disk.ts"
 import { SimulatedExecutor } from "../executor.ts"
 import { type Fault, ROBS } from "../faults.ts"
 import { Invariants } from "../invariants.ts"
@@ -9,16 +16,17 @@ import type { Attendant } from "../surroundings.ts"
 import { lingeringBuild } from "../workload.ts"
 import type { World } from "../world.ts"
 import { Archive } from "./archive.ts"
-import { Calm } from "./calm.ts"
+import { Availability } from "./availability.ts"
+import { Operator } from "./operator.ts"
 import type { MultiMasterScenario } from "./scenario.ts"
+import { Sites } from "./sites.ts"
 
-/** When worlds begin, by a clock that is right. */
-const SINCE_1970_MS = 1_000_000_000_000
-
-/** What is written by a clock that is so far ahead is taken by the others before the world ends. */
-const CLOCK_ERROR_MS_MAX = 15_000
-
-const STOPPED_MS_MAX = 5000
+/** A wrong clock is off by up to 15 seconds, or by up to a day. */
+const CLOCK_ERRORS_MS = [15_000, 86_400_000]
+/** How often outages are noted. */
+const SAMPLE_MS = 250
+/** After these faults a replica answers late or never. */
+const SLOWED: ReadonlySet<string> = new Set(["slow", "disk-slow", "disk-full", "stop"])
 
 /** Every replica takes writes, whatever becomes of the others: somebody reads all journals, and knows what was done and where it is. */
 export class MultiMasterRun implements ModeRun {
@@ -26,22 +34,28 @@ export class MultiMasterRun implements ModeRun {
   readonly archive: Archive
   /** No leader of a log matters here. */
   readonly logSkewMs = 0
-  readonly calm: Calm
+  readonly quietMs = 10_000
+  readonly availability: Availability
+  readonly operator: Operator
   readonly invariants = new Invariants()
-  /** What actors were when their replicas woke them last, by replica and key. */
-  readonly rows: ReadonlyArray<Map<string, Uint8Array | undefined>>
-  /** Of clocks that are wrong, by replica. */
-  readonly #clockErrorsMs = new Map<number, number>()
+  /** Replicas that were ready after a lost disk, and lacked something that another voter held. */
+  readonly unrecovered: Array<string> = []
+  /** Records stamped further ahead of their writer's clock than `clockErrorMs`. */
+  readonly postdated: Array<string> = []
+  /** Replicas that have not been ready as voters since they started, and whether their disks were lost. */
+  readonly #starting = new Map<number, DiskState>()
+  readonly #sites: Sites
 
   constructor(world: World<MultiMasterScenario>) {
     this.world = world
-    this.archive = new Archive(world.scenario.setting.replicas)
-    this.calm = new Calm(world)
-    this.rows = Array.from({ length: world.scenario.setting.replicas }, () => new Map())
+    this.#sites = new Sites(world, CLOCK_ERRORS_MS)
+    this.archive = new Archive(world.scenario.setting.replicas + world.scenario.spares, world.schedule)
+    this.availability = new Availability(world)
+    this.operator = new Operator(world, this.archive)
   }
 
   drawClockRate(random: Random): number {
-    return random.pick([0.8, 1, 1, 1.25])
+    return this.#sites.drawClockRate(random)
   }
 
   habits(): Pick<CallerOptions, "reads"> {
@@ -51,9 +65,7 @@ export class MultiMasterRun implements ModeRun {
   attend(replica: ReplicaId, index: number): Attendant {
     const { archive } = this
     const { scenario, schedule, workload, disks, mode } = this.world
-    const { lingering, conflicts } = scenario.setting
-    // any two are right enough for each other, as a rule
-    const skewMs = new Random(`clock ${scenario.seed}/${index}`).real() * conflicts.clockErrorMs
+    const { lingering, conflicts, bufferedRecordsMax, acceptsDataLoss } = scenario.setting
     const classes = this.invariants.watching(workload)
     const definitions = lingering > 0 ? lingeringBuild(classes) : classes
     const executor = new SimulatedExecutor({
@@ -62,73 +74,84 @@ export class MultiMasterRun implements ModeRun {
       random: new Random(`once ${scenario.seed}/${index}`),
       timeRate: scenario.timeRate ?? 1,
       lingering,
+      onLinger: (delayMs) => this.availability.impaired(replica, delayMs),
       state: mode.state,
     })
+    const disk = (): SimulatedDisk => disks[index] as SimulatedDisk // made before its replica begins
     return {
-      begin: () => {
-        const journal = disks[index]?.journal.records() ?? []
+      begin: (header) => {
+        const journal = disk().journal.records()
         executor.begin(definitions)
-        archive.begins(index, journal)
-        return { definitions, incarnation: executor.incarnation, journal }
+        archive.begins(index, header, journal)
+        if (disk().state === "lost") archive.recovers(index, this.#voters)
+        if (disk().state === "lost" && acceptsDataLoss) archive.misleads(index)
+        this.#starting.set(index, disk().state)
+        if (schedule.nowMs > 0) this.availability.impaired(replica, 0)
+        const [{ incarnation }, roster] = [executor, this.operator.copy]
+        return { definitions, incarnation, journal, roster, bufferedRecordsMax, acceptsDataLoss }
       },
       step: (protocol, input, { monotonicMs }) => {
+        const wallMs = this.#sites.wallMs(index)
         archive.hears(index, input)
-        const errorMs = skewMs + (this.#clockErrorsMs.get(index) ?? 0)
-        return protocol.step(input, { monotonicMs, wallMs: SINCE_1970_MS + schedule.nowMs + errorMs })
+        const outputs = protocol.step(input, { monotonicMs, wallMs })
+        if (input._tag === "Executed") this.#checkStamps(outputs, wallMs + conflicts.clockErrorMs)
+        if (input._tag === "Tick" && this.#starting.has(index)) this.#checkStart(index, protocol.status)
+        return outputs
       },
       says: (output) => archive.says(index, output),
-      execute: (execution, done) => {
-        for (const { key, row } of execution.actors) this.rows[index]?.set(key, row)
-        executor.run(execution, done)
-      },
+      execute: (execution, done) => executor.run(execution, done),
     }
+  }
+
+  get #voters(): ReadonlyArray<number> {
+    return this.operator.voters.map((voter) => this.world.replicas.indexOf(voter))
+  }
+
+  #checkStamps(outputs: ReadonlyArray<ReplicaOutput>, limitMs: number): void {
+    for (const bytes of outputs.flatMap((output) => (output._tag === "Journal" ? output.records : []))) {
+      const { ms, writer } = decodeOperationRecord(bytes).stamp
+      if (ms > limitMs) this.postdated.push(`${writer} stamped ${Math.ceil(ms - limitMs)} ms too far ahead`)
+    }
+  }
+
+  #checkStart(index: number, { caughtUp, role }: ReplicaStatus): void {
+    if (!caughtUp || role !== "voter") return
+    if (this.#starting.get(index) === "lost" && !this.archive.hasRecovered(index, this.#voters))
+      this.unrecovered.push(`r${index} at ${Math.round(this.world.schedule.nowMs)} ms`)
+    this.#starting.delete(index)
+  }
+
+  asks(replica: ReplicaId, bytes: Uint8Array): void {
+    this.availability.asked(replica, bytes)
+  }
+
+  schedule(): void {
+    const { disks, genesis, schedule } = this.world
+    for (const disk of disks.slice(genesis.voters.length)) disk.state = "lost" // as a new site is told
+    const sample = (): void => {
+      this.#sample()
+      if (!this.world.isOver) schedule.after(SAMPLE_MS, "outages are noted", sample)
+    }
+    sample()
+  }
+
+  #sample(): void {
+    this.availability.sampleLinks(SAMPLE_MS)
+    for (const [index, { replica, isUp }] of this.world.replicas.entries())
+      if (!isUp || this.#starting.has(index) || !this.operator.copy.voters.includes(replica))
+        this.availability.impaired(replica, SAMPLE_MS)
   }
 
   strike(fault: Fault, happen: Happen): void {
-    this.#strike(fault, happen)
-    this.calm.disturbed(fault)
-  }
-
-  #strike(fault: Fault, happen: Happen): void {
-    const { replicas } = this.world
-    switch (fault.kind) {
-      case "split":
-        return happen(fault, (end) => this.#split(fault, end))
-      case "clock":
-        return happen(fault, (end) => {
-          this.#clockErrorsMs.set(fault.target, (fault.amount - 0.5) * 2 * CLOCK_ERROR_MS_MAX)
-          end(() => void this.#clockErrorsMs.delete(fault.target))
-        })
-      case "power-failure":
-        return happen(fault, (end) => {
-          for (const replica of replicas) replica.crash()
-          end(() => {
-            for (const replica of replicas) replica.start()
-          })
-        })
-      case "stop":
-        // it may end after all others are healed, and is to be back before the world ends
-        return happen({ ...fault, durationMs: Math.min(fault.durationMs, STOPPED_MS_MAX) })
-      default:
-        happen(fault)
-        if (ROBS.has(fault.kind)) this.archive.robs(fault.target)
-    }
-  }
-
-  /** Each replica and each client is on one of two or three sides. */
-  #split({ amount, atMs }: Fault, end: (undo: () => void) => void): void {
-    const { replicas, clients, network } = this.world
-    const random = new Random(`sides ${atMs}`)
-    const sides = amount < 0.7 ? 2 : 3
-    const names = [...replicas.map(({ replica }) => replica), ...clients.map((_, i) => `c${i}`)]
-    const all = names.map((name) => ({ name, side: random.integer(1, sides) }))
-    const ways = all.flatMap((from) =>
-      all.filter(({ side }) => side !== from.side).map((to) => [from.name, to.name] as const),
-    )
-    for (const [from, to] of ways) network.cut(from, to)
-    end(() => {
-      for (const [from, to] of ways) network.mend(from, to)
-    })
+    this.#sites.strike(fault, happen)
+    this.#sample()
+    const target = this.world.replicas[fault.target]
+    if (target !== undefined && SLOWED.has(fault.kind))
+      this.availability.impaired(target.replica, fault.durationMs)
+    if (!ROBS.has(fault.kind)) return
+    if (fault.kind !== "disk-lost") this.archive.misleads(fault.target)
+    if (fault.kind === "disk-rolled-back") this.archive.endangers(fault.target)
+    else this.archive.robs(fault.target)
   }
 
   admits(): boolean {
@@ -136,10 +159,6 @@ export class MultiMasterRun implements ModeRun {
   }
 
   heal(): void {
-    this.#clockErrorsMs.clear()
-    for (const disk of this.world.disks) {
-      disk.isFull = false
-      disk.slowMs = 0
-    }
+    this.#sites.heal()
   }
 }

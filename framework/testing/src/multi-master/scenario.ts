@@ -13,6 +13,9 @@ export interface Setting {
   readonly replicas: number
   /** The share of executions that take long, as commands do that wait for the outside world. */
   readonly lingering: number
+  readonly bufferedRecordsMax: number
+  /** Replicas run with the operator's override for lost disks. */
+  readonly acceptsDataLoss: boolean
 }
 
 /** The group falls into sides, which hear nothing of each other; all lose power at once; a clock is wrong by far more than it may be, and then set right. */

@@ -1,5 +1,6 @@
-import { type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
+import { type ActorClass, type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
 import {
+  type Conflicts,
   crdt,
   EWFlag,
   lastWriteWins,
@@ -14,89 +15,107 @@ import type { Random } from "../random.ts"
 import type { Workload } from "../workload.ts"
 import { type Account, byName, FIELDS, latestModel, mergedModel, type Model, type View } from "./deeds.ts"
 
+type OnError = "keep" | "rollback"
+
+/** With this amount a command throws. It returns no account, so any trace of it contradicts the model. */
+const FAILING = 1000
+
 /** One field of each type. */
-@Replicated({ name: "simulation/Merged", version: 1, mode: multiMaster({ conflicts: crdt() }) })
-class Merged {
-  deeds = new ORSet<string>()
-  count = new PNCounter()
-  things = new ORSet<string>()
-  tallies = new ORMap<string, PNCounter>(() => new PNCounter())
-  title = new MVRegister<string>()
-  latest = new LWWRegister<string>()
-  flag = new EWFlag()
+function mergedClass(onError: OnError): ActorClass {
+  @Replicated({ name: "simulation/Merged", version: 1, mode: multiMaster({ conflicts: crdt() }), onError })
+  class Merged {
+    deeds = new ORSet<string>()
+    count = new PNCounter()
+    things = new ORSet<string>()
+    tallies = new ORMap<string, PNCounter>(() => new PNCounter())
+    title = new MVRegister<string>()
+    latest = new LWWRegister<string>()
+    flag = new EWFlag()
 
-  @Command()
-  act(name: string, act: string, of: string, amount: number, context: ActorContext): Account {
-    const saw = [...this.deeds]
-    const deed = nameOf(name, context)
-    this.deeds.add(deed)
-    switch (act) {
-      case "count":
-        this.count.add(amount)
-        break
-      case "add":
-        this.things.add(of)
-        break
-      case "remove":
-        this.things.remove(of)
-        break
-      case "tally":
-        this.tallies.at(of).add(amount)
-        break
-      case "forget":
-        this.tallies.remove(of)
-        break
-      case "title":
-        this.title.set(of)
-        break
-      case "latest":
-        this.latest.set(of)
-        break
-      case "enable":
-        this.flag.enable()
-        break
-      case "disable":
-        this.flag.disable()
+    @Command()
+    act(name: string, act: string, of: string, amount: number, context: ActorContext): Account {
+      const saw = [...this.deeds]
+      const deed = nameOf(name, context)
+      this.deeds.add(deed)
+      switch (act) {
+        case "count":
+          this.count.add(amount)
+          break
+        case "add":
+          this.things.add(of)
+          break
+        case "remove":
+          this.things.remove(of)
+          break
+        case "tally":
+          this.tallies.at(of).add(amount)
+          break
+        case "forget":
+          this.tallies.remove(of)
+          break
+        case "title":
+          this.title.set(of)
+          break
+        case "latest":
+          this.latest.set(of)
+          break
+        case "enable":
+          this.flag.enable()
+          break
+        case "disable":
+          this.flag.disable()
+      }
+      if (amount === FAILING) throw new RangeError("the command fails after its changes")
+      return { deed, name, key: context.key, act, of, amount, saw }
     }
-    return { deed, name, key: context.key, act, of, amount, saw }
-  }
 
-  @Query()
-  look(): View {
-    const { count, things, tallies, title, latest, flag } = this
-    return {
-      saw: [...this.deeds],
-      value: {
-        count: count.value,
-        things: things.values.toSorted(),
-        tallies: [...tallies].map(([name, { value }]) => [name, value] as const).toSorted(byName),
-        title: title.values.toSorted(),
-        latest: latest.value ?? null,
-        flag: flag.value,
-      },
+    @Query()
+    look(): View {
+      const { count, things, tallies, title, latest, flag } = this
+      return {
+        saw: [...this.deeds],
+        value: {
+          count: count.value,
+          things: things.values.toSorted(),
+          tallies: [...tallies].map(([name, { value }]) => [name, value] as const).toSorted(byName),
+          title: title.values.toSorted(),
+          latest: latest.value ?? null,
+          flag: flag.value,
+        },
+      }
     }
   }
+  return Merged
 }
 
 /** Plain fields. Each command adds one of its own, so that what was done can be told from what is left of it. */
-@Replicated({ name: "simulation/Latest", version: 1, mode: multiMaster({ conflicts: lastWriteWins() }) })
-class Latest {
-  red: string | null = null
-  green: string | null = null
-  blue: string | null = null
+function latestClass(onError: OnError): ActorClass {
+  @Replicated({
+    name: "simulation/Latest",
+    version: 1,
+    mode: multiMaster({ conflicts: lastWriteWins() }),
+    onError,
+  })
+  class Latest {
+    red: string | null = null
+    green: string | null = null
+    blue: string | null = null
 
-  @Command()
-  act(name: string, act: string, of: string, amount: number, context: ActorContext): Account {
-    const saw = deedsOf(this)
-    const deed = nameOf(name, context)
-    Object.assign(this, { [deed]: true, [act]: of })
-    return { deed, name, key: context.key, act, of, amount, saw }
-  }
+    @Command()
+    act(name: string, act: string, of: string, amount: number, context: ActorContext): Account {
+      const saw = deedsOf(this)
+      const deed = nameOf(name, context)
+      Object.assign(this, { [deed]: true, [act]: of })
+      if (amount === FAILING) throw new RangeError("the command fails after its changes")
+      return { deed, name, key: context.key, act, of, amount, saw }
+    }
 
-  @Query()
-  look(): View {
-    return { saw: deedsOf(this), value: FIELDS.map((field) => this[field]) }
+    @Query()
+    look(): View {
+      return { saw: deedsOf(this), value: FIELDS.map((field) => this[field]) }
+    }
   }
+  return Latest
 }
 
 function deedsOf(actor: object): ReadonlyArray<string> {
@@ -126,11 +145,20 @@ const ACTS = [
   "disable",
 ]
 
-function workload(
-  of: Pick<Workload, "name" | "actorClass"> & { readonly acts: ReadonlyArray<string>; readonly model: Model },
-): Workload & { readonly model: Model } {
+/** A class, the commands to call on it, and its model. */
+export interface Variant {
+  readonly name: string
+  readonly kind: Conflicts["kind"]
+  readonly classOf: (onError: OnError) => ActorClass
+  readonly acts: ReadonlyArray<string>
+  readonly model: Model
+}
+
+function workload(of: Variant, onError: OnError): Workload & Variant {
   return {
     ...of,
+    name: onError === "keep" ? of.name : `${of.name}-rollback`,
+    actorClass: of.classOf(onError),
     determinism: "guarded",
     checkHistory: undefined,
     unmodelled: new Set(),
@@ -140,14 +168,26 @@ function workload(
       if (random.chance(0.25)) return { member: "look", key, args: [] }
       const act = random.pick(of.acts)
       const name = random.bits().toString(36)
-      const args = [name, act, ON_THINGS.has(act) ? random.pick(THINGS) : name, random.integer(1, 9)]
+      const amount = onError === "rollback" && random.chance(0.2) ? FAILING : random.integer(1, 9)
+      const args = [name, act, ON_THINGS.has(act) ? random.pick(THINGS) : name, amount]
       return { member: "act", key, args }
     },
   }
 }
 
-/** Of each class that replicas write at a time, with what it should come to. */
+const MERGED: Variant = { name: "merged", kind: "crdt", classOf: mergedClass, acts: ACTS, model: mergedModel }
+const LATEST: Variant = {
+  name: "latest",
+  kind: "last-write-wins",
+  classOf: latestClass,
+  acts: FIELDS,
+  model: latestModel,
+}
+
+/** Each class with its model, with and without rollback. */
 export const MULTI_MASTER_WORKLOADS = {
-  crdt: workload({ name: "merged", actorClass: Merged, acts: ACTS, model: mergedModel }),
-  "last-write-wins": workload({ name: "latest", actorClass: Latest, acts: FIELDS, model: latestModel }),
+  crdt: workload(MERGED, "keep"),
+  "last-write-wins": workload(LATEST, "keep"),
+  "crdt-rollback": workload(MERGED, "rollback"),
+  "last-write-wins-rollback": workload(LATEST, "rollback"),
 } as const

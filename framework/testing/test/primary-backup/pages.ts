@@ -93,6 +93,7 @@ export function answered(
     output: { returned: of.returned ?? null },
     seq: of.seq,
     errors: [],
+    failedAtMs: [],
     tookEffect: "yes",
   }
 }
