@@ -128,7 +128,10 @@ export function revive(definition: ActorDefinition, state: Buffer): object {
 }
 
 /** It is constructed, silently, because its #private methods need that; then its fields are replaced. */
-function withFields(definition: ActorDefinition, fields: { readonly [field: string]: Canonical }): object {
+export function withFields(
+  definition: ActorDefinition,
+  fields: { readonly [field: string]: Canonical },
+): object {
   const instance = guard.silently(() => new definition.actorClass())
   const [own, names] = [Object.keys(instance), Object.keys(fields)]
   if (own.length === names.length && own.every((name, i) => name === names[i]))

@@ -1,8 +1,8 @@
-import { Unsupported } from "@lockstep/core"
+import { type Canonical, DEPTH_MAX, Unsupported } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
 import type { ConvergingState } from "./converging-state.ts"
 import { guard } from "./guard.ts"
-import { Asleep, revive, stateOf } from "./row.ts"
+import { Asleep, stateOf, withFields } from "./row.ts"
 
 /** Returns a new instance of an actor in the state that it had before a command. */
 export type Restore = () => object
@@ -15,7 +15,7 @@ export type Restore = () => object
 export class Savepoints {
   readonly #state: ConvergingState | undefined
   readonly #writer: string | undefined
-  #copiedBytes = 0
+  #copiedValues = 0
 
   constructor(state: ConvergingState | undefined, writer: string | undefined) {
     this.#state = state
@@ -24,7 +24,7 @@ export class Savepoints {
 
   /** The rest of the batch is postponed, so that copying does not stall the replica. */
   get isFull(): boolean {
-    return this.#copiedBytes > COPIED_BYTES_MAX
+    return this.#copiedValues > COPIED_VALUES_MAX
   }
 
   /** `row`: the actor's row, if no call has run on it since. */
@@ -36,11 +36,46 @@ export class Savepoints {
       return () => guard.silently(() => state.wake(definition, undo(), this.#writer))
     }
     if (row !== undefined) return () => new Asleep(row).wake(definition, { runs: 1 }).actor
-    const copy = stateOf(actor)
-    if (copy instanceof Unsupported) return copy
-    this.#copiedBytes += copy.length
-    return () => revive(definition, copy)
+    try {
+      const fields = this.#copyFields(actor, new Set(), 0)
+      return () => withFields(definition, fields)
+    } catch (cause) {
+      const problem = stateOf(actor) // the encoder names the place
+      return problem instanceof Unsupported
+        ? problem
+        : new Unsupported("state", "cannot be copied", { cause })
+    }
+  }
+
+  #copyFields(object: object, met: Set<object>, depth: number): Record<string, Canonical> {
+    const fields: Record<string, Canonical> = { ...object }
+    for (const name of Object.keys(fields)) fields[name] = this.#copy(fields[name], met, depth + 1)
+    return fields
+  }
+
+  /** Copies containers and shares strings, which is far cheaper than encoding. Throws unless it is a tree of data. */
+  #copy(value: Canonical, met: Set<object>, depth: number): Canonical {
+    this.#copiedValues++
+    return typeof value === "object" && value !== null ? this.#copyContainer(value, met, depth) : value
+  }
+
+  #copyContainer(value: object, met: Set<object>, depth: number): Canonical {
+    if (depth > DEPTH_MAX || met.has(value) || !CONTAINERS.has(Object.getPrototypeOf(value)))
+      throw new TypeError("not a tree of data")
+    met.add(value)
+    const copy = (item: Canonical): Canonical => this.#copy(item, met, depth + 1)
+    if (Array.isArray(value)) return value.map(copy)
+    if (value instanceof Map) return new Map([...value].map(([key, item]) => [copy(key), copy(item)]))
+    if (value instanceof Set) return new Set([...value].map(copy))
+    if (value instanceof Date) return new Date(value)
+    if (!(value instanceof Uint8Array)) return this.#copyFields(value, met, depth)
+    this.#copiedValues += value.length / BYTES_PER_VALUE
+    return value.slice()
   }
 }
 
-const COPIED_BYTES_MAX = 8 * 1024 * 1024
+const CONTAINERS: ReadonlySet<unknown> = new Set(
+  [Object, Array, Map, Set, Date, Uint8Array].map(({ prototype }) => prototype),
+)
+const COPIED_VALUES_MAX = 1_000_000
+const BYTES_PER_VALUE = 64

@@ -1,8 +1,9 @@
-import { type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
+import { type ActorContext, Command, define, Query, Replicated } from "@lockstep/actor"
 import { ActorError, encode, LEGACY_SEMANTICS } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { z } from "zod"
+import { Savepoints } from "../src/savepoints.ts"
 import { mode, returned, Stage } from "./stage.ts"
 
 class Items {
@@ -94,5 +95,32 @@ describe("an entry of an earlier release", () => {
     expect(stage.actors.size).toBe(1)
     for (let i = 0; i < 2; i++) stage.send(Plain, "alice", "add", encode({ args: [1], key: "k" }))
     expect(stage.call(Plain, "add", -5)).toEqual(returned(3))
+  })
+})
+
+describe("a primary's savepoint", () => {
+  const stateOf = () => ({
+    map: new Map([["a", { set: new Set([1]) }]]),
+    at: new Date(1),
+    bytes: Uint8Array.of(1),
+  })
+
+  it("restores every kind of container", () => {
+    const actor = stateOf()
+    const restore = new Savepoints(undefined, undefined).take(define(Atomic), actor, undefined)
+    actor.map.get("a")?.set.add(2)
+    actor.at.setTime(2)
+    actor.bytes[0] = 2
+    expect(typeof restore === "function" && restore()).toEqual(stateOf())
+  })
+
+  it("names state that is not data, and bounds the copying of one batch", () => {
+    const savepoints = new Savepoints(undefined, undefined)
+    expect(savepoints.take(define(Atomic), { pattern: /a/ }, undefined)).toMatchObject({
+      path: "state.pattern",
+    })
+    expect(savepoints.isFull).toBe(false)
+    savepoints.take(define(Atomic), { bytes: new Uint8Array(2 ** 26) }, undefined)
+    expect(savepoints.isFull).toBe(true)
   })
 })
