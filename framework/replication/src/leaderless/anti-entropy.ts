@@ -2,20 +2,20 @@ import type { ReplicaId } from "@lockstep/core"
 import type { Message } from "./message.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { bucketOf } from "./ring.ts"
-import { encodeVersion } from "./update.ts"
 
 /** Between two passes in the background, milliseconds. */
 const PAUSE_MS = 2000
 /** A question is asked again after so long, half as often each time, and so many times. */
 const AGAIN_MS = 200
 const TRIES = 4
-/** Ranges, and actors, that one question is about. Of large actors fewer are asked for, so that an answer has about so many bytes. */
+/** A replica that recovers cannot do without the rows, which may be large and far away. */
+const RECOVERY_TRIES = 32
+/** Ranges that one question is about. Of large actors fewer are asked for, so that an answer has about so many bytes. */
 const RANGES_MAX = 32
-const ACTORS_MAX = 512
 const BYTES_MAX = 512 * 1024
 
 /** What a peer said of itself when a comparison began. */
-type Condition = Pick<Message<"Compared">, "isReady" | "isFilled">
+export type Condition = Pick<Message<"Compared">, "isReady" | "isFilled">
 
 /** One comparison with one peer: ranges, then the buckets of those that differ, then their actors. */
 interface Pass {
@@ -53,8 +53,8 @@ export class AntiEntropy {
     return this.#compared
   }
 
-  /** Ranges have other owners. */
-  moved(): void {
+  /** Earlier comparisons no longer count. */
+  restart(): void {
     this.#compared.clear()
     this.#pass = undefined
   }
@@ -73,9 +73,11 @@ export class AntiEntropy {
         ledger.tree.actors(bucketOf(id)).get(id) === sum ? [] : id,
       )
     } else {
-      counts.repaired["anti-entropy"] += ledger.join(answer.rows) ?? 0
+      const news = ledger.join(answer.rows)
+      if (news === undefined) return this.#end()
+      counts.repaired["anti-entropy"] += news
       const size = answer.rows.reduce((sum, [, row]) => sum + row.length, 0)
-      pass.portion = size > BYTES_MAX ? Math.ceil(pass.portion / 2) : Math.min(2 * pass.portion, ACTORS_MAX)
+      pass.portion = size > BYTES_MAX ? Math.ceil(pass.portion / 2) : Math.min(2 * pass.portion, state.limits.rowsMax)
     }
     pass.open = undefined
     if (this.#isUrgent) this.goOn()
@@ -83,7 +85,8 @@ export class AntiEntropy {
 
   /** Asks what is due. */
   goOn(): void {
-    const { nowMs, peers } = this.#state
+    const { nowMs, peers, diskError, isLost } = this.#state
+    if (diskError !== undefined) return
     const pass = (this.#pass ??= this.#begin())
     if (pass === undefined) return
     const question = pass.open?.question ?? this.#next(pass)
@@ -94,8 +97,8 @@ export class AntiEntropy {
     }
     const open = (pass.open ??= { question, tries: 0, againAtMs: nowMs })
     if (nowMs < open.againAtMs) return
-    if (open.tries >= TRIES || !peers.isPresent(pass.peer)) return this.#end()
-    open.againAtMs = nowMs + AGAIN_MS * 2 ** open.tries++
+    if (open.tries >= (isLost && question._tag === "Read" ? RECOVERY_TRIES : TRIES) || !peers.isPresent(pass.peer)) return this.#end()
+    open.againAtMs = nowMs + AGAIN_MS * 2 ** Math.min(open.tries++, TRIES)
     this.#state.tell(pass.peer, question)
   }
 
@@ -141,7 +144,7 @@ export class AntiEntropy {
     if (pass.ranges === undefined) return { _tag: "Compare", token, digests: [...ledger.tree.ranges()] }
     if (pass.ids.length > 0) {
       const rows = ledger.rows(pass.ids.splice(0, pass.portion))
-      return { _tag: "Read", token, versions: rows.map(([id, row]) => [id, encodeVersion(row)]) }
+      return { _tag: "Read", token, versions: rows.map(([id, row]) => [id, row.head]) }
     }
     const ranges = pass.ranges.slice(0, RANGES_MAX)
     if (ranges.length === 0) return undefined

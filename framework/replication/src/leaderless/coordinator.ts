@@ -1,5 +1,5 @@
 import type { Executed } from "@lockstep/actor"
-import { BATCH_OUTCOME_BYTES, RecentMap, type ReplicaId } from "@lockstep/core"
+import { BATCH_OUTCOME_BYTES, invariant, RecentMap, type ReplicaId } from "@lockstep/core"
 import type { Dot, Writer } from "../merging/version.ts"
 import { Turns } from "../turns.ts"
 import { envelopeOf, isQuery, type Work, workOf } from "../work.ts"
@@ -7,15 +7,12 @@ import type { Reads } from "./reads.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import type { AttemptId, Question } from "./request.ts"
 import type { Route } from "./ring.ts"
+import type { ActorRow } from "./row.ts"
 import { commandReads } from "./rules.ts"
 import type { Attempt, Taken } from "./sessions.ts"
-import { applied, documentOf, encodeDelta, encodeVersion, type Update, versionOf } from "./update.ts"
+import type { Update } from "./update.ts"
 import type { Write, Writes } from "./writes.ts"
 
-/** Batches that are coordinated at a time, at most. */
-const JOBS_MAX = 4096
-/** From so many bytes on, a row travels as a delta, and its counters are folded. */
-const LARGE_BYTES = 512
 /** Of so many large actors it is remembered what is stable. */
 const STABLE_MAX = 65_536
 
@@ -33,7 +30,7 @@ interface Job extends Work {
 /** What its commands ran on, and as who. */
 interface Run {
   readonly job: Job
-  readonly rows: ReadonlyArray<Update>
+  readonly rows: ReadonlyArray<ActorRow>
   readonly writer: Writer
 }
 
@@ -69,7 +66,7 @@ export class Coordinator {
     const route = ring.routeOf(first)
     if (!route.preferred.includes(state.replica) || ids.some((id) => ring.routeOf(id).name !== route.name))
       return this.#decline(question, "follows another roster than the caller")
-    const isBusy = state.inUse.size >= JOBS_MAX || state.ledger.isBacklogged
+    const isBusy = state.inUse.size >= state.limits.jobsMax || state.isBacklogged
     const detail = isBusy ? "has too much to do" : objection(first)
     if (detail !== undefined) return this.#decline(question, detail)
     const kind = isQuery(batch, state.options.definitions) ? "query" : "command"
@@ -88,19 +85,10 @@ export class Coordinator {
     this.#running.delete(executed.token)
     const { job } = run
     this.#state.counts.executed += job.commands.length
-    if (executed.rows.some((row) => row !== undefined)) return this.#propose(run, executed)
+    if (job.kind === "command") return this.#propose(run, executed)
     job.release()
-    if (job.kind === "query" && job.question.writesBack) return this.#writeBack(run, executed.outcomes)
-    if (job.kind === "query") return this.#answerQuery(job, executed.outcomes)
-    const taken: Taken = {
-      _tag: "Taken",
-      ids: [],
-      outcomes: executed.outcomes,
-      holders: new Set(),
-      stage: "idle",
-    }
-    this.#state.sessions.set(job.question, taken)
-    this.#acknowledge(job.question, taken)
+    if (job.question.writesBack) this.#writeBack(run, executed.outcomes)
+    else this.#answerQuery(job, executed.outcomes)
   }
 
   /** It takes its place behind others on its actors at once, so that they keep their order, and reads meanwhile. */
@@ -126,15 +114,16 @@ export class Coordinator {
   }
 
   #run(job: Job): void {
-    const { ledger, writer } = this.#state
+    const { ledger, writer, isLost } = this.#state
+    invariant(!isLost, "a replica executes nothing before it has recovered")
     const { batch, commands, kind } = job
     const { client, session, number } = batch
     const token = this.#state.nextToken()
-    const rows: Array<Update> = []
-    const actors = job.actors.map(({ type, key, id }) => {
-      const row = ledger.row(id)
-      rows.push([id, row])
-      return { type, key, id, row: documentOf(row) }
+    const rows: Array<ActorRow> = []
+    const actors = job.actors.map((name) => {
+      const row = ledger.row(name.id)
+      rows.push([name.id, row])
+      return row.lend(name)
     })
     this.#running.set(token, { job, rows, writer })
     const execution = { token, client, session, number, actors, commands, room: BATCH_OUTCOME_BYTES, kind }
@@ -169,29 +158,29 @@ export class Coordinator {
       onQuorum: () => this.#acknowledge(question, taken),
       onFailed: () => {
         if (taken.stage === "writing") return this.#complete(question, taken)
-        state.sessions.set(question, { _tag: "Withheld", rows: changes.rows, taken })
+        const size = changes.rows.reduce((sum, [, row]) => sum + row.size, 0)
+        state.sessions.set(question, { _tag: "Withheld", rows: changes.rows, size, taken })
         state.rename()
         release()
       },
     })
   }
 
+  /** An unchanged row needs its quorum too: a command may have found its work done by an unacknowledged one. */
   #changesOf({ rows: before, writer }: Run, executed: Executed): Pick<Write, "rows" | "brief" | "onQuiet"> {
     const { rules, wallMs } = this.#state
-    const [rows, brief, large] = [Array<Update>(), Array<Update>(), Array<Update>()]
+    const [rows, brief, large] = [Array<ActorRow>(), Array<Update>(), Array<ActorRow>()]
     for (const [index, [id, row]] of before.entries()) {
       const operations = executed.rows[index]
-      if (operations === undefined) continue
-      const isLarge = row.length >= LARGE_BYTES
-      const stable = isLarge ? this.#stable.get(id) : undefined
-      const delta = { writer, wallMs, operations, stable: stable?.writer === writer ? stable.seq : 0 }
-      const update: Update = [id, applied(row, delta)]
-      rows.push(update)
-      brief.push(isLarge ? [id, encodeDelta(row, delta)] : update)
-      if (isLarge) large.push(update)
+      const known = row.isLarge ? this.#stable.get(id) : undefined
+      const stable = known?.writer === writer ? known.seq : 0
+      const next = operations === undefined ? row : row.changed({ writer, wallMs, operations, stable })
+      rows.push([id, next])
+      brief.push([id, next.since(row.version)])
+      if (row.isLarge && next !== row) large.push([id, next])
     }
     const onQuiet = (): void => {
-      for (const [id, row] of large) this.#stable.set(id, { writer, seq: versionOf(row).last(writer) })
+      for (const [id, row] of large) this.#stable.set(id, { writer, seq: row.version.last(writer) })
     }
     return { rows, brief, onQuiet: large.length > 0 && rules.conflicts.kind === "crdt" ? onQuiet : undefined }
   }
@@ -238,9 +227,9 @@ export class Coordinator {
   /** A write of rows that most owners are likely to have. */
   #confirming(
     { route, epoch }: Pick<Job, "route" | "epoch">,
-    rows: ReadonlyArray<Update>,
+    rows: ReadonlyArray<ActorRow>,
   ): Omit<Write, "onQuorum" | "onFailed"> {
-    const brief = rows.map(([id, row]): Update => [id, encodeVersion(row)])
+    const brief = rows.map(([id, row]): Update => [id, row.head])
     return { route, epoch, needed: this.#state.rules.w, rows, brief }
   }
 
@@ -257,7 +246,7 @@ export class Coordinator {
         return this.#state.reply(client, { _tag: "Held", attempt, holders: [] })
       case "Withheld":
         if (id._tag === "Fence" || id.witnesses.length > 0) return this.#repeat(id, { _tag: "Proposed" })
-        this.#state.ledger.join(known.rows)
+        this.#state.ledger.take(known.rows)
         this.#state.sessions.set(id, known.taken)
         return this.#complete(id, known.taken)
       case "Taken":

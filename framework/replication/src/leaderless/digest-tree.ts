@@ -14,10 +14,10 @@ export class DigestTree {
   /** An actor that changes all the time is digested when somebody asks. */
   readonly #changed = new Map<string, Uint8Array | undefined>()
 
-  /** Without a row, the actor is gone. */
-  set(id: string, row: Uint8Array | undefined): void {
-    this.#changed.set(id, row)
-    if (row === undefined || this.#changed.size >= CHANGED_MAX) this.#refresh()
+  /** `head` states the version, which determines the row. Without one, the actor is gone. */
+  set(id: string, head: Uint8Array | undefined): void {
+    this.#changed.set(id, head)
+    if (head === undefined || this.#changed.size >= CHANGED_MAX) this.#refresh()
   }
 
   has(id: string): boolean {
@@ -50,10 +50,10 @@ export class DigestTree {
 
   #refresh(): void {
     if (this.#changed.size === 0) return
-    for (const [id, row] of this.#changed) {
+    for (const [id, head] of this.#changed) {
       const bucket = bucketOf(id)
       const actors = this.#actors.get(bucket) ?? new Map<string, number>()
-      const difference = (row === undefined ? 0 : digestOf(id, row)) - (actors.get(id) ?? 0)
+      const difference = (head === undefined ? 0 : digestOf(id, head)) - (actors.get(id) ?? 0)
       this.#actors.set(bucket, actors)
       add(actors, id, difference)
       add(this.#buckets, bucket, difference)
@@ -64,8 +64,8 @@ export class DigestTree {
 }
 
 /** Never 0. */
-function digestOf(id: string, row: Uint8Array): number {
-  return Number.parseInt(digest(digest(row) + id).slice(0, 12), 16) || 1
+function digestOf(id: string, head: Uint8Array): number {
+  return Number.parseInt(digest(digest(head) + id).slice(0, 12), 16) || 1
 }
 
 function add<Key>(sums: Map<Key, number>, key: Key, difference: number): void {

@@ -1,14 +1,11 @@
-import type { ReplicaId } from "@lockstep/core"
+import { invariant, type ReplicaId } from "@lockstep/core"
 import type { QuorumStatus } from "../quorum.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { rangeOf, type Route } from "./ring.ts"
-import { encodeVersion, isSameVersion, NO_ROW, type Update } from "./update.ts"
+import { type ActorRow, Row } from "./row.ts"
 import type { Writes } from "./writes.ts"
 
-/** Hints for one owner, at most: anti-entropy finds the rest. And actors that a replica holds in the place of others. */
-const HINTS_MAX = 65_536
-/** Actors in one message, and its bytes, about. One goes to an owner in each tick, at most. */
-const ROWS_MAX = 512
+/** The approximate size of the rows of one message. At most one goes to an owner in each tick. */
 const BYTES_MAX = 512 * 1024
 
 /** What one owner lacks: by actor, how that was noticed. */
@@ -54,14 +51,14 @@ export class Handoff {
 
   /** Whether it may take this actor: its own always, those of others up to a bound. */
   hasRoomFor(id: string): boolean {
-    return !this.#state.rules.sloppy || this.#state.owns(rangeOf(id)) || this.foreign < HINTS_MAX
+    return !this.#state.rules.sloppy || this.#state.owns(rangeOf(id)) || this.foreign < this.#state.limits.hintsMax
   }
 
   hint(owner: ReplicaId, ids: ReadonlyArray<string>, cause: "read" | "hint"): void {
-    const { replica, placement, nowMs, ledger } = this.#state
+    const { replica, placement, nowMs, ledger, limits } = this.#state
     if (owner === replica || !placement.roster.voters.includes(owner)) return
     const owed = this.#owed.get(owner) ?? { ids: new Map(), sinceMs: nowMs, sent: 0 }
-    for (const id of ids) if (owed.ids.size < HINTS_MAX && ledger.tree.has(id)) owed.ids.set(id, cause)
+    for (const id of ids) if (owed.ids.size < limits.hintsMax && ledger.tree.has(id)) owed.ids.set(id, cause)
     if (owed.ids.size > 0) this.#owed.set(owner, owed)
   }
 
@@ -99,7 +96,7 @@ export class Handoff {
     const { epoch, counts, placement } = this.#state
     const next = this.#someOf(owed.ids.keys())
     const rows = next.filter(
-      ([id, row]) => row !== NO_ROW && placement.ring.routeOf(id).owners.includes(owner),
+      ([id, row]) => row !== Row.NONE && placement.ring.routeOf(id).owners.includes(owner),
     )
     const causes = rows.map(([id]) => owed.ids.get(id) ?? "hint")
     for (const [id] of next) owed.ids.delete(id)
@@ -109,6 +106,7 @@ export class Handoff {
       epoch,
       needed: 1,
       rows,
+      brief: rows.map(([id, row]) => [id, row.isLarge ? row.head : row.bytes]),
       onFailed: () => (owed.sent = 0), // they are hints again
       onQuorum: () => {
         owed.sent = 0
@@ -129,13 +127,14 @@ export class Handoff {
       epoch,
       needed: route.owners.length,
       rows,
-      brief: rows.map(([id, row]) => [id, encodeVersion(row)]),
+      brief: rows.map(([id, row]) => [id, row.head]),
       onFailed: onEnd,
       onQuorum: () => {
         onEnd()
         const used = state.used()
-        const held = rows.filter(([id, row]) => !used.has(id) && isSameVersion(row, ledger.row(id)))
+        const held = rows.filter(([id, row]) => !used.has(id) && ledger.row(id).hasVersionOf(row.head))
         if (epoch !== state.epoch || held.length === 0) return
+        invariant(!route.owners.includes(state.replica), "an owner never drops a row")
         for (const [id] of held) ids.delete(id)
         ledger.drop(held.map(([id]) => id))
         state.rename()
@@ -144,13 +143,13 @@ export class Handoff {
   }
 
   /** The first ones, for one message. */
-  #someOf(ids: Iterable<string>): ReadonlyArray<Update> {
-    const rows: Array<Update> = []
+  #someOf(ids: Iterable<string>): ReadonlyArray<ActorRow> {
+    const rows: Array<ActorRow> = []
     let size = 0
     for (const id of ids) {
       const row = this.#state.ledger.row(id)
-      size += row.length
-      if (rows.push([id, row]) >= ROWS_MAX || size >= BYTES_MAX) break
+      size += row.size
+      if (rows.push([id, row]) >= this.#state.limits.rowsMax || size >= BYTES_MAX) break
     }
     return rows
   }

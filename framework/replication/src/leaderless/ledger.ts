@@ -1,5 +1,5 @@
-import { type Digest, Malformed } from "@lockstep/core"
-import type { Checkpoint, CheckpointChanges } from "../checkpoint.ts"
+import { type Digest, invariant, Malformed } from "@lockstep/core"
+import { ACTOR_BYTES_MAX, type Checkpoint, type CheckpointChanges } from "../checkpoint.ts"
 import { KeptRows } from "../kept-rows.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../mode.ts"
 import { StoreDamaged } from "../multi-master/ledger.ts"
@@ -7,17 +7,27 @@ import { actorIdsOf } from "../row.ts"
 import { decode, encode } from "./codec.ts"
 import { DigestTree } from "./digest-tree.ts"
 import { Header, JournalRecord, type Standing } from "./record.ts"
-import { documentOf, joined, NO_ROW, type Update } from "./update.ts"
+import { RowCache } from "./row-cache.ts"
+import { type ActorRow, Row } from "./row.ts"
+import { Form, type Update } from "./update.ts"
 
-/** So many may wait for a disk that is slow; then it is given nothing more. */
-const WAITING_MAX = 4096
+/** A checkpoint rewrites changed rows whole, so it waits until the journal has grown by this multiple of them. */
+const JOURNAL_FACTOR = 2
+
+/** An actor's next row, and the update that makes it of the current one. */
+type Step = readonly [id: string, row: Row, update: Uint8Array]
 
 /** The actors that a replica holds, and what of that is on its disk: synced ≤ position. */
 export class Ledger {
   readonly tree = new DigestTree()
   /** Is told of each actor that comes. */
   onNew: (id: string) => void = () => undefined
+  /** The journal does not continue the checkpoint: records are missing. */
+  readonly hasGap: boolean
   readonly #rows: KeptRows
+  readonly #cache: RowCache
+  /** Bytes that were journaled, or left the cache, since the last checkpoint. */
+  #writtenBytes = 0
   readonly #say: (output: ReplicaOutput) => void
   readonly #waiting: Array<{ readonly position: number; readonly goOn: () => void }> = []
   #standing: Standing
@@ -31,6 +41,7 @@ export class Ledger {
 
   constructor(options: ReplicaOptions, say: (output: ReplicaOutput) => void) {
     this.#rows = new KeptRows(options)
+    this.#cache = new RowCache(this.#rows, options.actorBytesMax ?? ACTOR_BYTES_MAX)
     this.#say = say
     this.#standing = { roster: options.roster, isFilled: false }
     if (options.restore !== undefined) this.#restore(options.restore)
@@ -38,8 +49,9 @@ export class Ledger {
     for (const bytes of options.journal ?? []) {
       const record = decode(JournalRecord, Buffer.from(bytes))
       hasGap ||= record.position > this.#position + 1 // its checkpoint was damaged
-      if (record.position > this.#position) this.#apply(record, bytes.length)
+      if (record.position > this.#position) this.#apply(record, this.#replayed(record), bytes.length)
     }
+    this.hasGap = hasGap
     if (hasGap) this.#standing = { ...this.#standing, isFilled: false }
     this.#begun = this.#synced = this.#position
   }
@@ -61,51 +73,69 @@ export class Ledger {
     return this.#rows.shelved.position
   }
 
-  get isBacklogged(): boolean {
-    return this.#waiting.length >= WAITING_MAX
+  /** How many callbacks wait for the disk. */
+  get backlog(): number {
+    return this.#waiting.length
   }
 
   /** Throws {@link StoreDamaged}. */
-  row(id: string): Uint8Array {
+  row(id: string): Row {
     try {
-      return (this.tree.has(id) ? this.#rows.get(id) : undefined) ?? NO_ROW
+      return this.tree.has(id) ? this.#cache.get(id) : Row.NONE
     } catch (cause) {
       if (cause instanceof Malformed) throw new StoreDamaged(cause.message, { cause })
       throw cause
     }
   }
 
-  rows(ids: ReadonlyArray<string>): ReadonlyArray<Update> {
+  rows(ids: ReadonlyArray<string>): ReadonlyArray<ActorRow> {
     return ids.map((id) => [id, this.row(id)])
   }
 
   /** The encoded documents of one class. */
   *documents(type: string): Iterable<Uint8Array> {
+    this.#cache.flush()
     for (const [id, row] of this.#rows.all()) {
-      const document = id.startsWith(actorIdsOf(type)) ? documentOf(row) : undefined
+      const document = id.startsWith(actorIdsOf(type)) ? new Row(row).document : undefined
       if (document !== undefined) yield document
     }
   }
 
   /** Takes all updates, or none: yields how many were news, or undefined where one needs something that is not here. */
   join(updates: ReadonlyArray<Update>): number | undefined {
-    const rows: Array<Update> = []
+    const steps: Array<Step> = []
     for (const [id, update] of updates) {
       const before = this.row(id)
-      const row = joined(before, update)
+      const row = before.joined(update)
       if (row === undefined) return undefined
-      if (row !== before) rows.push([id, row])
+      if (row !== before) steps.push([id, row, update])
     }
-    if (rows.length > 0) this.#append({ _tag: "Rows", position: this.#position + 1, rows })
-    return rows.length
+    this.#write(steps)
+    return steps.length
+  }
+
+  /** Joins rows that this replica has made. */
+  take(rows: ReadonlyArray<ActorRow>): void {
+    const steps: Array<Step> = []
+    for (const [id, made] of rows) {
+      const before = this.row(id)
+      if (before.version.covers(made.version)) continue
+      const update = made.since(before.version)
+      const row = made.version.covers(before.version) ? made : before.joined(update)
+      invariant(row !== undefined, "an update applies to the version that it was made for")
+      steps.push([id, row, update])
+    }
+    this.#write(steps)
   }
 
   drop(ids: ReadonlyArray<string>): void {
-    this.#append({ _tag: "Rows", position: this.#position + 1, rows: ids.map((id) => [id, undefined]) })
+    const rows = ids.map((id) => [id, undefined] as const)
+    this.#append({ _tag: "Rows", position: this.#position + 1, rows }, ids.map((id) => [id, Row.NONE]))
   }
 
   stand(standing: Standing): void {
-    this.#append({ _tag: "Standing", position: this.#position + 1, standing })
+    invariant(standing.roster.epoch >= this.#standing.roster.epoch, "a replica's epoch never goes back")
+    this.#append({ _tag: "Standing", position: this.#position + 1, standing }, [])
   }
 
   /** Goes on once all that is here now is on the disk. */
@@ -115,6 +145,7 @@ export class Ledger {
   }
 
   journaled(write: number): void {
+    invariant(this.#begun + write <= this.#position, "only what was journaled is synced")
     this.#synced = this.#begun + write
     while ((this.#waiting[0]?.position ?? Infinity) <= this.#synced) this.#waiting.shift()?.goOn()
   }
@@ -122,10 +153,14 @@ export class Ledger {
   /** Begins one if it is time for that, and has one kept that is complete. */
   checkpoint(): void {
     const [position, standing] = [this.#position, this.#standing]
-    if (this.#complete === undefined && this.#rows.isDue({ position, log: 0 }))
+    const isWorthwhile = this.#rows.wantsCheckpoint || this.#writtenBytes >= JOURNAL_FACTOR * this.#cache.dirtyBytes
+    if (this.#complete === undefined && isWorthwhile && this.#rows.isDue({ position, log: 0 })) {
+      this.#cache.flush()
+      this.#writtenBytes = 0
       this.#rows.begin({ position, log: 0 }, (root) =>
         encode(Header, { _tag: "Header", position, standing, root }),
       )
+}
     this.#complete ??= this.#rows.complete()
     if (this.#rows.asks()) this.#say({ _tag: "Continue" })
     if (this.#complete === undefined || this.#complete.seq > this.#synced) return
@@ -146,9 +181,17 @@ export class Ledger {
     if (this.#rows.persisted(position)) this.#say({ _tag: "Trim", below: this.#rows.shelved.before + 1 })
   }
 
-  #append(record: JournalRecord): void {
+  #write(steps: ReadonlyArray<Step>): void {
+    if (steps.length === 0) return
+    const position = this.#position + 1
+    if (steps.some(([, , update]) => update[0] === Form.Deltas))
+      this.#append({ _tag: "Updates", position, updates: steps.map(([id, , update]) => [id, update]) }, steps)
+    else this.#append({ _tag: "Rows", position, rows: steps.map(([id, row]) => [id, row.bytes]) }, steps)
+  }
+
+  #append(record: JournalRecord, rows: ReadonlyArray<ActorRow | Step>): void {
     const bytes = encode(JournalRecord, record)
-    this.#apply(record, bytes.length)
+    this.#apply(record, rows, bytes.length)
     this.#say({
       _tag: "Journal",
       write: record.position - this.#begun,
@@ -157,14 +200,30 @@ export class Ledger {
     })
   }
 
-  #apply(record: JournalRecord, size: number): void {
+  /** After a gap, deltas may lack their rows: recovery fetches those. */
+  #replayed(record: JournalRecord): ReadonlyArray<ActorRow> {
+    switch (record._tag) {
+      case "Standing":
+        return []
+      case "Rows":
+        return record.rows.map(([id, bytes]) => [id, bytes === undefined ? Row.NONE : new Row(bytes)])
+      case "Updates":
+        return record.updates.map(([id, update]) => [id, this.row(id).joined(update) ?? this.row(id)])
+    }
+  }
+
+  #apply(record: JournalRecord, rows: ReadonlyArray<ActorRow | Step>, size: number): void {
     this.#position = record.position
     if (record._tag === "Standing") return void (this.#standing = record.standing)
-    for (const [id, row] of record.rows) {
-      this.#rows.change(id, row, record.position)
+    for (const [id, row] of rows) {
+      this.#cache.set(id, row, record.position)
       this.#index(id, row)
     }
-    this.#rows.committed(record.rows.length, size)
+    this.#rows.committed(rows.length, size)
+    this.#writtenBytes += size
+    if (!this.#cache.isFull) return
+    this.#writtenBytes += this.#cache.dirtyBytes
+    this.#cache.flush()
   }
 
   #restore({ header, rows }: Checkpoint): void {
@@ -177,15 +236,15 @@ export class Ledger {
 
   *#indexing(rows: Checkpoint["rows"]): Checkpoint["rows"] {
     for (const row of rows) {
-      this.#index(...row)
+      this.#index(row[0], new Row(row[1]))
       yield row
     }
   }
 
-  #index(id: string, row: Uint8Array | undefined): void {
-    const more = Number(row !== undefined) - Number(this.tree.has(id))
+  #index(id: string, row: Row): void {
+    const more = Number(row !== Row.NONE) - Number(this.tree.has(id))
     this.#actors += more
-    this.tree.set(id, row)
+    this.tree.set(id, row === Row.NONE ? undefined : row.head)
     if (more > 0) this.onNew(id)
   }
 }

@@ -56,6 +56,8 @@ export const Message = union(0x51, {
   List: { token: whole, ranges: list(whole), digests },
   /** The digests of the actors in those buckets that differ, of the first so many ranges. */
   Listed: { token: whole, ranges: whole, actors: list(pair(text, whole)) },
+  /** Like `Lacking`, with the versions that are here. Only to a replica that has sent updates of format 2. */
+  Behind: { token: whole, versions: updates },
 })
 
 export type Message<Tag = string> = Extract<ValueOf<typeof Message>, { readonly _tag: Tag }>

@@ -1,7 +1,7 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { Message } from "./message.ts"
 import type { ReplicaState } from "./replica-state.ts"
-import { isSameVersion, type Update, versionOf } from "./update.ts"
+import { Form, type Update, versionOf } from "./update.ts"
 
 // What a replica answers those who ask about its rows.
 
@@ -13,9 +13,9 @@ export function answerRead(state: ReplicaState, to: ReplicaId, { token, versions
   const [rows, stale] = [Array<Update>(), Array<string>()]
   for (const [id, version] of versions) {
     const row = ledger.row(id)
-    if (isSameVersion(row, version)) continue
-    const [ours, theirs] = [versionOf(row), versionOf(version)]
-    if (!theirs.covers(ours)) rows.push([id, row])
+    if (row.hasVersionOf(version)) continue
+    const [ours, theirs] = [row.version, versionOf(version)]
+    if (!theirs.covers(ours)) rows.push([id, version[0] === Form.Deltas ? row.since(theirs) : row.bytes])
     if (!ours.covers(theirs)) stale.push(id)
   }
   state.tell(to, { _tag: "Rows", token, epoch, isReady, isFilled, rows, stale })
@@ -24,12 +24,12 @@ export function answerRead(state: ReplicaState, to: ReplicaId, { token, versions
 export function answerWrite(state: ReplicaState, to: ReplicaId, write: Message<"Write">): void {
   const { ledger, sessions, epoch } = state
   const { token, updates, proposal } = write
-  if (ledger.isBacklogged) return
+  if (state.isLost || state.isBacklogged || state.diskError !== undefined) return // the sender retries
   const attempt = proposal && sessions.find(proposal)
   const isOpen = typeof attempt === "object" ? attempt._tag === "Taken" : attempt === "new"
   if (proposal !== undefined && !isOpen) return state.tell(to, { _tag: "Rejected", token })
   const isQuiet = write.asksQuiet && hasNothingBeside(state, updates)
-  if (ledger.join(updates) === undefined) return state.tell(to, { _tag: "Lacking", token })
+  if (ledger.join(updates) === undefined) return state.tell(to, lacking(state, write))
   if (proposal !== undefined && attempt === "new") {
     const [ids, outcomes] = [updates.map(([id]) => id), Buffer.from(proposal.outcomes)]
     sessions.set(proposal, { _tag: "Taken", ids, outcomes, holders: new Set(), stage: "idle" })
@@ -37,10 +37,15 @@ export function answerWrite(state: ReplicaState, to: ReplicaId, write: Message<"
   ledger.whenSynced(() => state.tell(to, { _tag: "Written", token, epoch, isQuiet }))
 }
 
+function lacking({ ledger }: ReplicaState, { token, updates }: Message<"Write">): Message {
+  if (updates.every(([, update]) => update[0] !== Form.Deltas)) return { _tag: "Lacking", token }
+  return { _tag: "Behind", token, versions: updates.map(([id]) => [id, ledger.row(id).head]) }
+}
+
 function hasNothingBeside(state: ReplicaState, updates: ReadonlyArray<Update>): boolean {
   const used = state.used()
   const isCovered = ([id, update]: Update): boolean =>
-    !used.has(id) && versionOf(update).covers(versionOf(state.ledger.row(id)))
+    !used.has(id) && versionOf(update).covers(state.ledger.row(id).version)
   return state.isReady && state.isFilled && updates.every(isCovered)
 }
 

@@ -3,7 +3,7 @@ import type { Message } from "./message.ts"
 
 /** Who has said nothing for so long is away, milliseconds: all say something twice a second. */
 const AWAY_MS = 1600
-/** And after so long it is gone: once it is removed from the roster, nobody waits for what it has. */
+/** And after so long it is gone: if it was removed, it is taken to be stopped. Its data is never given up for that. */
 const GONE_MS = 60_000
 
 interface Peer {
@@ -53,6 +53,11 @@ export class Peers {
   readonly isPrompt = (replica: ReplicaId): boolean => {
     const peer = this.#peers.get(replica)
     return peer !== undefined && !peer.isLate && peer.heartbeat.isReady && this.isPresent(replica)
+  }
+
+  /** Unlike `!isPresent`, false until this replica has listened for long enough. */
+  isAway(replica: ReplicaId): boolean {
+    return this.#listenedMs >= AWAY_MS && !this.isPresent(replica)
   }
 
   readonly isGone = (replica: ReplicaId): boolean =>

@@ -4,7 +4,7 @@ import type { Message } from "./message.ts"
 import type { Placement } from "./placement.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { rangeOf, type Route } from "./ring.ts"
-import { encodeVersion, isSameVersion, type Update } from "./update.ts"
+import type { Update } from "./update.ts"
 
 /** As few are asked as will do. After so long all are, and then half as often each time; at last the round gives up. Milliseconds. */
 const HEDGE_MS = 30
@@ -79,7 +79,8 @@ export class Reads {
     const round = this.#rounds.get(answer.token)
     if (round === undefined || !answer.isReady || answer.epoch !== round.placement.roster.epoch) return
     const { ledger, counts } = this.#state
-    const news = ledger.join(answer.rows) ?? 0
+    const news = ledger.join(answer.rows)
+    if (news === undefined) return void (round.versions = undefined) // a row was handed over meanwhile: ask anew
     counts.stale += news
     counts.repaired.read += news
     round.answered.set(from, answer)
@@ -103,7 +104,7 @@ export class Reads {
   #hasQuorum({ read, placement, answered, ranges }: Round): boolean {
     return (
       read.route.preferred.filter((replica) => answered.has(replica)).length >= read.needed &&
-      ranges.every((range) => placement.coversPast(range, answered, this.#state.peers.isGone))
+      ranges.every((range) => placement.coversPast(range, answered, this.#state))
     )
   }
 
@@ -116,7 +117,7 @@ export class Reads {
   #ask(round: Round, whom: ReadonlyArray<ReplicaId>): void {
     const versions = (round.versions ??= round.read.ids.map((id) => [
       id,
-      encodeVersion(this.#state.ledger.row(id)),
+      this.#state.ledger.row(id).head,
     ]))
     for (const replica of whom) {
       round.asked.add(replica)
@@ -143,7 +144,7 @@ export class Reads {
       const [sent, ids] = [new Map(answer.rows), new Set(answer.stale)]
       for (const [id] of news) {
         const row = sent.get(id)
-        if (row === undefined || !isSameVersion(row, this.#state.ledger.row(id))) ids.add(id)
+        if (row === undefined || !this.#state.ledger.row(id).hasVersionOf(row)) ids.add(id)
       }
       this.#state.counts.stale += ids.size
       if (ids.size > 0) this.#onStale(owner, [...ids])

@@ -22,6 +22,8 @@ export const JournalRecord = union(0x71, {
   /** Actors are like this from here on; one without a row was handed to its owners. */
   Rows: { position: whole, rows: list(pair(text, optional(bytes))) },
   Standing: { position: whole, standing },
+  /** Since format 2: updates to join with the rows before them. */
+  Updates: { position: whole, updates: list(pair(text, bytes)) },
 })
 
 export type JournalRecord = ValueOf<typeof JournalRecord>

@@ -3,6 +3,7 @@ import { Writer } from "../merging/version.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../mode.ts"
 import { encode } from "./codec.ts"
 import { Ledger } from "./ledger.ts"
+import type { Limits } from "./limits.ts"
 import { Message } from "./message.ts"
 import { Peers } from "./peers.ts"
 import { Placement } from "./placement.ts"
@@ -18,6 +19,7 @@ const ALONE_MS = 250
 export class ReplicaState {
   readonly options: ReplicaOptions
   readonly rules: Rules
+  readonly limits: Limits
   readonly replica: ReplicaId
   /** Tells this run of its process from all others. */
   readonly run: string
@@ -30,8 +32,12 @@ export class ReplicaState {
   /** Both as the disk has them: a replica that has answered in an epoch never goes back to the one before. */
   placement: Placement
   isFilled: boolean
-  /** It has compared what it holds with the peers that are there. Its disk may have lost something, so it counts in no read before that. */
+  /** It coordinates calls and counts in reads. Never while `isLost`. */
   isReady = false
+  /** Its disk may lack what it has acknowledged: it counts in no quorum. */
+  isLost: boolean
+  /** Why its disk refuses writes. */
+  diskError: string | undefined
   /** The name in the dots that it makes. */
   writer: Writer
   nowMs = 0
@@ -40,16 +46,18 @@ export class ReplicaState {
   #token: number
   #lives = 0
 
-  constructor(options: ReplicaOptions, rules: Rules) {
+  constructor(options: ReplicaOptions, rules: Rules, limits: Limits) {
     const drawn = digest(options.incarnation ?? "only")
     this.options = options
     this.rules = rules
+    this.limits = limits
     this.replica = options.replica
     this.run = drawn.slice(0, 8)
     this.#token = Number.parseInt(drawn.slice(8, 20), 16) // an answer to an earlier run fits nothing
     this.writer = Writer(this.replica, this.run)
     this.sessions = new Sessions(this.run)
     this.ledger = new Ledger(options, (output) => this.say(output))
+    this.isLost = options.disk === "lost" || this.ledger.hasGap
     const { roster, isFilled } = this.ledger.standing
     this.placement = new Placement(roster, rules)
     this.isFilled = isFilled || roster.previous === undefined
@@ -71,6 +79,19 @@ export class ReplicaState {
   readonly isSettled = (peer: ReplicaId): boolean => {
     const heartbeat = this.peers.heartbeatOf(peer)
     return this.peers.isPresent(peer) && heartbeat?.roster.epoch === this.epoch && heartbeat.isFilled
+  }
+
+  get isBacklogged(): boolean {
+    return this.ledger.backlog >= this.limits.syncsMax
+  }
+
+  isGone(peer: ReplicaId): boolean {
+    return this.peers.isGone(peer)
+  }
+
+  /** Whether the operator has given up what only this peer holds. */
+  isWrittenOff(peer: ReplicaId): boolean {
+    return this.options.acceptsDataLoss === true && this.peers.isAway(peer)
   }
 
   nextToken(): number {

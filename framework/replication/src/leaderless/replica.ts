@@ -7,19 +7,19 @@ import { AntiEntropy } from "./anti-entropy.ts"
 import { decode, encode } from "./codec.ts"
 import { Coordinator } from "./coordinator.ts"
 import { Handoff } from "./handoff.ts"
+import { LIMITS, type Limits } from "./limits.ts"
 import { Message } from "./message.ts"
 import { answerCompare, answerList, answerRead, answerWrite } from "./owner.ts"
 import { Placement } from "./placement.ts"
 import { Reads } from "./reads.ts"
+import { Recovery } from "./recovery.ts"
 import { ReplicaState } from "./replica-state.ts"
 import { Question } from "./request.ts"
-import { RANGES } from "./ring.ts"
 import type { Rules } from "./rules.ts"
 import { Writes } from "./writes.ts"
 
 const HEARTBEAT_MS = 500
-/** So long a replica that begins tries to catch up with the others at most, milliseconds. */
-const CATCH_UP_MS = 10_000
+const CLOCK_AHEAD = "has a clock that is ahead of the others' by more than clockErrorMs"
 
 /** One replica: it coordinates calls, keeps the actors that it owns, and repairs them. */
 export class LeaderlessReplica implements ReplicaProtocol {
@@ -28,6 +28,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
   readonly #writes: Writes
   readonly #handoff: Handoff
   readonly #antiEntropy: AntiEntropy
+  readonly #recovery: Recovery
   readonly #coordinator: Coordinator
   readonly #initial: ReplicaStatus
   /** Whose clocks are too far ahead of this one's. */
@@ -39,12 +40,13 @@ export class LeaderlessReplica implements ReplicaProtocol {
   #tickedMs: number | undefined
   #heartbeatMs = Number.NEGATIVE_INFINITY
 
-  constructor(options: ReplicaOptions, rules: Rules) {
-    const state = (this.#state = new ReplicaState(options, rules))
+  constructor(options: ReplicaOptions, rules: Rules, limits: Limits = LIMITS) {
+    const state = (this.#state = new ReplicaState(options, rules, limits))
     this.#reads = new Reads(state, (owner, ids) => this.#handoff.hint(owner, ids, "read"))
     this.#writes = new Writes(state, (owner, ids) => this.#handoff.hint(owner, ids, "hint"))
     this.#handoff = new Handoff(state, this.#writes)
-    this.#antiEntropy = new AntiEntropy(state, () => this.#catchUp())
+    this.#antiEntropy = new AntiEntropy(state, () => this.#recovery.check())
+    this.#recovery = new Recovery(state, this.#antiEntropy.compared, () => this.#beat())
     this.#coordinator = new Coordinator(state, this.#reads, this.#writes)
     this.#initial = initialStatus(options)
     this.#follow(options.roster)
@@ -52,12 +54,14 @@ export class LeaderlessReplica implements ReplicaProtocol {
 
   get status(): ReplicaStatus {
     const { ledger, placement, counts, sessions, inUse, isReady, isFilled } = this.#state
+    const waits = this.#recovery.waits ?? (this.#isAhead ? `it ${CLOCK_AHEAD}` : undefined)
     return {
       ...this.#initial,
       roster: placement.roster,
       role: this.#role,
       applied: ledger.position,
-      caughtUp: isReady,
+      caughtUp: isReady && waits === undefined && this.#state.diskError === undefined,
+      waits,
       halted: this.#halted,
       mayLeave: this.#isLeaving ? inUse.size === 0 && this.#writes.isIdle : undefined,
       actors: ledger.actors,
@@ -107,6 +111,12 @@ export class LeaderlessReplica implements ReplicaProtocol {
         return this.#coordinator.executed(input.executed)
       case "Journaled":
         return ledger.journaled(input.write)
+      case "JournalFailed":
+        this.#state.diskError = input.error
+        return
+      case "JournalResumed":
+        this.#state.diskError = undefined
+        return
       case "Continue":
         return ledger.proceed()
       case "Persisted":
@@ -142,7 +152,8 @@ export class LeaderlessReplica implements ReplicaProtocol {
   /** Why it coordinates nothing. */
   get #objection(): string | undefined {
     if (this.#isLeaving) return "is ending"
-    if (this.#isAhead) return "has a clock that is ahead of the others' by more than clockErrorMs"
+    if (this.#isAhead) return CLOCK_AHEAD
+    if (this.#state.diskError !== undefined) return `cannot write to its disk (${this.#state.diskError})`
     return this.#state.isReady ? undefined : "is catching up"
   }
 
@@ -153,6 +164,8 @@ export class LeaderlessReplica implements ReplicaProtocol {
     switch (message._tag) {
       case "Heartbeat":
         if (before?.run !== message.run) this.#beat() // it waits to hear who is there
+        // rows may have moved from the peer's lost disk to a replica that was compared before
+        if (state.isLost && before !== undefined && before.run !== message.run) this.#antiEntropy.restart()
         this.#compareClocks(from, message)
         return this.#follow(message.roster)
       case "Read":
@@ -162,6 +175,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
           return answerWrite(state, from, message)
         return state.tell(from, { _tag: "Rejected", token: message.token })
       case "Compare":
+        this.#writes.compared(from)
         return answerCompare(state, from, message)
       case "List":
         return answerList(state, from, message)
@@ -173,6 +187,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
         return this.#antiEntropy.answered(message)
       case "Written":
       case "Lacking":
+      case "Behind":
       case "Rejected":
         return this.#writes.answered(from, message)
     }
@@ -188,7 +203,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
     this.#handoff.tick()
     this.#antiEntropy.goOn()
     const isDue = nowMs >= this.#heartbeatMs + HEARTBEAT_MS
-    if (isDue || !isReady) this.#catchUp()
+    if (isDue || !isReady) this.#recovery.check()
     if (!isDue) return
     const { present } = peers
     const accusers = present.filter((peer) => peers.heartbeatOf(peer)?.ahead.includes(replica) === true)
@@ -220,34 +235,10 @@ export class LeaderlessReplica implements ReplicaProtocol {
     state.ledger.whenSynced(() => {
       state.placement = new Placement(roster, state.rules)
       state.isFilled = false
-      this.#antiEntropy.moved()
+      this.#antiEntropy.restart()
       this.#handoff.moved()
       this.#beat()
       state.say({ _tag: "Report", event: { event: "membership", role: this.#role, ...roster } })
-    })
-  }
-
-  /** Whether it is ready by now, and filled. */
-  #catchUp(): void {
-    const state = this.#state
-    const { ledger, peers, placement, replica } = state
-    if (state.isReady && state.isFilled) return
-    const { compared } = this.#antiEntropy
-    if (!state.isReady) {
-      const isWaiting = state.isListening || peers.present.some((peer) => !compared.has(peer))
-      if (isWaiting && peers.listenedMs < CATCH_UP_MS) return
-      state.isReady = true
-      this.#beat()
-    }
-    if (state.isFilled || ledger.standing.isFilled || ledger.standing.roster !== placement.roster) return
-    const ready = [...compared].filter(([, { isReady }]) => isReady)
-    const answered = new Map([...ready, [replica, { isReady: true, isFilled: false }]])
-    for (let range = 0; range < RANGES; range++)
-      if (state.owns(range) && !placement.coversPast(range, answered, peers.isGone)) return
-    ledger.stand({ roster: placement.roster, isFilled: true })
-    ledger.whenSynced(() => {
-      state.isFilled = true
-      this.#beat()
     })
   }
 

@@ -1,6 +1,6 @@
 import type { ClientId, ReplicaId } from "@lockstep/core"
 import type { AttemptId, Question } from "./request.ts"
-import type { Update } from "./update.ts"
+import type { ActorRow } from "./row.ts"
 
 /** Bytes of all sessions, about; and what one of them, an attempt, and an actor of it take beside outcomes. */
 const BYTES_MAX = 128 * 1024 * 1024
@@ -17,7 +17,7 @@ export type Attempt =
   /** It was executed here, and no witness is known to have taken it. */
   | { readonly _tag: "Proposed"; waive?: () => void }
   /** No witness has confirmed it in time. These rows are taken only if its caller waives the witnesses. */
-  | { readonly _tag: "Withheld"; readonly rows: ReadonlyArray<Update>; readonly taken: Taken }
+  | { readonly _tag: "Withheld"; readonly rows: ReadonlyArray<ActorRow>; readonly size: number; readonly taken: Taken }
   | Taken
 
 /** What it did is in these actors. */
@@ -105,7 +105,7 @@ function isOver({ probe, open }: Session, attempt: number): boolean {
 
 function bytesOf(attempt: Attempt): number {
   if (attempt._tag === "Withheld")
-    return attempt.rows.reduce((sum, [, row]) => sum + row.length, bytesOf(attempt.taken))
+    return attempt.size + bytesOf(attempt.taken)
   return (
     ATTEMPT_BYTES +
     (attempt._tag === "Taken" ? attempt.outcomes.length + attempt.ids.length * ACTOR_BYTES : 0)

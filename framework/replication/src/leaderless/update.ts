@@ -1,147 +1,112 @@
-import { ByteReader, ByteWriter, Malformed } from "@lockstep/core"
-import { Document } from "../merging/document.ts"
-import { Kind } from "../merging/kind.ts"
-import type { Seen } from "../merging/parts.ts"
-import { Places } from "../merging/places.ts"
-import { readWriter, VersionVector, type Writer } from "../merging/version.ts"
+import { ByteReader, ByteWriter } from "@lockstep/core"
+import { readWriter, VersionVector } from "../merging/version.ts"
+import { bytes, type Codec, list, struct, text, type ValueOf, whole } from "./codec.ts"
 
-// What is kept of an actor, and what travels. Each form begins with a version vector of this actor alone: replicas hold different actors, so they have no
-// common one. Rows of one version are the same bytes.
+// An update is what is stored or sent of one actor: a byte for its form, a version vector, and a body. The
+// vector is the actor's own, because replicas hold different actors. Rows of one version are the same bytes.
 
-/** Nothing follows: it says what its sender has. */
-const VERSION = 0
-/** Then the latest time in it, and the document. */
-const ROW = 1
-/** Then what one coordinator did to the row of this version. */
-const DELTA = 2
+export const Form = {
+  /** No body: the sender has this version, and reads format 1 only. */
+  Version: 0,
+  /** The actor's clock, and its document. */
+  Row: 1,
+  /** Format 1's change to the row of this version. Its sender is asked for the row instead. */
+  OldDelta: 2,
+  /**
+   * Deltas that lead to this version; none if the sender only states its version. A replica of format 1
+   * reads this form as `Version`, and so asks for the row.
+   */
+  Deltas: 3,
+} as const
 
 export type Update = readonly [id: string, bytes: Uint8Array]
 
-/** What a batch did to an actor. */
-export interface Delta {
-  readonly writer: Writer
-  readonly wallMs: number
-  /** Up to here, all owners have what this writer did to the actor, and nothing concurrent to it will come. */
-  readonly stable: number
-  readonly operations: Uint8Array
+const vector: Codec<VersionVector> = {
+  write: (to, value) => value.encode(to),
+  read: (from) => VersionVector.decode(from),
 }
 
-interface Row {
-  readonly version: VersionVector
-  /** A hybrid logical clock of the actor's own. */
+const delta = struct({
+  /** The version that the commands ran on. */
+  after: vector,
+  writer: { ...text, read: readWriter },
+  /** The actor's hybrid logical clock. */
+  ms: whole,
+  count: whole,
+  /** The writer's increments up to this number are summed; 0 for none. */
+  stable: whole,
+  /** A copy, because deltas outlive their messages. */
+  operations: { ...bytes, read: (from): Uint8Array => Buffer.from(from.bytes()) },
+})
+const deltas = list(delta)
+
+/** What one batch did to an actor. */
+export type Delta = ValueOf<typeof delta>
+
+/** The body of a row. */
+export interface RowBody {
   readonly ms: number
   readonly count: number
-  readonly document: Document
+  readonly document: Uint8Array
 }
 
-/** Of an actor that nobody has written. */
-export const NO_ROW: Uint8Array = Uint8Array.of(VERSION, 1, 0)
-
-/** The row that a delta makes of the one that its commands saw. It is later than all that they saw, whatever the clock says. */
-export function applied(before: Uint8Array, { writer, wallMs, stable, operations }: Delta): Uint8Array {
-  const { version, document, ...time } = readRow(before)
-  const dot = { writer, seq: version.last(writer) + 1 }
-  const { ms, count } = wallMs > time.ms ? { ms: wallMs, count: 0 } : { ms: time.ms, count: time.count + 1 }
-  document.apply(operations, { dot, stamp: { ms, count, writer }, after: version })
-  if (stable > 0) sumUp(document.fields, { has: (part) => part.writer === writer && part.seq <= stable })
-  version.advance(dot)
-  return writeRow({ version, ms, count, document })
+export function encodeRow(version: VersionVector, { ms, count, document }: RowBody): Uint8Array {
+  begin(Form.Row, version)
+  scratch.varint(ms)
+  scratch.varint(count)
+  scratch.raw(document)
+  return scratch.take()
 }
 
-/** The row with the update in it: the very same where that is no news; undefined where it needs something that the row lacks. Throws {@link Malformed}. */
-export function joined(row: Uint8Array, update: Uint8Array): Uint8Array | undefined {
-  if (update[0] === DELTA) return isSameVersion(row, update) ? applied(row, readDelta(update)) : undefined
-  if (isSameVersion(row, update)) return row
-  const [ours, theirs] = [versionOf(row), versionOf(update)]
-  if (ours.covers(theirs)) return row
-  if (update[0] !== ROW) return undefined
-  if (theirs.covers(ours)) return Buffer.from(update)
-  const [a, b] = [readRow(row), readRow(update)]
-  a.document.merge(b.document, ours, theirs)
-  ours.merge(theirs)
-  const { ms, count } = (a.ms - b.ms || a.count - b.count) > 0 ? a : b
-  return writeRow({ version: ours, ms, count, document: a.document })
+export function encodeDeltas(version: VersionVector, all: ReadonlyArray<Delta>): Uint8Array {
+  begin(Form.Deltas, version)
+  deltas.write(scratch, all)
+  return scratch.take()
 }
 
-export function isSameVersion(a: Uint8Array, b: Uint8Array): boolean {
-  for (let at = behindVersion(a).position - 1; at > 0; at--) if (a[at] !== b[at]) return false
-  return true
+/** States the version of an update, without its body. */
+export function encodeVersion(update: Uint8Array): Uint8Array {
+  scratch.reset()
+  scratch.byte(Form.Deltas)
+  scratch.raw(update.subarray(1, bodyOf(update).position))
+  deltas.write(scratch, [])
+  return scratch.take()
 }
 
+/** Throws Malformed, like all that read an update. */
 export function versionOf(update: Uint8Array): VersionVector {
   const reader = new ByteReader(update, 1)
   reader.varint()
   return VersionVector.decode(reader)
 }
 
-/** What commands run on. */
-export function documentOf(row: Uint8Array): Uint8Array | undefined {
-  if (row === NO_ROW) return undefined
-  const reader = behindVersion(row)
-  reader.varint()
-  reader.varint()
-  return reader.raw(reader.remaining)
+export function isSameVersion(a: Uint8Array, b: Uint8Array): boolean {
+  for (let at = bodyOf(a).position - 1; at > 0; at--) if (a[at] !== b[at]) return false
+  return true
 }
 
-/** Says that its sender has this row. */
-export function encodeVersion(row: Uint8Array): Uint8Array {
-  return begin(VERSION, row).take()
+export function readRow(row: Uint8Array): RowBody {
+  const reader = bodyOf(row)
+  return { ms: reader.varint(), count: reader.varint(), document: reader.raw(reader.remaining) }
 }
 
-export function encodeDelta(before: Uint8Array, { writer, wallMs, stable, operations }: Delta): Uint8Array {
-  begin(DELTA, before).string(writer)
-  scratch.varint(wallMs)
-  scratch.varint(stable)
-  scratch.raw(operations)
-  return scratch.take()
+export function readDeltas(update: Uint8Array): ReadonlyArray<Delta> {
+  return deltas.read(bodyOf(update))
 }
 
-function readDelta(update: Uint8Array): Delta {
-  const reader = behindVersion(update)
-  const [writer, wallMs, stable] = [readWriter(reader), reader.varint(), reader.varint()]
-  return { writer, wallMs, stable, operations: reader.raw(reader.remaining) }
-}
-
-/** Throws {@link Malformed}. */
-export function readRow(row: Uint8Array): Row {
-  if (row === NO_ROW) return { version: new VersionVector(), ms: 0, count: 0, document: Document.empty() }
-  if (row[0] !== ROW) throw new Malformed("not a row")
-  const reader = behindVersion(row)
-  const [ms, count] = [reader.varint(), reader.varint()]
-  return { version: versionOf(row), ms, count, document: Document.decode(reader.raw(reader.remaining)) }
-}
-
-function writeRow({ version, ms, count, document }: Row): Uint8Array {
-  vector.reset()
-  version.encode(vector)
-  scratch.reset()
-  scratch.byte(ROW)
-  scratch.slice(vector.since(0))
-  scratch.varint(ms)
-  scratch.varint(count)
-  scratch.raw(document.encode())
-  return scratch.take()
-}
-
-/** Only counters are folded: an assignment keeps its time, because a write that was never acknowledged may turn up beside it any day. */
-function sumUp(places: Places, stable: Seen): void {
-  for (const [, place] of places.entries())
-    if (place instanceof Places) sumUp(place, stable)
-    else if (place.kind === Kind.Counter) place.fold(stable)
-}
-
-function begin(form: number, row: Uint8Array): ByteWriter {
+function begin(form: number, version: VersionVector): void {
+  versionScratch.reset()
+  version.encode(versionScratch)
   scratch.reset()
   scratch.byte(form)
-  scratch.raw(row.subarray(1, behindVersion(row).position))
-  return scratch
+  scratch.slice(versionScratch.since(0))
 }
 
-function behindVersion(update: Uint8Array): ByteReader {
+function bodyOf(update: Uint8Array): ByteReader {
   const reader = new ByteReader(update, 1)
   reader.skip(reader.varint())
   return reader
 }
 
 const scratch = new ByteWriter(4096)
-const vector = new ByteWriter(256)
+const versionScratch = new ByteWriter(256)

@@ -1,10 +1,11 @@
-import type { ReplicaId } from "@lockstep/core"
+import { invariant, type ReplicaId } from "@lockstep/core"
 import type { RoundEnd } from "../quorum.ts"
 import type { Message } from "./message.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import type { AttemptId } from "./request.ts"
 import type { Route } from "./ring.ts"
-import type { Update } from "./update.ts"
+import type { ActorRow } from "./row.ts"
+import { type Update, versionOf } from "./update.ts"
 
 /** Who has not answered is asked again after so long, and then half as often each time; at last the round gives up. Milliseconds. */
 const AGAIN_MS = 150
@@ -18,9 +19,9 @@ export interface Write {
   /** Of the route. What is taken in another one does not count: the next owners may have read there already. */
   readonly epoch: number
   readonly needed: number
-  readonly rows: ReadonlyArray<Update>
-  /** What is sent first, in their place: deltas, or versions of what the others are likely to have. */
-  readonly brief?: ReadonlyArray<Update>
+  readonly rows: ReadonlyArray<ActorRow>
+  /** What is sent first, in their place: small rows, deltas, or versions of what the others are likely to have. */
+  readonly brief: ReadonlyArray<Update>
   readonly proposal?: Proposal
   readonly observed?: ((end: RoundEnd) => void) | undefined
   /** The rows are in the coordinator's own. `holders` grows as they reach disks. */
@@ -43,13 +44,15 @@ interface Proposal extends Omit<AttemptId, "session"> {
 
 interface Round {
   readonly write: Write
-  readonly token: number
+  token: number
   readonly sinceMs: number
   readonly asked: Set<ReplicaId>
   readonly holders: Set<ReplicaId>
   readonly rejected: Set<ReplicaId>
   readonly repaired: Set<ReplicaId>
   stage: "proposed" | "taken" | "acknowledged"
+  /** A witness may have confirmed the proposal, lost its disk, and recovered without it. */
+  isDoubted: boolean
   isQuiet: boolean
   againMs: number
 }
@@ -80,6 +83,7 @@ export class Writes {
       rejected: new Set(),
       repaired: new Set(),
       stage: "proposed",
+      isDoubted: false,
       isQuiet: true,
       againMs: AGAIN_MS,
     }
@@ -90,17 +94,25 @@ export class Writes {
     return () => this.#waive(token)
   }
 
-  answered(from: ReplicaId, answer: Message<"Written" | "Lacking" | "Rejected">): void {
+  /** A peer begins to fetch this replica's rows, perhaps after losing its disk. Proposals are not among them. */
+  compared(peer: ReplicaId): void {
+    for (const round of this.#rounds.values())
+      if (round.stage === "proposed" && round.asked.has(peer)) round.isDoubted = true
+  }
+
+  answered(from: ReplicaId, answer: Message<"Written" | "Lacking" | "Behind" | "Rejected">): void {
     const round = this.#rounds.get(answer.token)
     if (round === undefined) return
     switch (answer._tag) {
       case "Written":
         round.isQuiet &&= answer.isQuiet
         if (round.stage === "proposed") this.#take(round)
-        return this.#held(round, from, answer.epoch)
+        if (answer.token === round.token) this.#held(round, from, answer.epoch)
+        return
       case "Lacking":
+      case "Behind":
         round.repaired.add(from)
-        return this.#send(round, from)
+        return this.#send(round, from, missingOf(round.write.rows, answer._tag === "Behind" ? answer.versions : []))
       case "Rejected":
         round.rejected.add(from)
         if (round.stage === "proposed" && round.rejected.size === round.write.proposal?.witnesses.size)
@@ -131,18 +143,24 @@ export class Writes {
   #take(round: Round): void {
     const { ledger, replica, epoch } = this.#state
     const { write, asked, rejected } = round
+    invariant(round.stage === "proposed", "a write is taken once")
     round.stage = "taken"
+    if (round.isDoubted) {
+      // under a new token, only confirmations from now on count
+      this.#rounds.delete(round.token)
+      round.token = this.#state.nextToken()
+      this.#rounds.set(round.token, round)
+    }
     for (const other of this.#state.membersOf(write.route))
-      if (!asked.has(other) || rejected.has(other)) this.#send(round, other)
-    ledger.join(write.rows)
+      if (round.isDoubted || !asked.has(other) || rejected.has(other)) this.#send(round, other)
+    ledger.take(write.rows)
     write.onTaken?.(round.holders)
     const { token } = round
     ledger.whenSynced(() => this.answered(replica, { _tag: "Written", token, epoch, isQuiet: true }))
   }
 
-  #send({ write, token, asked, stage }: Round, to: ReplicaId): void {
+  #send({ write, token, asked, stage }: Round, to: ReplicaId, updates = write.brief): void {
     if (to === this.#state.replica) return
-    const updates = asked.has(to) ? write.rows : (write.brief ?? write.rows)
     const proposed = stage === "proposed" ? write.proposal : undefined
     const proposal = proposed && { ...proposed, session: proposed.witnesses.get(to) ?? "" }
     asked.add(to)
@@ -152,6 +170,7 @@ export class Writes {
   #held(round: Round, by: ReplicaId, epoch: number): void {
     const { write, holders } = round
     if (epoch !== write.epoch || !write.route.preferred.includes(by)) return
+    invariant(round.stage !== "proposed", "a write has holders only after its coordinator took it")
     holders.add(by)
     if (round.stage === "taken" && holders.size >= write.needed) {
       round.stage = "acknowledged"
@@ -183,4 +202,13 @@ export class Writes {
     const isReached = stage === "acknowledged"
     write.observed?.({ isReached, asked: [...asked], answered: [...holders], repaired: [...repaired] })
   }
+}
+
+/** What a replica with these versions needs of the rows: all of a row whose version it has not stated. */
+function missingOf(rows: ReadonlyArray<ActorRow>, versions: ReadonlyArray<Update>): ReadonlyArray<Update> {
+  const stated = new Map(versions)
+  return rows.map(([id, row]) => {
+    const theirs = stated.get(id)
+    return [id, theirs === undefined ? row.bytes : row.since(versionOf(theirs))]
+  })
 }

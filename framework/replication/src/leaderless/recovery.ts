@@ -1,0 +1,108 @@
+import { invariant, type ReplicaId } from "@lockstep/core"
+import type { Condition } from "./anti-entropy.ts"
+import type { Answered } from "./placement.ts"
+import type { ReplicaState } from "./replica-state.ts"
+import { RANGES } from "./ring.ts"
+
+/** A replica with an intact disk first fetches what it has missed, for at most this long. No quorum needs that. */
+const WARM_UP_MS = 10_000
+
+const ALL_RANGES = Array.from({ length: RANGES }, (_, range) => range)
+
+/** Decides when a replica is ready, and when it is filled, from the peers whose rows it has fetched. */
+export class Recovery {
+  readonly #state: ReplicaState
+  readonly #compared: ReadonlyMap<ReplicaId, Condition>
+  readonly #onProgress: () => void
+  /** What it has recovered is on its way to the disk. */
+  #isSyncing = false
+  #waits: string | undefined
+
+  constructor(state: ReplicaState, compared: ReadonlyMap<ReplicaId, Condition>, onProgress: () => void) {
+    this.#state = state
+    this.#compared = compared
+    this.#onProgress = onProgress
+  }
+
+  /** Why the replica cannot serve until other replicas answer. */
+  get waits(): string | undefined {
+    return this.#waits
+  }
+
+  check(): void {
+    const state = this.#state
+    this.#waits = undefined
+    if (state.isLost) this.#recover()
+    else if (!state.isReady) this.#warmUp()
+    if (state.isReady && !state.isFilled) this.#fill()
+  }
+
+  #warmUp(): void {
+    const { peers, isListening } = this.#state
+    const isWaiting = isListening || peers.present.some((peer) => !this.#compared.has(peer))
+    if (isWaiting && peers.listenedMs < WARM_UP_MS) return
+    this.#state.isReady = true
+    this.#onProgress()
+  }
+
+  #recover(): void {
+    const state = this.#state
+    if (this.#isSyncing) return
+    const awaited = this.#awaited().filter((peer) => !state.isWrittenOff(peer))
+    if (awaited.length > 0) {
+      this.#waits = `its disk may have lost acknowledged writes, so it must first fetch from ${awaited.join(", ")}`
+      return
+    }
+    this.#isSyncing = true
+    state.ledger.whenSynced(() => {
+      invariant(!state.isReady, "a replica with a lost disk is not ready before it has recovered")
+      state.isLost = false
+      state.isReady = true
+      state.say({ _tag: "Recovered" })
+      this.#onProgress()
+    })
+  }
+
+  /**
+   * A voter needs all other voters: any of them may be coordinating a write for which it has counted the lost
+   * disk. Another replica needs only so many that one would know of a later roster, in which it might vote.
+   */
+  #awaited(): ReadonlyArray<ReplicaId> {
+    const { placement, replica, rules } = this.#state
+    const { voters } = placement.roster
+    const ready = this.#ready
+    const silent = voters.filter((voter) => !ready.has(voter))
+    const needsAll = voters.includes(replica) || silent.length > rules.n - Math.min(rules.r, rules.w)
+    const former = ALL_RANGES.flatMap((range) => {
+      const owners = placement.formerOwners(range)
+      return owners.includes(replica) && !placement.holdPast(range, ready) ? owners : []
+    })
+    const needed = new Set([...(needsAll ? voters : []), ...former])
+    return [...needed].filter((peer) => peer !== replica && !this.#compared.has(peer))
+  }
+
+  #fill(): void {
+    const state = this.#state
+    const { ledger, placement, replica, peers } = state
+    if (ledger.standing.isFilled || ledger.standing.roster !== placement.roster) return
+    const answered = new Map([...this.#ready, [replica, { isFilled: false }]])
+    const open = ALL_RANGES.filter((range) => state.owns(range) && !placement.coversPast(range, answered, state))
+    if (open.length > 0) {
+      const former = new Set(open.flatMap((range) => placement.formerOwners(range)))
+      const gone = [...former].filter((peer) => !answered.has(peer) && peers.isGone(peer))
+      if (gone.length > 0)
+        this.#waits = `acknowledged writes of its actors may exist only on their former owners, so it must first fetch from ${gone.join(", ")}`
+      return
+    }
+    ledger.stand({ roster: placement.roster, isFilled: true })
+    ledger.whenSynced(() => {
+      invariant(state.placement === placement, "a replica is filled in the epoch in which it fetched")
+      state.isFilled = true
+      this.#onProgress()
+    })
+  }
+
+  get #ready(): Answered {
+    return new Map([...this.#compared].filter(([, { isReady }]) => isReady))
+  }
+}
