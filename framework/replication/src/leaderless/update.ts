@@ -1,5 +1,5 @@
 import { ByteReader, ByteWriter } from "@lockstep/core"
-import { readWriter, VersionVector } from "../merging/version.ts"
+import { readWriter, VersionVector, type Writer } from "../merging/version.ts"
 import { bytes, type Codec, list, struct, text, type ValueOf, whole } from "./codec.ts"
 
 // An update is what is stored or sent of one actor: a byte for its form, a version vector, and a body. The
@@ -26,10 +26,12 @@ const vector: Codec<VersionVector> = {
   read: (from) => VersionVector.decode(from),
 }
 
+const writer: Codec<Writer> = { ...text, read: readWriter }
+
 const delta = struct({
   /** The version that the commands ran on. */
   after: vector,
-  writer: { ...text, read: readWriter },
+  writer,
   /** The actor's hybrid logical clock. */
   ms: whole,
   count: whole,

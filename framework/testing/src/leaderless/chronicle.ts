@@ -13,7 +13,7 @@ export class Chronicle {
   add(
     execution: Execution,
     { outcomes }: Executed,
-    { wallMs, wasRobbed }: { readonly wallMs: number; readonly wasRobbed: boolean },
+    { wallMs, isAfterLoss }: { readonly wallMs: number; readonly isAfterLoss: boolean },
   ): void {
     if (execution.writer === undefined) return
     const writer = execution.writer as Writer // the coordinator's
@@ -38,7 +38,7 @@ export class Chronicle {
           after,
           stamp,
           index,
-          isAfterLoss: wasRobbed && account.act === "forget", // assignments are never folded here
+          isAfterLoss: isAfterLoss && account.act === "forget", // assignments are never folded here
         })
     }
   }

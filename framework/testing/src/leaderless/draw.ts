@@ -1,5 +1,7 @@
+import { LIMITS, type Limits } from "@lockstep/replication/leaderless"
 import { type Fault, OTHER_FAULTS } from "../faults.ts"
 import { drawMultiMaster } from "../multi-master/draw.ts"
+import { drawWideAreaRates } from "../network.ts"
 import { Random } from "../random.ts"
 import { MEMBERSHIP_CHANGES, type MembershipChange, type ScenarioLimits } from "../scenario.ts"
 import type { LeaderlessScenario, Quorums } from "./scenario.ts"
@@ -32,10 +34,12 @@ export function drawLeaderless(seed: number, limits: ScenarioLimits): Leaderless
       ? fault.target
       : (targets[fault.target % targets.length] ?? 0),
   })
-  return {
+  const network = drawWideAreaRates(random)
+  const scenario: LeaderlessScenario = {
     ...world,
+    network,
     mode: "leaderless",
-    setting: { ...world.setting, ...quorums, replicas },
+    setting: { ...world.setting, ...quorums, replicas, limits: random.pick([LIMITS, drawLimits(random)]) },
     faults: targets.length,
     workload: limits.workload ?? LEADERLESS_WORKLOADS[world.setting.conflicts.kind].name,
     durationMs,
@@ -48,10 +52,36 @@ export function drawLeaderless(seed: number, limits: ScenarioLimits): Leaderless
     ]
       .filter(({ atMs }) => atMs < durationMs)
       .toSorted((a, b) => a.atMs - b.atMs),
-    deadlineMs: random.pick([1000, world.deadlineMs, world.deadlineMs]),
+    deadlineMs: random.pick([1000, world.deadlineMs, world.deadlineMs]) + 40 * (network.latencyMs ?? 0),
     spares,
     sparesFromMs: random.pick([0, 0, random.real() * durationMs]),
     changes,
+  }
+  return random.chance(0.1) ? withOneOutage(random, scenario) : scenario
+}
+
+/** One replica is out of service throughout, and nothing else goes wrong: hardly any error has an excuse. */
+function withOneOutage(random: Random, scenario: LeaderlessScenario): LeaderlessScenario {
+  const { setting, network } = scenario
+  const durationMs = DURATIONS_MS_MAX.usual
+  const kind = random.pick(["crash", "pause", "isolate", "disk-lost", "disk-full"])
+  return {
+    ...scenario,
+    setting: { ...setting, lingering: 0 },
+    network: { ...network, loss: 0, straggling: 0, latencyMs: 0 },
+    durationMs,
+    deadlineMs: 2000,
+    events: [{ kind, atMs: 1000, durationMs, target: random.integer(0, setting.replicas - 1), amount: 0 }],
+    changes: [],
+  }
+}
+
+function drawLimits(random: Random): Limits {
+  return {
+    jobsMax: random.pick([2, 8]),
+    syncsMax: random.pick([4, 16]),
+    hintsMax: random.pick([1, 3]),
+    rowsMax: random.pick([1, 2]),
   }
 }
 

@@ -14,6 +14,11 @@ import { promisesOf } from "./scenario.ts"
 import { lastLook, type Sight, sightsOf } from "./sights.ts"
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
+/** Limits that the mode's page states. */
+const LOST = "w disks lost: write gone"
+const STALE = "w disks lost: write missed"
+const PARTLY_REMOVED = "w disks lost: sum not removed"
+
 /** Judges a run of the leaderless mode. Only its own workloads say what each call saw. */
 export function judgeLeaderless(run: LeaderlessRun): Judgement {
   const { world } = run
@@ -26,6 +31,8 @@ export function judgeLeaderless(run: LeaderlessRun): Judgement {
   findings.found("no invariant of the framework is broken", brokenInvariants(world))
   findings.found("every command may be replicated", refused(records))
   run.invariants.judge(findings)
+  run.availability.judge(findings, (record) => run.attempts.isHopeless(record))
+  for (const limit of [LOST, STALE, PARTLY_REMOVED]) findings.excuse(limit, 0)
   findings.found(
     "nobody halts",
     replicas.flatMap(({ replica, halts }) => halts.map(({ detail }) => `${replica}: ${detail}`)),
@@ -50,6 +57,7 @@ export function judgeLeaderless(run: LeaderlessRun): Judgement {
       tail: callers.length,
       freshness: isFresh ? sights.filter(({ deed }) => deed === undefined).length : 0,
     },
+    excused: findings.excused,
     primaries: {},
     outOfSteps: Number(verdict?._tag === "OutOfSteps"),
   }
@@ -82,18 +90,21 @@ function judgeDeeds(
       if (value === undefined) return []
       const deeds = chronicle.named(saw)
       const isSo = (reading: typeof deeds): boolean => encode(model(reading)).equals(encode(value))
-      return isSo(deeds) || [...readingsOf(deeds, chronicle.foldable)].some(isSo)
-        ? []
-        : `${who}: it is ${JSON.stringify(value)}, and should be ${JSON.stringify(model(deeds))}`
+      if (isSo(deeds)) return []
+      if (![...readingsOf(deeds, chronicle.foldable)].some(isSo))
+        return `${who}: it is ${JSON.stringify(value)}, and should be ${JSON.stringify(model(deeds))}`
+      findings.excuse(PARTLY_REMOVED)
+      return []
     }),
   )
   findings.found(
     "what was acknowledged is kept",
-    sights.flatMap(({ record: { id, call }, deed }) =>
-      deed === undefined || losses.forfeited.has(deed) || kept.includes(deed)
-        ? []
-        : `${id} was answered, and ${deed} is gone from ${call.key}`,
-    ),
+    sights.flatMap(({ record: { id, call }, deed }) => {
+      if (deed === undefined || kept.includes(deed)) return []
+      if (!losses.forfeited.has(deed)) return `${id} was answered, and ${deed} is gone from ${call.key}`
+      findings.excuse(LOST)
+      return []
+    }),
   )
   const seen = new Set(sights.flatMap(({ deed }) => deed ?? []))
   for (const { saw } of views) for (const deed of saw) seen.add(deed)
@@ -138,12 +149,14 @@ function judgeOrder(
       misses.flatMap(({ record, isExcused }) => (isExcused ? record : [])),
     )) {
       excusedMs.set(call.key, Math.min(calledAtMs, excusedMs.get(call.key) ?? Infinity))
-      world.count("stale after a lost disk")
+      findings.excuse(STALE)
     }
   }
   const commands = sights.filter(({ deed }) => deed !== undefined)
-  const queries = sights.filter(({ deed }) => deed === undefined)
+  const queries = sights.filter(({ record }) => record.call.member === "look")
   judge("a query sees what was acknowledged before it began", { earlier: commands, later: queries })
+  const unchanging = sights.filter(({ record }) => record.call.member === "confirm")
+  judge("a query sees what a command that changed nothing saw", { earlier: unchanging, later: queries })
   if (!promisesOf(world.scenario.setting).isOrdered) return undefined
   const writtenBack = queries.filter(({ record }) => record.reads === "linearizable")
   judge("a command sees what was acknowledged before it began", { earlier: commands, later: commands })

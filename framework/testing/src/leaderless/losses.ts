@@ -1,21 +1,9 @@
-import type { ReplicaOutput, ReplicaProtocol } from "@lockstep/replication"
 import type { CallRecord } from "../caller.ts"
 import type { Deed } from "../multi-master/deeds.ts"
 import type { World } from "../world.ts"
 import type { Chronicle } from "./chronicle.ts"
 import { textOn } from "./rows.ts"
-import type { LeaderlessScenario } from "./scenario.ts"
-
-/** A replica that lacks something has started, and counts in no read yet. */
-interface Recovery {
-  readonly records: Array<Uint8Array>
-  /** Peers that have been within reach all the time, with what was on their disks at its start. */
-  peers: ReadonlyArray<{
-    readonly index: number
-    readonly protocol: unknown
-    readonly text: string
-  }>
-}
+import { type LeaderlessScenario, promisesOf } from "./scenario.ts"
 
 interface Period {
   readonly fromMs: number
@@ -29,14 +17,13 @@ const LOOK_MS = 1000
 export class Losses {
   /** w disks that had them were without them at one time. */
   readonly forfeited = new Set<string>()
-  /** By deed: from when it was forfeited, or a replica that had lost it, and reached nobody who has it, counted in reads; until all its owners had it. */
+  /** By deed: from when it was forfeited, until all its owners had it. */
   readonly #overlooked = new Map<string, Array<Period>>()
   readonly #ownersOf: (key: string) => ReadonlyArray<string>
   readonly #world: World<LeaderlessScenario>
   readonly #chronicle: Chronicle
   /** By replica: what it had, and is not known to have again. */
   readonly #lost = new Map<number, ReadonlySet<string>>()
-  readonly #recoveries = new Map<number, Recovery>()
   /** They have not started since: what seems to be on their disks may be rotten. */
   readonly #robbed = new Set<number>()
 
@@ -64,34 +51,14 @@ export class Losses {
     this.#overlook(forfeited)
   }
 
-  begins(replica: number): void {
-    if (!this.#lost.has(replica)) return
-    this.#robbed.delete(replica)
-    const peers = this.#world.replicas.map(({ protocol }, index) => ({
-      index,
-      protocol,
-      text: this.#textOn(index),
-    }))
-    this.#recoveries.set(replica, { records: [], peers })
+  /** A replica starts. Returns whether its disk has lost something since its last start. */
+  begins(replica: number): boolean {
+    return this.#robbed.delete(replica)
   }
 
-  /** A replica has taken a step. */
-  stepped(replica: number, protocol: ReplicaProtocol, outputs: ReadonlyArray<ReplicaOutput>): void {
-    const recovery = this.#recoveries.get(replica)
-    if (recovery === undefined) return
-    const { replicas } = this.#world
-    for (const output of outputs) if (output._tag === "Journal") recovery.records.push(...output.records)
-    recovery.peers = recovery.peers.filter(
-      (peer) => peer.protocol === replicas[peer.index]?.protocol && this.#reaches(replica, peer.index),
-    )
-    if (!protocol.status.caughtUp) return
-    this.#recoveries.delete(replica)
-    const lacking = this.#lacking(replica, recovery.records)
-    this.#overlook(lacking.filter((deed) => !recovery.peers.some(({ text }) => text.includes(deed))))
-  }
-
-  wasRobbed(replica: number): boolean {
-    return this.#lost.has(replica)
+  /** From now on its disk counts as whole. A sloppy or moving copy is not fetched again where quorums do not overlap. */
+  recovered(replica: number): void {
+    if (promisesOf(this.#world.scenario.setting).isFresh) this.#lost.delete(replica)
   }
 
   /** Whether this call is allowed to miss the deed. */
@@ -125,26 +92,12 @@ export class Losses {
     })
   }
 
-  /** Whether messages between the two are certain to arrive now. */
-  #reaches(one: number, other: number): boolean {
-    const { replicas, network, scenario, schedule } = this.#world
-    const [a, b] = [replicas[one], replicas[other]]
-    const { loss, straggling } = scenario.network
-    if (
-      a === undefined ||
-      b?.isUp !== true ||
-      (loss + straggling > 0 && schedule.nowMs < scenario.durationMs)
-    )
-      return false
-    return !network.isCut(a.replica, b.replica) && !network.isCut(b.replica, a.replica)
-  }
-
-  #lacking(replica: number, unsynced?: ReadonlyArray<Uint8Array>): ReadonlyArray<string> {
-    const text = this.#textOn(replica, unsynced)
+  #lacking(replica: number): ReadonlyArray<string> {
+    const text = this.#textOn(replica)
     return [...(this.#lost.get(replica) ?? [])].filter((deed) => !text.includes(deed))
   }
 
-  #textOn(replica: number, unsynced?: ReadonlyArray<Uint8Array>): string {
-    return this.#robbed.has(replica) ? "" : textOn(this.#world.disks[replica], unsynced)
+  #textOn(replica: number): string {
+    return this.#robbed.has(replica) ? "" : textOn(this.#world.disks[replica])
   }
 }

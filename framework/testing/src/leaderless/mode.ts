@@ -1,4 +1,5 @@
 import { leaderless } from "@lockstep/replication"
+import { LeaderlessReplica } from "@lockstep/replication/leaderless"
 import type { SimulatedMode } from "../mode.ts"
 import { drawLeaderless } from "./draw.ts"
 import { judgeLeaderless } from "./judgement.ts"
@@ -11,7 +12,7 @@ export const leaderlessMode = {
   workloads: Object.values(LEADERLESS_WORKLOADS),
   draw: drawLeaderless,
   smaller,
-  replication: ({ setting }) => ({ ...leaderless(setting), replicas: setting.replicas }),
+  replication: ({ setting }) => ({ ...leaderless(setting), replicas: setting.replicas, replica: (options) => new LeaderlessReplica(options, setting, setting.limits) }),
   join: (world) => new LeaderlessRun(world),
   judge: judgeLeaderless,
   story: () => [],

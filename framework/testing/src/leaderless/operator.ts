@@ -9,6 +9,8 @@ import type { LeaderlessScenario } from "./scenario.ts"
 
 /** How often it looks again at what it waits for, milliseconds. */
 const AGAIN_MS = 200
+/** Replicas get this long to recover without its help. */
+const PATIENCE_MS = 15_000
 
 /** Changes the roster as soon as that is allowed, and stops the replicas that it has removed. Each hears of a change at a time of its own. */
 export class Operator {
@@ -62,7 +64,7 @@ export class Operator {
       .flatMap((voter) => this.#ask(voter) ?? [])
     return (
       voters.length - heard.length <= scenario.setting.n - scenario.setting.w &&
-      heard.every(({ roster, quorums }) => roster.epoch === epoch && quorums?.().isFilled === true)
+      heard.every(({ roster, caughtUp, quorums }) => caughtUp && roster.epoch === epoch && quorums?.().isFilled === true)
     )
   }
 
@@ -75,23 +77,34 @@ export class Operator {
     return others.length === 0 ? undefined : [...staying, this.#random.pick(others).replica]
   }
 
-  /** Tells a replica of the roster whenever it follows another; stops one that was removed, once it holds nothing. */
+  /** Tells a replica of the roster whenever it follows another; stops one that was removed, once nobody needs it. */
   #attend(replica: SimulatedReplica, roster: Roster): void {
-    if (roster !== this.roster || replica.isRetired) return
+    if (roster !== this.roster) return
     const status = this.#ask(replica)
     const isRemoved =
       !roster.voters.includes(replica.replica) &&
       this.#rosters.some(({ voters }) => voters.includes(replica.replica))
     if (status !== undefined && status.roster.epoch < roster.epoch)
       replica.request({ _tag: "Roster", roster })
-    else if (isRemoved && status?.quorums?.().foreign === 0) {
+    else if (isRemoved && status?.quorums?.().foreign === 0 && this.#mayChange() && !this.#isAwaited(replica)) {
       replica.isRetired = true
       replica.crash()
       this.#world.count("replica retired")
+    } else if (replica.isRetired && this.#isAwaited(replica)) {
+      replica.isRetired = false
+      replica.start()
+      this.#world.count("retired replica needed again")
     }
-    this.#world.schedule.after(isRemoved ? AGAIN_MS : 5 * AGAIN_MS, "the operator looks", () =>
+    this.#world.schedule.after(isRemoved && !replica.isRetired ? AGAIN_MS : 5 * AGAIN_MS, "the operator looks", () =>
       this.#attend(replica, roster),
     )
+  }
+
+  /** Long after the last fault, a replica still says that it waits for this one. */
+  #isAwaited({ replica }: SimulatedReplica): boolean {
+    const { replicas, schedule, scenario } = this.#world
+    if (schedule.nowMs < scenario.durationMs + PATIENCE_MS) return false
+    return replicas.some((other) => this.#ask(other)?.waits?.includes(replica) === true)
   }
 
   /** Undefined where it is silent. */

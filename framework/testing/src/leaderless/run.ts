@@ -12,6 +12,7 @@ import { Random } from "../random.ts"
 import type { Attendant } from "../surroundings.ts"
 import type { World } from "../world.ts"
 import { Attempts } from "./attempts.ts"
+import { AvailabilityChecker } from "./availability.ts"
 import { Chronicle } from "./chronicle.ts"
 import { cutLinks } from "./links.ts"
 import { Losses } from "./losses.ts"
@@ -27,24 +28,23 @@ export class LeaderlessRun implements ModeRun {
   readonly operator: Operator
   readonly chronicle = new Chronicle()
   readonly losses: Losses
+  readonly availability: AvailabilityChecker
   readonly invariants = new Invariants()
   readonly logSkewMs = 0
   /** Its judge waits until the replicas have converged. */
   readonly quietMs = 0
-  readonly #attempts: Attempts
+  readonly attempts: Attempts
   /** Clocks go wrong, and the group falls apart, as they do there. */
   readonly #multiMaster: MultiMasterRun
 
   constructor(world: World<LeaderlessScenario>) {
     this.world = world
     this.operator = new Operator(world)
-    this.#attempts = new Attempts(world)
+    this.attempts = new Attempts(world)
     const { type } = define(world.workload.actorClass)
-    this.losses = new Losses(
-      world,
-      this.chronicle,
-      (key) => this.operator.ring.routeOf(actorId(type, key)).owners,
-    )
+    const ownersOf = (key: string): ReadonlyArray<string> => this.operator.ring.routeOf(actorId(type, key)).owners
+    this.losses = new Losses(world, this.chronicle, ownersOf)
+    this.availability = new AvailabilityChecker(world, { ownersOf, epoch: () => this.operator.roster.epoch })
     this.#multiMaster = new MultiMasterRun(world)
   }
 
@@ -52,6 +52,10 @@ export class LeaderlessRun implements ModeRun {
   get graceMs(): number {
     return this.world.replicas.some(({ isRetired }) => isRetired) ? GONE_MS : 0
   }
+
+  schedule(): void {
+ this.availability.start()
+}
 
   drawClockRate(random: Random): number {
     return this.#multiMaster.drawClockRate(random)
@@ -63,7 +67,7 @@ export class LeaderlessRun implements ModeRun {
     return {
       reads: promisesOf(setting).isOrdered && random.chance(0.7) ? "linearizable" : "eventual",
       isLong: setting.lingering > 0 && random.chance(0.3),
-      isHopeless: (record) => this.#attempts.isHopeless(record),
+      isHopeless: (record) => this.attempts.isHopeless(record),
     }
   }
 
@@ -83,29 +87,37 @@ export class LeaderlessRun implements ModeRun {
     return {
       begin: () => {
         executor.begin(definitions)
-        this.#attempts.begins(replica, executor.incarnation)
-        this.losses.begins(index)
-        const journal = disks[index]?.journal.records() ?? []
-        return { definitions, incarnation: executor.incarnation, journal, roster: this.operator.copy }
+        this.attempts.begins(replica, executor.incarnation)
+        const disk = disks[index]
+        // the mode's page requires that a disk which has gone back in time is started as lost
+        if (this.losses.begins(index) && disk !== undefined) disk.state = "lost"
+        const journal = disk?.journal.records() ?? []
+        return { definitions, incarnation: executor.incarnation, journal, roster: this.operator.copy, ...(disk?.state === "lost" && { disk: "lost" }) }
       },
       step: (protocol, input, now) => {
         const execution = input._tag === "Executed" ? running.get(input.executed.token) : undefined
-        const outputs = clocked.step(
-          execution === undefined ? protocol : this.#chronicled(protocol, execution, index),
+        return clocked.step(
+          execution === undefined ? protocol : this.#chronicled(protocol, execution),
           input,
           now,
         )
-        this.losses.stepped(index, protocol, outputs)
-        return outputs
+      },
+      says: ({ _tag }) => {
+        if (_tag === "Recovered") this.losses.recovered(index)
       },
       execute: (execution, done) => {
         running.set(execution.token, execution)
-        executor.run(execution, done)
+        const { nowMs } = schedule
+        executor.run(execution, (executed) => {
+          this.availability.executed(nowMs)
+          done(executed)
+        })
       },
     }
   }
 
   strike(fault: Fault, happen: Happen): void {
+    this.availability.struck(fault)
     if (fault.kind === "links" || fault.kind === "client-links")
       return happen(fault, (end) => end(cutLinks(this.world, fault)))
     if (fault.kind === "disk-lost" || fault.kind === "disk-rotten") this.losses.robs(fault.target)
@@ -119,7 +131,7 @@ export class LeaderlessRun implements ModeRun {
   }
 
   asks(replica: ReplicaId, bytes: Uint8Array): void {
-    this.#attempts.asks(replica, bytes)
+    this.attempts.asks(replica, bytes)
   }
 
   heal(): void {
@@ -127,7 +139,7 @@ export class LeaderlessRun implements ModeRun {
   }
 
   /** The protocol, for the step in which it is told what this execution came to. */
-  #chronicled(protocol: ReplicaProtocol, execution: Execution, replica: number): ReplicaProtocol {
+  #chronicled(protocol: ReplicaProtocol, execution: Execution): ReplicaProtocol {
     return {
       get status() {
         return protocol.status
@@ -136,7 +148,7 @@ export class LeaderlessRun implements ModeRun {
         if (input._tag === "Executed")
           this.chronicle.add(execution, input.executed, {
             wallMs: now?.wallMs ?? 0,
-            wasRobbed: this.losses.wasRobbed(replica),
+            isAfterLoss: this.losses.forfeited.size > 0,
           })
         return protocol.step(input, now)
       },

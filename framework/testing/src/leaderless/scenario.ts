@@ -1,9 +1,10 @@
 import type { LeaderlessOptions } from "@lockstep/replication"
+import type { Limits } from "@lockstep/replication/leaderless"
 import type { MultiMasterScenario } from "../multi-master/scenario.ts"
 
 /** A run of the leaderless mode. `replicas` vote at first: n, or more. */
 export interface LeaderlessScenario extends MultiMasterScenario {
-  readonly setting: MultiMasterScenario["setting"] & Quorums
+  readonly setting: MultiMasterScenario["setting"] & Quorums & { readonly limits: Limits }
 }
 
 export type Quorums = Required<Omit<LeaderlessOptions, "conflicts">>
