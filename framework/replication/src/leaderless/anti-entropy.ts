@@ -77,7 +77,8 @@ export class AntiEntropy {
       if (news === undefined) return this.#end()
       counts.repaired["anti-entropy"] += news
       const size = answer.rows.reduce((sum, [, row]) => sum + row.length, 0)
-      pass.portion = size > BYTES_MAX ? Math.ceil(pass.portion / 2) : Math.min(2 * pass.portion, state.limits.rowsMax)
+      pass.portion =
+        size > BYTES_MAX ? Math.ceil(pass.portion / 2) : Math.min(2 * pass.portion, state.limits.rowsMax)
     }
     pass.open = undefined
     if (this.#isUrgent) this.goOn()
@@ -97,7 +98,11 @@ export class AntiEntropy {
     }
     const open = (pass.open ??= { question, tries: 0, againAtMs: nowMs })
     if (nowMs < open.againAtMs) return
-    if (open.tries >= (isLost && question._tag === "Read" ? RECOVERY_TRIES : TRIES) || !peers.isPresent(pass.peer)) return this.#end()
+    if (
+      open.tries >= (isLost && question._tag === "Read" ? RECOVERY_TRIES : TRIES) ||
+      !peers.isPresent(pass.peer)
+    )
+      return this.#end()
     open.againAtMs = nowMs + AGAIN_MS * 2 ** Math.min(open.tries++, TRIES)
     this.#state.tell(pass.peer, question)
   }

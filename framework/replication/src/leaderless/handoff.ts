@@ -51,7 +51,9 @@ export class Handoff {
 
   /** Whether it may take this actor: its own always, those of others up to a bound. */
   hasRoomFor(id: string): boolean {
-    return !this.#state.rules.sloppy || this.#state.owns(rangeOf(id)) || this.foreign < this.#state.limits.hintsMax
+    return (
+      !this.#state.rules.sloppy || this.#state.owns(rangeOf(id)) || this.foreign < this.#state.limits.hintsMax
+    )
   }
 
   hint(owner: ReplicaId, ids: ReadonlyArray<string>, cause: "read" | "hint"): void {

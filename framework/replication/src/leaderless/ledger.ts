@@ -130,7 +130,10 @@ export class Ledger {
 
   drop(ids: ReadonlyArray<string>): void {
     const rows = ids.map((id) => [id, undefined] as const)
-    this.#append({ _tag: "Rows", position: this.#position + 1, rows }, ids.map((id) => [id, Row.NONE]))
+    this.#append(
+      { _tag: "Rows", position: this.#position + 1, rows },
+      ids.map((id) => [id, Row.NONE]),
+    )
   }
 
   stand(standing: Standing): void {
@@ -153,14 +156,15 @@ export class Ledger {
   /** Begins one if it is time for that, and has one kept that is complete. */
   checkpoint(): void {
     const [position, standing] = [this.#position, this.#standing]
-    const isWorthwhile = this.#rows.wantsCheckpoint || this.#writtenBytes >= JOURNAL_FACTOR * this.#cache.dirtyBytes
+    const isWorthwhile =
+      this.#rows.wantsCheckpoint || this.#writtenBytes >= JOURNAL_FACTOR * this.#cache.dirtyBytes
     if (this.#complete === undefined && isWorthwhile && this.#rows.isDue({ position, log: 0 })) {
       this.#cache.flush()
       this.#writtenBytes = 0
       this.#rows.begin({ position, log: 0 }, (root) =>
         encode(Header, { _tag: "Header", position, standing, root }),
       )
-}
+    }
     this.#complete ??= this.#rows.complete()
     if (this.#rows.asks()) this.#say({ _tag: "Continue" })
     if (this.#complete === undefined || this.#complete.seq > this.#synced) return

@@ -115,10 +115,7 @@ export class Reads {
   }
 
   #ask(round: Round, whom: ReadonlyArray<ReplicaId>): void {
-    const versions = (round.versions ??= round.read.ids.map((id) => [
-      id,
-      this.#state.ledger.row(id).head,
-    ]))
+    const versions = (round.versions ??= round.read.ids.map((id) => [id, this.#state.ledger.row(id).head]))
     for (const replica of whom) {
       round.asked.add(replica)
       this.#state.tell(replica, { _tag: "Read", token: round.token, versions })

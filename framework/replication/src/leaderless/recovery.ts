@@ -86,7 +86,9 @@ export class Recovery {
     const { ledger, placement, replica, peers } = state
     if (ledger.standing.isFilled || ledger.standing.roster !== placement.roster) return
     const answered = new Map([...this.#ready, [replica, { isFilled: false }]])
-    const open = ALL_RANGES.filter((range) => state.owns(range) && !placement.coversPast(range, answered, state))
+    const open = ALL_RANGES.filter(
+      (range) => state.owns(range) && !placement.coversPast(range, answered, state),
+    )
     if (open.length > 0) {
       const former = new Set(open.flatMap((range) => placement.formerOwners(range)))
       const gone = [...former].filter((peer) => !answered.has(peer) && peers.isGone(peer))

@@ -129,7 +129,8 @@ export class Row {
     }
     if (update[0] !== Form.Deltas) return undefined
     const row = readDeltas(update).reduce<Row>(
-      (at, delta) => (!at.version.has(dotOf(delta)) && appliesTo(delta, at.version) ? at.#applied(delta) : at),
+      (at, delta) =>
+        !at.version.has(dotOf(delta)) && appliesTo(delta, at.version) ? at.#applied(delta) : at,
       this,
     )
     return row.version.covers(theirs) ? row : undefined

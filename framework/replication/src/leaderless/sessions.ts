@@ -17,7 +17,12 @@ export type Attempt =
   /** It was executed here, and no witness is known to have taken it. */
   | { readonly _tag: "Proposed"; waive?: () => void }
   /** No witness has confirmed it in time. These rows are taken only if its caller waives the witnesses. */
-  | { readonly _tag: "Withheld"; readonly rows: ReadonlyArray<ActorRow>; readonly size: number; readonly taken: Taken }
+  | {
+      readonly _tag: "Withheld"
+      readonly rows: ReadonlyArray<ActorRow>
+      readonly size: number
+      readonly taken: Taken
+    }
   | Taken
 
 /** What it did is in these actors. */
@@ -104,8 +109,7 @@ function isOver({ probe, open }: Session, attempt: number): boolean {
 }
 
 function bytesOf(attempt: Attempt): number {
-  if (attempt._tag === "Withheld")
-    return attempt.size + bytesOf(attempt.taken)
+  if (attempt._tag === "Withheld") return attempt.size + bytesOf(attempt.taken)
   return (
     ATTEMPT_BYTES +
     (attempt._tag === "Taken" ? attempt.outcomes.length + attempt.ids.length * ACTOR_BYTES : 0)

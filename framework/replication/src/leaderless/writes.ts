@@ -112,7 +112,11 @@ export class Writes {
       case "Lacking":
       case "Behind":
         round.repaired.add(from)
-        return this.#send(round, from, missingOf(round.write.rows, answer._tag === "Behind" ? answer.versions : []))
+        return this.#send(
+          round,
+          from,
+          missingOf(round.write.rows, answer._tag === "Behind" ? answer.versions : []),
+        )
       case "Rejected":
         round.rejected.add(from)
         if (round.stage === "proposed" && round.rejected.size === round.write.proposal?.witnesses.size)

@@ -86,12 +86,13 @@ describe("a command", () => {
 
   it("sends a delta of a large actor, whose counters do not grow with their increments", () => {
     const group = new Quorums(Tallies)
-    const rowBytes = () => group.node(group.of("a")[1]).disk.journal.at(-1)?.bytes.length ?? 0
+    const rowBytes = () =>
+      [...(group.replica(group.of("a")[1]).status.documents?.("Tallies") ?? [])][0]?.length ?? 0
     for (let i = 0; i < 100; i++) group.asks("add", "a", `name${i}`)
     const [told, before] = [group.seen.told.length, rowBytes()]
     for (let i = 0; i < 300; i++) group.asks("add", "a", "name0")
     expect(Math.max(...group.seen.told.slice(told).map(({ bytes }) => bytes.length))).toBeLessThan(before / 5)
-    expect(rowBytes()).toBeLessThan(before + 50)
+    expect(rowBytes()).toBeLessThan(1.1 * before)
     expect([group.asks("get", "a"), group.states()]).toEqual([400, 1])
   })
 })

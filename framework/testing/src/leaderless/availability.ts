@@ -70,14 +70,14 @@ export class AvailabilityChecker {
     if (untilMs - fromMs > SLOW_EXECUTION_MS) this.#periods.push({ cause: "slow command", fromMs, untilMs })
   }
 
-  /** `isHopeless`: the call has lost its coordinator and a witness. */
-  judge(findings: Findings, isHopeless: (record: CallRecord) => boolean): void {
+  /** `stranded`: the calls that have lost their coordinator and a witness. */
+  judge(findings: Findings, stranded: ReadonlySet<string>): void {
     const unexplained: Array<string> = []
     for (const cause of CAUSES) findings.excuse(`error: ${cause}`, 0)
     for (const record of this.#world.records)
       for (const [index, { message }] of record.errors.entries()) {
         const atMs = record.failedAtMs[index] ?? 0
-        const cause = this.#faultBefore(record, atMs) ?? this.#limitOf(record, index, isHopeless)
+        const cause = this.#faultBefore(record, atMs) ?? this.#limitOf(record, index, stranded)
         if (cause === undefined) unexplained.push(`${record.id} at ${Math.round(atMs)} ms: ${message}`)
         else findings.excuse(`error: ${cause}`)
       }
@@ -94,9 +94,9 @@ export class AvailabilityChecker {
     return CAUSES.find((wanted) => periods.some(({ cause }) => cause === wanted))
   }
 
-  #limitOf(record: CallRecord, index: number, isHopeless: (record: CallRecord) => boolean): Cause | undefined {
+  #limitOf(record: CallRecord, index: number, stranded: ReadonlySet<string>): Cause | undefined {
     const { records, scenario } = this.#world
-    if (index > 0 && isHopeless(record)) return "outcome stays unknown"
+    if (index > 0 && stranded.has(record.id)) return "outcome stays unknown"
     const { limits } = scenario.setting
     const isTight = limits.jobsMax < scenario.clients * scenario.callersPerClient
     if (isTight && record.errors[index]?.message.includes("too much") === true) return "full buffer"
@@ -105,8 +105,10 @@ export class AvailabilityChecker {
     const blocking = records.filter(
       (other) =>
         other.client === record.client &&
-        other.failedAtMs.slice(1).some((atMs) => atMs > sinceMs && atMs < sinceMs + 2 * scenario.deadlineMs) &&
-        isHopeless(other),
+        other.failedAtMs
+          .slice(1)
+          .some((atMs) => atMs > sinceMs && atMs < sinceMs + 2 * scenario.deadlineMs) &&
+        stranded.has(other.id),
     )
     return blocking.length > 0 ? "outcome stays unknown" : undefined
   }
@@ -145,12 +147,14 @@ export class AvailabilityChecker {
   ): Cause | undefined {
     const { network, scenario } = this.#world
     const { r, w, sloppy } = scenario.setting
-    const isLinked = (a: string, b: string): boolean => a === b || !(network.isCut(a, b) || network.isCut(b, a))
+    const isLinked = (a: string, b: string): boolean =>
+      a === b || !(network.isCut(a, b) || network.isCut(b, a))
     const reached = up.filter((name) => (sloppy || owners.includes(name)) && isLinked(client, name))
     if (reached.filter((name) => owners.includes(name) && sound.includes(name)).length < Math.max(r, w))
       return "too few owners"
     const isWhole = reached.every(
-      (a) => reached.every((b) => isLinked(a, b)) && up.every((b) => network.isCut(a, b) === network.isCut(b, a)),
+      (a) =>
+        reached.every((b) => isLinked(a, b)) && up.every((b) => network.isCut(a, b) === network.isCut(b, a)),
     )
     return isWhole ? undefined : "slow or half-connected replica"
   }

@@ -31,7 +31,7 @@ export function judgeLeaderless(run: LeaderlessRun): Judgement {
   findings.found("no invariant of the framework is broken", brokenInvariants(world))
   findings.found("every command may be replicated", refused(records))
   run.invariants.judge(findings)
-  run.availability.judge(findings, (record) => run.attempts.isHopeless(record))
+  run.availability.judge(findings, run.attempts.stranded)
   for (const limit of [LOST, STALE, PARTLY_REMOVED]) findings.excuse(limit, 0)
   findings.found(
     "nobody halts",

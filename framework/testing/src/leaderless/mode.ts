@@ -12,7 +12,11 @@ export const leaderlessMode = {
   workloads: Object.values(LEADERLESS_WORKLOADS),
   draw: drawLeaderless,
   smaller,
-  replication: ({ setting }) => ({ ...leaderless(setting), replicas: setting.replicas, replica: (options) => new LeaderlessReplica(options, setting, setting.limits) }),
+  replication: ({ setting }) => ({
+    ...leaderless(setting),
+    replicas: setting.replicas,
+    replica: (options) => new LeaderlessReplica(options, setting, setting.limits),
+  }),
   join: (world) => new LeaderlessRun(world),
   judge: judgeLeaderless,
   story: () => [],

@@ -64,7 +64,10 @@ export class Operator {
       .flatMap((voter) => this.#ask(voter) ?? [])
     return (
       voters.length - heard.length <= scenario.setting.n - scenario.setting.w &&
-      heard.every(({ roster, caughtUp, quorums }) => caughtUp && roster.epoch === epoch && quorums?.().isFilled === true)
+      heard.every(
+        ({ roster, caughtUp, quorums }) =>
+          caughtUp && roster.epoch === epoch && quorums?.().isFilled === true,
+      )
     )
   }
 
@@ -86,7 +89,12 @@ export class Operator {
       this.#rosters.some(({ voters }) => voters.includes(replica.replica))
     if (status !== undefined && status.roster.epoch < roster.epoch)
       replica.request({ _tag: "Roster", roster })
-    else if (isRemoved && status?.quorums?.().foreign === 0 && this.#mayChange() && !this.#isAwaited(replica)) {
+    else if (
+      isRemoved &&
+      status?.quorums?.().foreign === 0 &&
+      this.#mayChange() &&
+      !this.#isAwaited(replica)
+    ) {
       replica.isRetired = true
       replica.crash()
       this.#world.count("replica retired")
@@ -95,8 +103,10 @@ export class Operator {
       replica.start()
       this.#world.count("retired replica needed again")
     }
-    this.#world.schedule.after(isRemoved && !replica.isRetired ? AGAIN_MS : 5 * AGAIN_MS, "the operator looks", () =>
-      this.#attend(replica, roster),
+    this.#world.schedule.after(
+      isRemoved && !replica.isRetired ? AGAIN_MS : 5 * AGAIN_MS,
+      "the operator looks",
+      () => this.#attend(replica, roster),
     )
   }
 

@@ -7,7 +7,7 @@ import { SimulatedExecutor } from "../executor.ts"
 import type { Fault } from "../faults.ts"
 import { Invariants } from "../invariants.ts"
 import type { Happen, ModeRun } from "../mode.ts"
-import { MultiMasterRun } from "../multi-master/run.ts"
+import { Sites } from "../multi-master/sites.ts"
 import { Random } from "../random.ts"
 import type { Attendant } from "../surroundings.ts"
 import type { World } from "../world.ts"
@@ -21,6 +21,8 @@ import { type LeaderlessScenario, promisesOf } from "./scenario.ts"
 
 /** A minute, by the slowest clock. */
 const GONE_MS = 75_000
+/** A wrong clock is off by up to one of these. */
+const CLOCK_ERRORS_MS = [15_000, 86_400_000]
 
 /** Any number of replicas are struck at a time, while the roster changes. Somebody writes down what was executed, and what disks have lost. */
 export class LeaderlessRun implements ModeRun {
@@ -34,18 +36,18 @@ export class LeaderlessRun implements ModeRun {
   /** Its judge waits until the replicas have converged. */
   readonly quietMs = 0
   readonly attempts: Attempts
-  /** Clocks go wrong, and the group falls apart, as they do there. */
-  readonly #multiMaster: MultiMasterRun
+  readonly #sites: Sites
 
   constructor(world: World<LeaderlessScenario>) {
     this.world = world
     this.operator = new Operator(world)
     this.attempts = new Attempts(world)
     const { type } = define(world.workload.actorClass)
-    const ownersOf = (key: string): ReadonlyArray<string> => this.operator.ring.routeOf(actorId(type, key)).owners
+    const ownersOf = (key: string): ReadonlyArray<string> =>
+      this.operator.ring.routeOf(actorId(type, key)).owners
     this.losses = new Losses(world, this.chronicle, ownersOf)
     this.availability = new AvailabilityChecker(world, { ownersOf, epoch: () => this.operator.roster.epoch })
-    this.#multiMaster = new MultiMasterRun(world)
+    this.#sites = new Sites(world, CLOCK_ERRORS_MS)
   }
 
   /** A replica that was removed and stopped is waited for until it counts as gone. */
@@ -54,11 +56,11 @@ export class LeaderlessRun implements ModeRun {
   }
 
   schedule(): void {
- this.availability.start()
-}
+    this.availability.start()
+  }
 
   drawClockRate(random: Random): number {
-    return this.#multiMaster.drawClockRate(random)
+    return this.#sites.drawClockRate(random)
   }
 
   habits(client: number, caller: number): Pick<CallerOptions, "isHopeless" | "isLong" | "reads"> {
@@ -67,13 +69,12 @@ export class LeaderlessRun implements ModeRun {
     return {
       reads: promisesOf(setting).isOrdered && random.chance(0.7) ? "linearizable" : "eventual",
       isLong: setting.lingering > 0 && random.chance(0.3),
-      isHopeless: (record) => this.attempts.isHopeless(record),
+      isHopeless: (record) => this.attempts.undecided(record) === "hopeless",
     }
   }
 
   attend(replica: ReplicaId, index: number): Attendant {
     const { scenario, schedule, disks, mode } = this.world
-    const clocked = this.#multiMaster.attend(replica, index)
     const definitions = this.invariants.watching(this.world.workload)
     const running = new Map<number, Execution>()
     const executor = new SimulatedExecutor({
@@ -92,15 +93,18 @@ export class LeaderlessRun implements ModeRun {
         // the mode's page requires that a disk which has gone back in time is started as lost
         if (this.losses.begins(index) && disk !== undefined) disk.state = "lost"
         const journal = disk?.journal.records() ?? []
-        return { definitions, incarnation: executor.incarnation, journal, roster: this.operator.copy, ...(disk?.state === "lost" && { disk: "lost" }) }
+        return {
+          definitions,
+          incarnation: executor.incarnation,
+          journal,
+          roster: this.operator.copy,
+          ...(disk?.state === "lost" && { disk: "lost" }),
+        }
       },
       step: (protocol, input, now) => {
         const execution = input._tag === "Executed" ? running.get(input.executed.token) : undefined
-        return clocked.step(
-          execution === undefined ? protocol : this.#chronicled(protocol, execution),
-          input,
-          now,
-        )
+        const stepped = execution === undefined ? protocol : this.#chronicled(protocol, execution)
+        return stepped.step(input, { ...now, wallMs: this.#sites.wallMs(index) })
       },
       says: ({ _tag }) => {
         if (_tag === "Recovered") this.losses.recovered(index)
@@ -121,7 +125,7 @@ export class LeaderlessRun implements ModeRun {
     if (fault.kind === "links" || fault.kind === "client-links")
       return happen(fault, (end) => end(cutLinks(this.world, fault)))
     if (fault.kind === "disk-lost" || fault.kind === "disk-rotten") this.losses.robs(fault.target)
-    this.#multiMaster.strike(fault, happen)
+    this.#sites.strike(fault, happen)
   }
 
   /** An old copy of a disk is put back. */
@@ -135,7 +139,7 @@ export class LeaderlessRun implements ModeRun {
   }
 
   heal(): void {
-    this.#multiMaster.heal()
+    this.#sites.heal()
   }
 
   /** The protocol, for the step in which it is told what this execution came to. */

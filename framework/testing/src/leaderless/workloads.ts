@@ -31,7 +31,9 @@ function spread(workload: Modelled): Modelled {
     actorClass: Confirming,
     name: `${workload.name}-spread`,
     next: (random) => ({
-      ...(random.chance(0.3) ? { member: random.pick(["look", "look", "confirm"]), args: [] } : workload.next(random)),
+      ...(random.chance(0.3)
+        ? { member: random.pick(["look", "look", "confirm"]), args: [] }
+        : workload.next(random)),
       key: random.pick(KEYS),
     }),
   }
