@@ -8,6 +8,8 @@ import type { ActorDefinition } from "./actor-class.ts"
 export interface ConvergingState {
   /** The actor of this row, which may be `decoded` already; a new one, where it has none. `writer`: see `Execution`. Throws WrongBuild for a row that this build cannot read. */
   wake(definition: ActorDefinition, row: Uint8Array | object | undefined, writer?: string): object
+  /** A call has ended: records what it changed in place in the values that it read. */
+  endCall?(actor: object, kind: "command" | "query"): void
   /** What was done to it since it woke, in canonical bytes; undefined: nothing. Or why that cannot be told. */
   changesOf(actor: object): Uint8Array | Unsupported | undefined
   /** Sets a savepoint. The returned function undoes later changes, and returns a row for `wake` to go on with. */

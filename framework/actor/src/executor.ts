@@ -192,6 +192,7 @@ export class Executor {
   /** The outcome of the last command is there. */
   #settle({ type, member, cast, keyed, restore, outcomes, observation, lap }: Running): void {
     if (restore === undefined || isReturned(outcomes.last)) {
+      if (cast.actor !== undefined) this.#options.state?.endCall?.(cast.actor, member.kind)
       cast.hasRun = true
       if (member.kind === "command") cast.isWritten = true
     } else {

@@ -1,6 +1,5 @@
 import { Site } from "./draft.ts"
 import type { Kind } from "./kind.ts"
-import { Parts, type Part } from "./parts.ts"
 
 /** Where the value stands. One process may hold two copies of the classes, so this is how they are recognised. */
 export const SITE = Symbol.for("lockstep/site")
@@ -36,8 +35,13 @@ export function isConverging(value: unknown): value is Converging {
   return typeof value === "object" && value !== null && SITE in value
 }
 
-/** What is there, of a value that is no map. */
-export function partsOf(value: Converging): ReadonlyArray<Part> {
-  const { place } = value[SITE]
-  return place instanceof Parts ? place.all : []
+/** Gives a value its place. It is frozen, so that an assignment such as `map[key] = 1` throws. */
+export function bind(value: Converging, site: Site): void {
+  value[SITE] = site
+  Object.freeze(value)
+}
+
+/** Whether a subclass has added a converging value as a property, which has no place to be stored in. */
+export function hasConvergingProperty(value: Converging): boolean {
+  return Object.values(value).some(isConverging)
 }

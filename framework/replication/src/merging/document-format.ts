@@ -2,7 +2,7 @@ import { ByteReader, ByteWriter, decodeFrom, DEPTH_MAX, Malformed } from "@locks
 import { readValue, writeValue } from "./change.ts"
 import { isKind, Kind, type LeafKind } from "./kind.ts"
 import { compareDots, type Part, Parts } from "./parts.ts"
-import { kindOf, type PlaceName, Places } from "./places.ts"
+import { type Entry, kindOf, type PlaceName, Places } from "./places.ts"
 import { type Dot, readWriter, type Writer } from "./version.ts"
 
 /** Equal places are equal bytes. */
@@ -44,8 +44,9 @@ const STABLE = 1
 
 function writePlaces(output: Output, places: Places): void {
   const { writer } = output
-  writer.varint(places.size)
-  for (const [name, place] of places.entries()) {
+  const entries = places.entries()
+  writer.varint(entries.length)
+  for (const [name, place] of entries) {
     writer.ascii(name)
     if (place instanceof Places) writePlaces(output, place)
     else {
@@ -98,7 +99,7 @@ interface Input {
 function readPlaces(input: Input, depth: number): Places {
   if (depth > DEPTH_MAX) throw new Malformed("maps are nested too deep")
   const { reader } = input
-  const places = new Places()
+  const entries: Array<Entry> = []
   let before: PlaceName = ""
   for (let count = reader.count(); count > 0; count--) {
     const name = readName(reader)
@@ -107,9 +108,9 @@ function readPlaces(input: Input, depth: number): Places {
     const kind = kindOf(name)
     const place = kind === Kind.Map ? readPlaces(input, depth + 1) : new Parts(kind, readParts(input, kind))
     if (place.isEmpty) throw new Malformed("an empty place was kept")
-    places.set(name, place)
+    entries.push([name, place])
   }
-  return places
+  return Places.of(entries)
 }
 
 /** A name is as its bytes are. */

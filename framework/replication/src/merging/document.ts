@@ -2,10 +2,10 @@ import type { Canonical } from "@lockstep/core"
 import { type Change, decodeChanges } from "./change.ts"
 import { compareStamps, type Stamp } from "./clock.ts"
 import { decodePlaces, encodePlaces } from "./document-format.ts"
-import { applyFolds, planFolds } from "./folds.ts"
+import { applyFolds, foldCounters, planFolds } from "./folds.ts"
 import { Kind } from "./kind.ts"
 import { type Part, Parts, type Seen } from "./parts.ts"
-import { keyOf, kindOf, type PlaceName, Places } from "./places.ts"
+import { keyOf, kindOf, type Place, type PlaceName, Places } from "./places.ts"
 import { valueOf } from "./text.ts"
 import type { Dot, VersionVector, Writer } from "./version.ts"
 
@@ -28,14 +28,17 @@ export interface Lost {
 
 /** What one actor is, in a mode whose replicas write without asking each other. */
 export class Document {
-  readonly #fields: Places
+  /** Shared by a document and its copies: the key for caches of what is expensive to derive from them. */
+  readonly lineage: object
+  #fields: Places
 
-  private constructor(fields: Places) {
+  private constructor(fields: Places, lineage: object = {}) {
     this.#fields = fields
+    this.lineage = lineage
   }
 
   static empty(): Document {
-    return new Document(new Places())
+    return new Document(Places.EMPTY)
   }
 
   /** Throws {@link Malformed} for bytes that {@link encode} does not write. */
@@ -48,9 +51,9 @@ export class Document {
     return encodePlaces(this.#fields)
   }
 
-  /** What is done to either of the two leaves the other as it is. */
+  /** Takes constant time. What is done to either of the two leaves the other as it is. */
   copy(): Document {
-    return new Document(this.#fields.copy())
+    return new Document(this.#fields, this.lineage)
   }
 
   get isEmpty(): boolean {
@@ -71,7 +74,7 @@ export class Document {
     for (const [name, change] of decodeChanges(operations)) {
       const losses: Array<Loss> = []
       if (kindOf(name) === Kind.Counter) this.#count(name, change, origin)
-      else applyTo(this.#fields, name, change, origin, losses)
+      else this.#fields = applyTo(this.#fields, name, change, origin, losses)
       for (const [part, to] of losses) {
         const value = valueOf(part.value as string) // of an assignment
         lost.push({ field: keyOf(name) as string, value, writer: part.writer, to: to.writer }) // a field
@@ -83,26 +86,24 @@ export class Document {
   /** Nobody can remove a field, so nobody needs to know which increments of a counter somebody saw there. */
   #count(name: PlaceName, { value }: Change, { dot }: Origin): void {
     const place = this.#fields.at(name)
-    if (place instanceof Parts && value !== undefined)
-      place.addUp({ writer: dot.writer, seq: dot.seq, value, ms: 0, count: 0, isStable: true })
-    this.#fields.prune(name)
+    if (!(place instanceof Parts) || value === undefined) return
+    const part = { writer: dot.writer, seq: dot.seq, value, ms: 0, count: 0, isStable: true }
+    this.#fields = this.#fields.with(name, place.plus(part))
   }
 
   /** Joins the state of a replica that has seen `theirs`; this one has seen `ours`. */
   merge(other: Document, ours: VersionVector, theirs: VersionVector): void {
-    this.#fields.merge(other.#fields, ours, theirs)
+    this.#fields = this.#fields.merged(other.#fields, ours, theirs)
   }
 
   /** What every replica has seen need not be told apart any more. No value changes. */
   fold(stable: VersionVector): void {
-    this.#fields.fold(stable)
+    this.#fields = this.#fields.folded(stable)
   }
 
   /** Like `fold`, for counters only. */
-  foldCounters(stable: Seen, places = this.#fields): void {
-    for (const [, place] of places.entries())
-      if (place instanceof Places) this.foldCounters(stable, place)
-      else if (place.kind === Kind.Counter) place.fold(stable)
+  foldCounters(stable: Seen): void {
+    this.#fields = foldCounters(this.#fields, stable)
   }
 
   /** Folding as an operation, which comes to the same everywhere even if somebody writes without having seen `stable`. Changes nothing. */
@@ -112,7 +113,7 @@ export class Document {
 
   /** All that the planner had seen is applied here already. Throws {@link Malformed}. */
   applyFolds(stable: VersionVector, plan: Uint8Array): void {
-    applyFolds(this.#fields, stable, decodePlaces(plan))
+    this.#fields = applyFolds(this.#fields, stable, decodePlaces(plan))
   }
 }
 
@@ -125,17 +126,15 @@ function applyTo(
   { clears, value, inner }: Change,
   origin: Origin,
   losses: Array<Loss>,
-): void {
-  if (clears) places.get(name)?.clear(origin.after)
-  if (value !== undefined || inner !== undefined) {
-    const place = places.at(name)
-    if (place instanceof Parts) putInto(place, value ?? "", origin, losses)
-    else for (const [within, change] of inner ?? []) applyTo(place, within, change, origin, losses)
-  }
-  places.prune(name)
+): Places {
+  let place: Place = clears ? places.at(name).without(origin.after) : places.at(name)
+  if (place instanceof Places)
+    for (const [within, change] of inner ?? []) place = applyTo(place, within, change, origin, losses)
+  else if (value !== undefined) place = putInto(place, value, origin, losses)
+  return places.with(name, place)
 }
 
-function putInto(place: Parts, value: bigint | string, { dot, stamp }: Origin, losses: Array<Loss>): void {
+function putInto(place: Parts, value: bigint | string, { dot, stamp }: Origin, losses: Array<Loss>): Parts {
   const isTimed = place.kind === Kind.LastWrite
   const part: Part = {
     writer: dot.writer,
@@ -147,5 +146,5 @@ function putInto(place: Parts, value: bigint | string, { dot, stamp }: Origin, l
   }
   if (isTimed)
     for (const other of place.all) losses.push(compareStamps(other, part) < 0 ? [other, part] : [part, other])
-  place.put(part)
+  return place.with(part)
 }

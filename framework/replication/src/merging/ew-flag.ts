@@ -1,4 +1,4 @@
-import { Converging, partsOf, SITE } from "./converging.ts"
+import { Converging, SITE } from "./converging.ts"
 import { Kind } from "./kind.ts"
 
 /** Yes or no. Of an `enable` and a `disable` that did not see each other, the `enable` wins. */
@@ -16,6 +16,6 @@ export class EWFlag extends Converging {
   }
 
   get value(): boolean {
-    return partsOf(this).length > 0
+    return this[SITE].place !== undefined
   }
 }

@@ -1,5 +1,5 @@
 import { type ActorDefinition, checkPlainFields, DefinitionError, newActor } from "@lockstep/actor"
-import { isConverging, SITE } from "./converging.ts"
+import { hasConvergingProperty, isConverging, SITE } from "./converging.ts"
 
 /** What is wrong with a field, and what to do. */
 type Fault = readonly [problem: string, remedy: string]
@@ -46,6 +46,8 @@ function faultOf(value: unknown, another: unknown): Fault | undefined {
       `Make it ${substituteFor(value)}, or choose conflicts: lastWriteWins()`,
     ]
   if (value === another) return ["it is the same object in all instances", "Make it anew for each"]
+  if (hasConvergingProperty(value))
+    return ["it has a converging value as a property, which is not stored", "Make that a field of the actor"]
   if (value[SITE].place !== undefined)
     return [
       "it is not empty in a new actor, and each replica would have put that there",

@@ -1,7 +1,8 @@
-import { Converging, ELEMENT_KINDS, isConverging, SITE } from "./converging.ts"
+import { bind, Converging, ELEMENT_KINDS, hasConvergingProperty, isConverging, SITE } from "./converging.ts"
 import { textOf } from "./text.ts"
+import { keysOf } from "./keys.ts"
 import { Kind } from "./kind.ts"
-import { keyOf, kindOf, type PlaceName, placeName } from "./places.ts"
+import { kindOf, type PlaceName, placeName } from "./places.ts"
 
 /**
  * Converging values by keys, which are data. A `remove` takes away what it saw, and no more: of a counter that another replica adds to at that time, this
@@ -13,13 +14,14 @@ export class ORMap<K, V extends Converging> extends Converging {
   /** What its values are. */
   readonly #kind: Kind
 
-  /** `make` yields the value of a new key, such as `() => new PNCounter()`. */
+  /** `make` yields the empty value of a new key, such as `() => new PNCounter()`. */
   constructor(make: () => V) {
     super(Kind.Map)
     this.#make = make
     const value: unknown = make()
     if (!isConverging(value))
       throw new TypeError("an ORMap holds converging values, such as new ORMap(() => new PNCounter())")
+    checkNew(value)
     this.#kind = kindOf(value[SITE].name)
     // what others write at the time of a remove would build on what is gone
     if (this.#kind === Kind.Updates)
@@ -35,10 +37,11 @@ export class ORMap<K, V extends Converging> extends Converging {
   at(key: K): V {
     const name = this.#nameOf(key)
     const known = this.#made.get(name)
-    if (known !== undefined) return known
+    if (known?.[SITE].draft === this[SITE].draft) return known // a constructor may have asked before
     const made = this.#make()
     if (!made[SITE].isAlone) throw new TypeError("the function of an ORMap makes a new value for each key")
-    made[SITE] = this[SITE].within(name)
+    checkNew(made)
+    bind(made, this[SITE].within(name))
     this.#made.set(name, made)
     return made
   }
@@ -56,12 +59,12 @@ export class ORMap<K, V extends Converging> extends Converging {
   }
 
   get size(): number {
-    return this[SITE].namesOf(this.#kind).length
+    return this[SITE].places.count(this.#kind)
   }
 
   /** In an order that is the same everywhere. */
   get keys(): ReadonlyArray<K> {
-    return this[SITE].namesOf(this.#kind).map((name) => keyOf(name) as K) // of its own making
+    return keysOf(this[SITE], this.#kind) as ReadonlyArray<K> // of its own making
   }
 
   *[Symbol.iterator](): IterableIterator<[K, V]> {
@@ -71,4 +74,15 @@ export class ORMap<K, V extends Converging> extends Converging {
   #nameOf(key: K): PlaceName {
     return placeName(this.#kind, textOf(key, "key"))
   }
+}
+
+function checkNew(value: Converging): void {
+  if (value[SITE].place !== undefined)
+    throw new TypeError(
+      "the function of an ORMap must make an empty value, because each replica would add a start value again: apply the default where you read it",
+    )
+  if (hasConvergingProperty(value))
+    throw new TypeError(
+      "a converging property of an ORMap's value is not stored: give it an ORMap of its own",
+    )
 }

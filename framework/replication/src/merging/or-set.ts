@@ -1,7 +1,8 @@
 import { Converging, ELEMENT_KINDS, SITE } from "./converging.ts"
 import { textOf } from "./text.ts"
+import { keysOf } from "./keys.ts"
 import { Kind } from "./kind.ts"
-import { keyOf, placeName } from "./places.ts"
+import { placeName } from "./places.ts"
 
 /** A set of data. Of an `add` and a `remove` of one element that did not see each other, the `add` wins. */
 export class ORSet<T> extends Converging {
@@ -28,12 +29,12 @@ export class ORSet<T> extends Converging {
   }
 
   get size(): number {
-    return this[SITE].namesOf(Kind.Flag).length
+    return this[SITE].places.count(Kind.Flag)
   }
 
   /** In an order that is the same everywhere. */
   get values(): ReadonlyArray<T> {
-    return this[SITE].namesOf(Kind.Flag).map((name) => keyOf(name) as T) // of its own making
+    return keysOf(this[SITE], Kind.Flag) as ReadonlyArray<T> // of its own making
   }
 
   [Symbol.iterator](): IterableIterator<T> {

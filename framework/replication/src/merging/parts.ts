@@ -1,4 +1,5 @@
 import { Kind, type LeafKind } from "./kind.ts"
+import { SortedTree, type Summary } from "./sorted-tree.ts"
 import type { Dot, VersionVector, Writer } from "./version.ts"
 
 /** What one record has left in one place. */
@@ -12,66 +13,76 @@ export interface Part extends Dot {
   readonly isStable: boolean
 }
 
-/** Tells what somebody has seen. */
+/** Tells what somebody has seen: of each writer, all records up to one. */
 export type Seen = Pick<VersionVector, "has">
 
-/** A place that holds values: by the dots of the records that made them, in their order. */
+/** An immutable place that holds values: by the dots of the records that made them, in their order. */
 export class Parts {
   readonly kind: LeafKind
-  #all: Array<Part>
+  readonly tree: SortedTree<Part>
 
-  constructor(kind: LeafKind, all: Array<Part> = []) {
+  constructor(kind: LeafKind, all: ReadonlyArray<Part> | SortedTree<Part> = []) {
     this.kind = kind
-    this.#all = all
+    this.tree = all instanceof SortedTree ? all : SortedTree.of(all)
   }
 
   get all(): ReadonlyArray<Part> {
-    return this.#all
+    return this.tree.all
   }
 
   get isEmpty(): boolean {
-    return this.#all.length === 0
+    return this.tree.isEmpty
   }
 
-  copy(): Parts {
-    return new Parts(this.kind, this.#all.slice())
+  /** The value of a counter. */
+  get total(): bigint {
+    return this.tree.summarize(TOTAL)
   }
 
-  /** Removes what was seen. Nothing of it is left: whoever is told of it later is told after it was made, too, and so knows that it is over. */
-  clear(seen: Seen): void {
-    this.#all = this.#all.filter((part) => !seen.has(part))
+  /** The earliest part of each writer that is not folded. */
+  get firstUnstable(): ReadonlyArray<Dot> {
+    return this.tree.summarize(FIRST_UNSTABLE)
+  }
+
+  get(dot: Dot): Part | undefined {
+    return this.tree.get(dot, compareDots)
+  }
+
+  /** Removes what was seen. No tombstone is needed: a removal is always applied after what it removes. */
+  without(seen: Seen): Parts {
+    return new Parts(
+      this.kind,
+      this.all.filter((part) => !seen.has(part)),
+    )
   }
 
   /** Puts another form in place of each part that was seen, or nothing. */
-  replace(seen: Seen, by: (part: Part) => Part | undefined): void {
-    if (this.#all.every((part) => !seen.has(part) || by(part) === part)) return
-    this.#all = this.#all.flatMap((part) => (seen.has(part) ? (by(part) ?? []) : part))
+  replaced(seen: Seen, by: (part: Part) => Part | undefined): Parts {
+    return new Parts(
+      this.kind,
+      this.all.flatMap((part) => (seen.has(part) ? (by(part) ?? []) : part)),
+    )
   }
 
   /** What a record leaves here, in place of what it has left here so far. */
-  put(part: Part): void {
-    const all = this.#all
-    let at = all.length
-    while (at > 0 && compareDots(all[at - 1] as Part, part) > 0) at-- // inside of the bounds
-    const before = all[at - 1]
-    if (before !== undefined && compareDots(before, part) === 0) all[at - 1] = part
-    else if (at === all.length) all.push(part)
-    else all.splice(at, 0, part)
+  with(part: Part): Parts {
+    return new Parts(this.kind, this.tree.with<Dot>(part, part, compareDots))
   }
 
   /** Adds to what the writer has added so far, as if that were stable: for a counter that nobody can reset. */
-  addUp(part: Part): void {
-    const at = this.#all.findIndex(({ writer }) => writer === part.writer)
-    const before = this.#all[at]
-    if (before === undefined) return this.put(part)
+  plus(part: Part): Parts {
+    const { all } = this
+    const at = all.findIndex(({ writer }) => writer === part.writer)
+    const before = all[at]
+    if (before === undefined) return this.with(part)
     const { writer, seq, ms, count, isStable } = part // a spread takes several times as long
-    this.#all[at] = { writer, seq, value: sum(before, part), ms, count, isStable }
+    return new Parts(this.kind, all.with(at, { writer, seq, value: sum(before, part), ms, count, isStable }))
   }
 
   /** What both sides have; and what one has, if the other has not seen it: else it was removed there. */
-  merge(other: Parts, ours: Seen, theirs: Seen): void {
+  merged(other: Parts, ours: Seen, theirs: Seen): Parts {
     const merged: Array<Part> = []
-    const [mine, others] = [this.#all, other.#all]
+    const [mine, others] = [this.all, other.all]
     for (let i = 0, j = 0; i < mine.length || j < others.length;) {
       const [a, b] = [mine[i], others[j]]
       const order = a === undefined ? 1 : b === undefined ? -1 : compareDots(a, b)
@@ -81,16 +92,37 @@ export class Parts {
       else if (a !== undefined && order < 0 && !theirs.has(a)) merged.push(a)
       else if (b !== undefined && order > 0 && !ours.has(b)) merged.push(b)
     }
-    this.#all = merged
+    return new Parts(this.kind, merged)
   }
 
   /** Forgets what only told apart what every replica has seen. The value stays. */
-  fold(stable: Seen): void {
-    if (this.kind !== Kind.Counter && this.kind !== Kind.LastWrite) return
-    // most have nothing new to forget, and there may be many
-    if (this.#all.every((part) => part.isStable || !stable.has(part))) return
-    this.#all = (this.kind === Kind.Counter ? sumsOf : withoutLosers)(this.#all, stable)
+  folded(stable: Seen): Parts {
+    if (this.kind !== Kind.Counter && this.kind !== Kind.LastWrite) return this
+    if (!this.firstUnstable.some((dot) => stable.has(dot))) return this
+    return new Parts(this.kind, (this.kind === Kind.Counter ? sumsOf : withoutLosers)(this.all, stable))
   }
+}
+
+const TOTAL: Summary<Part, bigint> = {
+  of: ({ value }) => (typeof value === "bigint" ? value : 0n),
+  combine: (values) => values.reduce((a, b) => a + b, 0n),
+}
+
+const FIRST_UNSTABLE: Summary<Part, ReadonlyArray<Dot>> = {
+  of: (part) => (part.isStable ? [] : [part]),
+  combine: earliest,
+}
+
+/** The earliest dot of each writer. */
+export function earliest(lists: ReadonlyArray<ReadonlyArray<Dot>>): ReadonlyArray<Dot> {
+  const found: Array<Dot> = []
+  for (const dots of lists)
+    for (const dot of dots) {
+      const at = found.findIndex(({ writer }) => writer === dot.writer)
+      if (at < 0) found.push(dot)
+      else if (dot.seq < (found[at]?.seq ?? 0)) found[at] = dot
+    }
+  return found
 }
 
 /**

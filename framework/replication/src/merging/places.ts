@@ -1,6 +1,7 @@
 import type { Canonical } from "@lockstep/core"
 import { Kind } from "./kind.ts"
 import { Parts, type Seen } from "./parts.ts"
+import { SortedTree, type Summary } from "./sorted-tree.ts"
 import { valueOf } from "./text.ts"
 
 /** What stands in a place: values, or other places. */
@@ -23,86 +24,78 @@ export function keyOf(name: PlaceName): Canonical {
   return valueOf(name.slice(1))
 }
 
-/** Places by their names. One that nothing is left in is not there. */
-export class Places {
-  #all = new Map<PlaceName, Place>()
-  #last: PlaceName = ""
-  #isSorted = true
+export type Entry = readonly [PlaceName, Place]
 
-  get isEmpty(): boolean {
-    return this.#all.size === 0
+/** Immutable places by their names. None of them is empty. */
+export class Places {
+  static readonly EMPTY: Places = Places.of([])
+  readonly tree: SortedTree<Entry>
+
+  private constructor(tree: SortedTree<Entry>) {
+    this.tree = tree
   }
 
-  get size(): number {
-    return this.#all.size
+  static of(sorted: ReadonlyArray<Entry>): Places {
+    return new Places(SortedTree.of(sorted.filter(([, place]) => !place.isEmpty)))
+  }
+
+  get isEmpty(): boolean {
+    return this.tree.isEmpty
+  }
+
+  count(kind: Kind): number {
+    return this.tree.summarize((COUNTS[kind] ??= countOf(kind)))
   }
 
   get(name: PlaceName): Place | undefined {
-    return this.#all.get(name)
+    return this.tree.get(name, compareName)?.[1]
   }
 
-  /** The place, which is made if it is not there: something is to be put into it now. */
+  /** The place, or an empty one of its kind. */
   at(name: PlaceName): Place {
-    const known = this.#all.get(name)
-    if (known !== undefined) return known
     const kind = kindOf(name)
-    const made = kind === Kind.Map ? new Places() : new Parts(kind)
-    this.set(name, made)
-    return made
-  }
-
-  /** Adds or replaces a place. */
-  set(name: PlaceName, place: Place): void {
-    const { size } = this.#all
-    if (this.#all.set(name, place).size === size) return
-    if (name < this.#last) this.#isSorted = false
-    else this.#last = name
+    return this.get(name) ?? (kind === Kind.Map ? Places.EMPTY : new Parts(kind))
   }
 
   /** In the order of their names, which is the same on all replicas. */
-  entries(): Iterable<readonly [PlaceName, Place]> {
-    if (!this.#isSorted) this.#all = new Map([...this.#all].toSorted(([a], [b]) => (a < b ? -1 : 1)))
-    this.#isSorted = true
-    return this.#all
+  entries(): ReadonlyArray<Entry> {
+    return this.tree.all
   }
 
-  /** Like `entries`, without the cost of sorting. */
-  unordered(): Iterable<readonly [PlaceName, Place]> {
-    return this.#all
+  /** Adds or replaces a place. An empty one is removed. */
+  with(name: PlaceName, place: Place | undefined): Places {
+    return new Places(this.tree.with(name, place?.isEmpty === false ? [name, place] : undefined, compareName))
   }
 
-  copy(): Places {
-    const copy = new Places()
-    for (const [name, place] of this.#all) copy.set(name, place.copy())
-    return copy
+  without(seen: Seen): Places {
+    return Places.of(this.entries().map(([name, place]) => [name, place.without(seen)]))
   }
 
-  delete(name: PlaceName): void {
-    this.#all.delete(name)
+  merged(other: Places, ours: Seen, theirs: Seen): Places {
+    if (other === this) return this
+    const names = new Set([...this.entries(), ...other.entries()].map(([name]) => name))
+    return Places.of(
+      [...names].toSorted().map((name) => {
+        const their = other.at(name) as Places & Parts // of the same kind as ours, which is in the name
+        return [name, this.at(name).merged(their, ours, theirs)]
+      }),
+    )
   }
 
-  /** A place that nothing is left in goes. */
-  prune(name: PlaceName): void {
-    if (this.#all.get(name)?.isEmpty === true) this.#all.delete(name)
+  folded(stable: Seen): Places {
+    return Places.of(this.entries().map(([name, place]) => [name, place.folded(stable)]))
   }
+}
 
-  clear(seen: Seen): void {
-    for (const [name, place] of this.#all) {
-      place.clear(seen)
-      this.prune(name)
-    }
-  }
+function compareName(entry: Entry, name: PlaceName): number {
+  return entry[0] < name ? -1 : entry[0] === name ? 0 : 1
+}
 
-  merge(other: Places, ours: Seen, theirs: Seen): void {
-    for (const name of new Set([...this.#all.keys(), ...other.#all.keys()])) {
-      const [place, their] = [this.at(name), other.#all.get(name)]
-      if (place instanceof Places) place.merge(their instanceof Places ? their : new Places(), ours, theirs)
-      else place.merge(their instanceof Parts ? their : new Parts(place.kind), ours, theirs)
-      this.prune(name)
-    }
-  }
+const COUNTS: Partial<Record<Kind, Summary<Entry, number>>> = {}
 
-  fold(stable: Seen): void {
-    for (const place of this.#all.values()) place.fold(stable)
+function countOf(kind: Kind): Summary<Entry, number> {
+  return {
+    of: ([name]) => (kindOf(name) === kind ? 1 : 0),
+    combine: (counts) => counts.reduce((a, b) => a + b, 0),
   }
 }

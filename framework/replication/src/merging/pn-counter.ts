@@ -1,4 +1,4 @@
-import { Converging, partsOf, SITE } from "./converging.ts"
+import { Converging, SITE } from "./converging.ts"
 import { Kind } from "./kind.ts"
 
 /** A whole number that everybody may add to, and subtract from: no addition is lost, and none counts twice. */
@@ -26,8 +26,6 @@ export class PNCounter extends Converging {
 
   /** The value, however large it is. */
   get exact(): bigint {
-    let total = 0n
-    for (const { value } of partsOf(this)) if (typeof value === "bigint") total += value
-    return total
+    return this[SITE].parts.total
   }
 }

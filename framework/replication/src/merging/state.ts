@@ -1,14 +1,14 @@
 import type { ActorDefinition, ConvergingState } from "@lockstep/actor"
 import { digest, encode, Unsupported } from "@lockstep/core"
 import { encodeChanges } from "./change.ts"
-import { type Converging, isConverging, SITE } from "./converging.ts"
+import { bind, type Converging, isConverging, SITE } from "./converging.ts"
 import { textOf, valueOf } from "./text.ts"
 import { Document } from "./document.ts"
-import { type Draft, draftOf, savepointOf, Site } from "./draft.ts"
+import { type CallKind, Draft, Site } from "./draft.ts"
 import { checkStoredFields, checkStoredType, type FieldType, typeName, typeOf } from "./stored-fields.ts"
 import { checkConvergingFields, checkLastWrittenFields } from "./fields.ts"
 import { Kind } from "./kind.ts"
-import { latestOf, Parts } from "./parts.ts"
+import { latestOf } from "./parts.ts"
 import { keyOf, kindOf, type PlaceName, placeName } from "./places.ts"
 
 /** Actors whose fields are converging values. */
@@ -30,11 +30,12 @@ export const convergingFields: ConvergingState = {
         layout.set(name, slot)
       }
       checkStoredType(definition.type, draft.places, slot.place, slot.type)
-      value[SITE] = new Site(draft, slot.place)
+      bind(value, new Site(draft, slot.place))
       fields[name] = value
     }
     return begin(actor, { draft, settle: () => refuseOthers(actor, fields) })
   },
+  endCall,
   changesOf,
   savepoint,
 }
@@ -52,6 +53,7 @@ export const lastWrittenFields: ConvergingState = {
       fields.set(name, new Field(actor, name, siteOf(draft, name)))
     return begin(actor, { draft, settle: () => settleFields(actor, draft, fields) })
   },
+  endCall,
   changesOf,
   savepoint,
 }
@@ -85,27 +87,38 @@ function begin(actor: object, work: Work): object {
 
 function draftOfRow(row: Uint8Array | object | undefined, writer?: string): Draft {
   if (row !== undefined && "changes" in row) return row as Draft // of a savepoint
-  const document = row instanceof Uint8Array ? Document.decode(row) : (row as Document | undefined) // what replicas decode
-  return draftOf(document?.fields, writer)
+  if (row instanceof Uint8Array) return new Draft(Document.decode(row).fields, writer)
+  const document = row as Document | undefined // what replicas decode
+  return new Draft(document?.fields, writer, document?.lineage)
+}
+
+function workOf(actor: object): Work {
+  return (actor as { [WORK]: Work })[WORK] // see `begin`
+}
+
+function endCall(actor: object, kind: CallKind): void {
+  workOf(actor).draft.endCall(kind)
 }
 
 function changesOf(actor: object): Uint8Array | Unsupported | undefined {
   if (!(WORK in actor)) return undefined
   const draft = settled(actor)
   if (draft instanceof Unsupported) return draft
+  draft.endBatch()
   return draft.changes.size === 0 ? undefined : encodeChanges(draft.changes)
 }
 
 function savepoint(actor: object): (() => Draft) | Unsupported {
   const draft = settled(actor)
-  return draft instanceof Unsupported ? draft : savepointOf(draft)
+  return draft instanceof Unsupported ? draft : draft.savepoint()
 }
 
 function settled(actor: object): Draft | Unsupported {
-  const { draft, settle } = Reflect.get(actor, WORK) as Work // see `begin`
+  const { draft, settle } = workOf(actor)
+  draft.endCall("command")
   try {
     settle()
-    return draft
+    return draft.refusal ?? draft
   } catch (cause) {
     if (cause instanceof Unsupported) return cause
     throw cause
@@ -117,22 +130,42 @@ function refuseOthers(actor: Fields, fields: Fields): void {
   for (const name of Object.keys(actor))
     if (fields[name] !== actor[name])
       throw new Unsupported(`state.${name}`, "was assigned: change what it holds by its own methods")
+  for (const name in fields)
+    if (!Object.hasOwn(actor, name))
+      throw new Unsupported(`state.${name}`, "was deleted: change what it holds by its own methods")
 }
 
 function siteOf(draft: Draft, name: string): Site {
   return new Site(draft, placeName(Kind.LastWrite, textOf(name, "name")))
 }
 
-function writtenIn({ places }: Draft): ReadonlyArray<string> {
-  const names: ReadonlyArray<PlaceName> = [...places.entries()].map(([name]) => name)
-  return names.filter((name) => kindOf(name) === Kind.LastWrite).map((name) => keyOf(name) as string) // of a field
+/** A deleted field is stored as `undefined`, so that its time counts against concurrent assignments. */
+const DELETED = textOf(undefined, "value")
+
+function writtenIn(draft: Draft): ReadonlyArray<string> {
+  return draft.places
+    .entries()
+    .filter(
+      ([name]) =>
+        kindOf(name) === Kind.LastWrite && latestOf(new Site(draft, name).parts.all)?.value !== DELETED,
+    )
+    .map(([name]) => keyOf(name) as string) // of a field
 }
 
-/** Fields that commands have added are there from now on. */
-function settleFields(actor: object, draft: Draft, fields: ReadonlyMap<string, Field>): void {
-  for (const field of fields.values()) field.settle()
-  for (const [name, value] of Object.entries(actor))
-    if (!fields.has(name)) siteOf(draft, name).assign(textOf(value, `state.${name}`))
+/** Records the fields that commands have changed, deleted or added. */
+function settleFields(actor: object, draft: Draft, fields: Map<string, Field>): void {
+  for (const [name, field] of fields)
+    if (field.isIn(actor, name)) field.settle()
+    else {
+      siteOf(draft, name).assign(DELETED)
+      fields.delete(name)
+    }
+  for (const name of Object.keys(actor)) {
+    if (fields.has(name)) continue
+    const site = siteOf(draft, name)
+    site.assign(textOf(Reflect.get(actor, name), `state.${name}`))
+    fields.set(name, new Field(actor, name, site))
+  }
 }
 
 /** A plain field of an actor. An assignment counts, also of an equal value: whoever makes it may have another one in mind that it overwrites. */
@@ -143,19 +176,26 @@ class Field {
   /** What it was, once it was read: an object may be changed in place. */
   #read: string | undefined
   #isAssigned = false
+  readonly #getter = (): unknown => this.#get()
 
   constructor(actor: object, name: string, site: Site) {
     this.#site = site
     this.#name = `state.${name}`
     this.#value = Reflect.get(actor, name)
-    Object.defineProperty(actor, name, {
+    Reflect.defineProperty(actor, name, {
       enumerable: true,
-      get: () => this.#get(),
+      configurable: true,
+      get: this.#getter,
       set: (value: unknown) => {
         this.#value = value
         this.#isAssigned = true
       },
     })
+  }
+
+  /** False once the property was deleted or redefined. */
+  isIn(actor: object, name: string): boolean {
+    return Object.getOwnPropertyDescriptor(actor, name)?.get === this.#getter
   }
 
   settle(): void {
@@ -168,8 +208,7 @@ class Field {
 
   #get(): unknown {
     if (this.#isAssigned || this.#read !== undefined) return this.#value
-    const { place } = this.#site
-    const written = place instanceof Parts ? latestOf(place.all) : undefined
+    const written = latestOf(this.#site.parts.all)
     this.#read = written === undefined ? textOf(this.#value, this.#name) : String(written.value)
     if (written !== undefined) this.#value = valueOf(this.#read)
     return this.#value

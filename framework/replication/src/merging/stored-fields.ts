@@ -32,7 +32,7 @@ const NAMES: Readonly<Record<Kind, string>> = {
 export function checkStoredType(actorType: string, fields: Places, field: PlaceName, type: FieldType): void {
   const own = fields.get(field)
   if (own !== undefined && holds(own, type, 1)) return
-  for (const [name, place] of fields.unordered())
+  for (const [name, place] of fields.entries())
     if (name.length === field.length && name.endsWith(field.slice(1)))
       throw retyped(actorType, fieldName(name), { from: storedType(name, place), to: type })
 }
@@ -46,7 +46,7 @@ export function checkStoredFields(definition: ActorDefinition, rows: Iterable<Ui
   const unseen = new Map(Object.entries(fresh).map(([field, value]) => [field, typeOf(value)]))
   const stored = new Map<string, FieldType>()
   for (const row of rows) {
-    for (const [name, place] of Document.decode(row).fields.unordered()) {
+    for (const [name, place] of Document.decode(row).fields.entries()) {
       const field = fieldName(name)
       const type = unseen.get(field)
       if (type?.[0] === kindOf(name) && holds(place, type, 1)) unseen.delete(field)
@@ -81,12 +81,13 @@ function fieldName(name: PlaceName): string {
 /** Stops at the first match, so a large map of the right type costs no more than a small one. */
 function holds(place: Place, type: FieldType, depth: number): boolean {
   if (!(place instanceof Places) || place.isEmpty || depth === type.length) return true
-  for (const [name, inner] of place.unordered())
-    if (kindOf(name) === type[depth] && holds(inner, type, depth + 1)) return true
-  return false
+  return (
+    place.tree.find(([name, inner]) => kindOf(name) === type[depth] && holds(inner, type, depth + 1)) !==
+    undefined
+  )
 }
 
 function storedType(name: PlaceName, place: Place): FieldType {
-  const [first] = place instanceof Places ? place.unordered() : []
+  const [first] = place instanceof Places ? place.entries() : []
   return [kindOf(name), ...(first === undefined ? [] : storedType(...first))]
 }

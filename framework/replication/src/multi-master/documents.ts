@@ -7,6 +7,8 @@ import type { ActorName } from "../work.ts"
 const OVERHEAD_BYTES = 512
 /** Bytes of documents that are ahead of their rows, at most, about: they are encoded in one go. */
 const DIRTY_BYTES_MAX = 4 * 1024 * 1024
+/** A document counts towards that with no more than this, or large ones would be encoded for each change. */
+const COUNTED_BYTES_MAX = 4096
 
 /** Where documents are as bytes. */
 export interface RowStore {
@@ -22,38 +24,39 @@ interface Cached {
   isDirty: boolean
 }
 
-/** A write-back cache of the actors that were changed lately: one that changes often is neither decoded nor encoded for each record. */
+/** A write-back cache of the actors that were used lately: one that changes often is neither decoded nor encoded for each record. */
 export class Documents {
   readonly #rows: RowStore
   readonly #recent: RecentMap<string, Cached>
   readonly #dirty = new Map<string, Cached>()
   readonly #dirtyBytesMax: number
+  readonly #heldBytesMax: number
   #dirtyBytes = 0
+  /** The full size of the dirty documents, which cannot be evicted. */
+  #heldBytes = 0
 
   constructor(rows: RowStore, bytesMax: number) {
     this.#rows = rows
     this.#recent = new RecentMap(bytesMax, ({ bytes }) => bytes)
     this.#dirtyBytesMax = Math.min(DIRTY_BYTES_MAX, bytesMax / 2)
+    this.#heldBytesMax = bytesMax / 2
   }
 
   /** The actor as it is now, for an execution: what that does to it changes nothing here. */
   lend(name: ActorName): ExecutedActor {
-    const { type, key, id } = name
-    const cached = this.#find(id)
-    if (cached === undefined) return { type, key, id, row: this.#rows.read(id) }
-    return new DecodedActor(name, cached.document.copy())
+    return new DecodedActor(name, this.read(name.id).copy())
   }
 
   /** The document, which is not to be changed. */
   read(id: string): Document {
-    return this.#find(id)?.document ?? this.#decode(id)
+    return this.#find(id)?.document ?? Document.empty()
   }
 
   /** Changes a document, which grows by about so many bytes at most. A new one has its row at once. */
   change(id: string, bytes: number, change: (document: Document) => void): void {
     const cached = this.#find(id)
     if (cached === undefined) {
-      const document = this.#decode(id)
+      const document = Document.empty()
       change(document)
       return this.#write(id, { document, bytes: 0, isDirty: true })
     }
@@ -61,26 +64,31 @@ export class Documents {
     if (!cached.isDirty) {
       cached.isDirty = true
       this.#dirty.set(id, cached)
-      this.#dirtyBytes += cached.bytes
+      this.#dirtyBytes += Math.min(cached.bytes, COUNTED_BYTES_MAX)
+      this.#heldBytes += cached.bytes
     }
     this.#dirtyBytes += bytes
-    if (this.#dirtyBytes > this.#dirtyBytesMax) this.flush()
+    const holdsTooMuch = this.#dirty.size > 1 && this.#heldBytes > this.#heldBytesMax
+    if (holdsTooMuch || this.#dirtyBytes > this.#dirtyBytesMax) this.flush()
   }
 
   /** Brings all rows up to date. */
   flush(): void {
     for (const [id, cached] of this.#dirty) this.#write(id, cached)
     this.#dirty.clear()
-    this.#dirtyBytes = 0
+    this.#dirtyBytes = this.#heldBytes = 0
   }
 
   #find(id: string): Cached | undefined {
-    return this.#dirty.get(id) ?? this.#recent.get(id)
+    return this.#dirty.get(id) ?? this.#recent.get(id) ?? this.#load(id)
   }
 
-  #decode(id: string): Document {
+  #load(id: string): Cached | undefined {
     const row = this.#rows.read(id)
-    return row === undefined ? Document.empty() : Document.decode(row)
+    if (row === undefined) return undefined
+    const cached = { document: Document.decode(row), bytes: OVERHEAD_BYTES + row.length, isDirty: false }
+    this.#recent.set(id, cached)
+    return cached
   }
 
   #write(id: string, cached: Cached): void {

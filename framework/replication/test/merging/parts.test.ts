@@ -16,8 +16,7 @@ describe("what every replica has", () => {
       kind: ConstructorParameters<typeof Parts>[0],
       all: Array<Part>,
     ): ReadonlyArray<unknown> => {
-      const parts = new Parts(kind, all)
-      parts.fold(everything)
+      const parts = new Parts(kind, all).folded(everything)
       return parts.all.map(({ seq, value }) => [seq, value])
     }
     const assigned = [part(a, 1, "x"), part(a, 2, "y"), part(b, 1, "z")]

@@ -1,0 +1,35 @@
+import { applyUpdate, convertUpdateFormatV2ToV1, type Doc, mergeUpdates } from "yjs"
+
+/** No items and no deletions. Applying it makes Yjs retry what is pending. */
+const EMPTY_UPDATE = Uint8Array.of(0, 0)
+
+/**
+ * Reports insertions and deletions that arrive before their cause. Yjs keeps them pending and emits no `update`
+ * for them. The backlog is set aside during each transaction, so that only the new ones are reported.
+ */
+export function onEarlyUpdate(doc: Doc, report: (update: Uint8Array) => void): void {
+  const { store } = doc
+  let backlog: Pick<Doc["store"], "pendingStructs" | "pendingDs"> | undefined
+  let isRetrying = false
+  doc.on("beforeAllTransactions", () => {
+    if (isRetrying || (store.pendingStructs === null && store.pendingDs === null)) return
+    backlog = { pendingStructs: store.pendingStructs, pendingDs: store.pendingDs }
+    store.pendingStructs = store.pendingDs = null
+  })
+  doc.on("afterAllTransactions", () => {
+    if (isRetrying) return
+    const early = [store.pendingStructs?.update, store.pendingDs]
+      .filter((update) => update != null)
+      .map((update) => convertUpdateFormatV2ToV1(update))
+    for (const update of early) report(update)
+    if (backlog === undefined) return
+    Object.assign(store, backlog)
+    backlog = undefined
+    isRetrying = true
+    try {
+      applyUpdate(doc, mergeUpdates([EMPTY_UPDATE, ...early]))
+    } finally {
+      isRetrying = false
+    }
+  })
+}

@@ -1,0 +1,192 @@
+import { digest, RecentMap, Unsupported } from "@lockstep/core"
+import { type CallKind, type Parts, type Site, textOf, valueOf } from "@lockstep/replication/merging"
+import { applyUpdate, Doc, encodeStateAsUpdate, mergeUpdates } from "yjs"
+import { onEarlyUpdate } from "./early-updates.ts"
+import { PlainValues } from "./plain-values.ts"
+
+/** Estimated memory of all idle documents of a process, at most. */
+const IDLE_BYTES_MAX = 512 * 1024 * 1024
+const DOC_OVERHEAD_BYTES = 16 * 1024
+const MEMORY_PER_STORED_BYTE = 16
+
+const COMPACTED_BYTES_MIN = 1024
+/** Updates are compacted at this multiple of the largest. Above two: concurrent compactions leave a state each. */
+const COMPACTED_TIMES = 4
+const MERGED_AT_ONCE = 32
+
+/** The documents of one actor that no batch is using, by field. */
+interface Idle {
+  readonly docs: Map<string, LiveDoc>
+  bytes: number
+}
+
+const IDLE = new RecentMap<object, Idle>(IDLE_BYTES_MAX, ({ bytes }) => bytes)
+
+/**
+ * A Yjs document that stays in memory between batches. It is only a cache of the stored updates: it is reused if
+ * everything in it is still stored, and rebuilt otherwise, as after a rollback or a refusal.
+ */
+export class LiveDoc {
+  readonly doc: Doc = new Doc()
+  readonly #values = new PlainValues(this.doc, () => this.#awaitCallEnd())
+  /** For loading: Yjs warns when it is given updates of its own client. */
+  readonly #unusedClient = this.doc.clientID
+  readonly #ownObservers: number
+  /** The updates that it held when its last batch ended. */
+  #parts: Parts | undefined
+  #site: Site | undefined
+  #written: Array<Uint8Array> = []
+  #isLoading = false
+  #isInCall = false
+  /** It holds something that no update says. */
+  #isSpoiled = false
+
+  private constructor() {
+    const { doc } = this
+    doc.on("update", (update) => this.#write(update))
+    onEarlyUpdate(doc, (update) => this.#write(update))
+    doc.on("afterTransaction", (transaction) => {
+      // Yjs would delete redundant formatting, which must not happen in a cache alone
+      if (this.#isLoading) transaction["_needFormattingCleanup"] = false
+    })
+    doc.on("subdocs", ({ added }) => {
+      for (const subdoc of added) {
+        if (subdoc.store.clients.size > 0) this.#refuseSubdoc()
+        subdoc.on("update", () => this.#refuseSubdoc())
+      }
+    })
+    this.#ownObservers = observersOf(doc)
+  }
+
+  /** The document of this site, for the current batch alone. */
+  static borrow(site: Site): LiveDoc {
+    const { lineage, writer } = site.draft
+    const docs = lineage && IDLE.get(lineage)?.docs
+    const idle = docs?.get(site.name)
+    docs?.delete(site.name)
+    const missing = idle === undefined ? undefined : idle.#missing(site.parts)
+    const live = idle !== undefined && missing !== undefined ? idle : new LiveDoc()
+    live.#load(missing ?? site.parts.all.map(({ value }) => value))
+    live.#site = site
+    if (writer !== undefined) live.doc.clientID = clientOf(writer)
+    if (lineage !== undefined) site.draft.afterBatch(() => live.#release(site, lineage))
+    return live
+  }
+
+  /** The stored updates that it lacks; undefined if it holds more than is stored. */
+  #missing(parts: Parts): ReadonlyArray<unknown> | undefined {
+    if (this.#isSpoiled || this.#parts === undefined) return undefined
+    const { added, removed } = parts.tree.since(this.#parts.tree)
+    const missing = new Set(added.map(({ value }) => value))
+    // the update of the last batch is among both: it has been given its dot since
+    return removed.every(({ value }) => missing.delete(value)) ? [...missing] : undefined
+  }
+
+  #load(stored: ReadonlyArray<unknown>): void {
+    this.doc.clientID = this.#unusedClient
+    this.#isLoading = true
+    if (stored.length > 0) applyUpdate(this.doc, merged(stored.map(updateOf)))
+    this.#isLoading = false
+    this.#values.takeChanges()
+  }
+
+  #release(site: Site, lineage: object): void {
+    this.#site = undefined
+    this.#parts = site.parts
+    if (observersOf(this.doc) !== this.#ownObservers) return
+    const idle = IDLE.get(lineage) ?? { docs: new Map<string, LiveDoc>(), bytes: 0 }
+    idle.docs.set(site.name, this)
+    const bytes = idle.docs.size * (DOC_OVERHEAD_BYTES + MEMORY_PER_STORED_BYTE * sizesOf(site).total)
+    // each `set` ages the cache, so it is told only of substantial growth
+    if (bytes > 1.5 * idle.bytes) IDLE.set(lineage, Object.assign(idle, { bytes }))
+  }
+
+  #write(update: Uint8Array): void {
+    if (this.#isLoading) return
+    this.#written.push(update)
+    if (this.#site?.isAlone === true) this.#store(this.#site)
+    else this.#awaitCallEnd()
+  }
+
+  #awaitCallEnd(): void {
+    if (this.#isLoading || this.#isInCall) return
+    const site = this.#site
+    if (site === undefined) this.#isSpoiled = true // used after its batch
+    else site.draft.afterCall((kind) => this.#endCall(site, kind))
+    this.#isInCall = true
+  }
+
+  #endCall(site: Site, kind: CallKind): void {
+    const changed = this.#values.takeChanges()
+    if (changed.size > 0) this.#isSpoiled = true
+    if (changed.has("read") && kind === "command")
+      throw new Unsupported("a plain value in a YDoc", "was changed in place: set it again, or use a Y.Map")
+    this.#store(site)
+    this.#values.takeChanges() // compaction reads them all
+    this.#isInCall = false
+  }
+
+  #store(site: Site): void {
+    const written = this.#written.splice(0)
+    if (written.length === 0) return
+    const { drafted } = site
+    const { total, largest } = sizesOf(site)
+    // the state replaces the updates that it consists of, early ones included; concurrent ones stay beside it
+    if (!this.#isSpoiled && total > COMPACTED_BYTES_MIN && total > COMPACTED_TIMES * largest)
+      site.assign(textOf(encodeStateAsUpdate(this.doc), "update"))
+    else site.put(textOf(merged(drafted === undefined ? written : [updateOf(drafted), ...written]), "update"))
+  }
+
+  #refuseSubdoc(): void {
+    this.#isSpoiled = true
+    this.#site?.draft.afterCall(() => {
+      throw new Unsupported("a subdocument of a YDoc", "is not stored: give its content a YDoc of its own")
+    })
+  }
+}
+
+function updateOf(stored: unknown): Uint8Array {
+  return valueOf(String(stored)) as Uint8Array // as it was written
+}
+
+/** In rounds, because `mergeUpdates` takes quadratic time in the number of updates. */
+function merged(updates: Array<Uint8Array>): Uint8Array {
+  if (updates.length <= MERGED_AT_ONCE) return mergeUpdates(updates)
+  const round: Array<Uint8Array> = []
+  for (let at = 0; at < updates.length; at += MERGED_AT_ONCE)
+    round.push(mergeUpdates(updates.slice(at, at + MERGED_AT_ONCE)))
+  return merged(round)
+}
+
+/** Observers that a call has left behind must not fire in later batches. */
+function observersOf(doc: Doc): number {
+  let count = 0
+  for (const observers of doc["_observers"].values()) count += observers.size
+  for (const type of doc.share.values()) count += type["_eH"].l.length + type["_dEH"].l.length
+  return count
+}
+
+/**
+ * Yjs names what was typed by client and number, so a client must never begin again with an older state. A
+ * writer does not: a disk that may have lost something takes another name.
+ */
+function clientOf(writer: string): number {
+  return Number.parseInt(digest(writer).slice(0, 13), 16) // 52 bits
+}
+
+type Sizes = Readonly<Record<"total" | "largest", number>>
+
+function sizesOf(site: Site): Sizes {
+  return site.parts.tree.summarize(SIZES)
+}
+
+const SIZES = {
+  of: ({ value }: { readonly value: unknown }): Sizes => ({
+    total: String(value).length,
+    largest: String(value).length,
+  }),
+  combine: (all: ReadonlyArray<Sizes>): Sizes => ({
+    total: all.reduce((sum, { total }) => sum + total, 0),
+    largest: all.reduce((max, { largest }) => Math.max(max, largest), 0),
+  }),
+}

@@ -1,0 +1,155 @@
+/** Compares an item with a key: negative if the item comes first. */
+export type Compare<T, Key> = (item: T, key: Key) => number
+
+/** A value computed over all items. Subtrees cache it, so only the changed path is computed again. */
+export interface Summary<T, Value> {
+  readonly of: (item: T) => Value
+  readonly combine: (values: ReadonlyArray<Value>) => Value
+}
+
+const FANOUT = 32
+/** Smaller trees cache no summary: most are the single value of one element, and there may be many. */
+const CACHED_ITEMS_MIN = 4
+
+/**
+ * An immutable B+ tree. A change copies one path and shares the rest, so a snapshot is free. Nodes are split
+ * when full and dropped when empty, but never merged.
+ */
+export class SortedTree<T> {
+  /** In a branch, the first item of each child. */
+  readonly #items: ReadonlyArray<T>
+  readonly #children: ReadonlyArray<SortedTree<T>> | undefined
+  #summaries: Map<object, unknown> | undefined
+
+  private constructor(items: ReadonlyArray<T>, children?: ReadonlyArray<SortedTree<T>>) {
+    this.#items = items
+    this.#children = children
+  }
+
+  static of<T>(sorted: ReadonlyArray<T>): SortedTree<T> {
+    return new SortedTree(sorted).#asRoot()
+  }
+
+  get isEmpty(): boolean {
+    return this.#items.length === 0
+  }
+
+  get all(): ReadonlyArray<T> {
+    return this.#children?.flatMap((child) => child.all) ?? this.#items
+  }
+
+  /** The first item that passes the test. */
+  find(test: (item: T) => boolean): T | undefined {
+    if (this.#children === undefined) return this.#items.find(test)
+    for (const child of this.#children) {
+      const found = child.find(test)
+      if (found !== undefined) return found
+    }
+    return undefined
+  }
+
+  get<Key>(key: Key, compare: Compare<T, Key>): T | undefined {
+    const at = this.#floor(key, compare)
+    if (at < 0) return undefined
+    if (this.#children !== undefined) return this.#children[at]?.get(key, compare)
+    const item = this.#items[at] as T // within the bounds
+    return compare(item, key) === 0 ? item : undefined
+  }
+
+  /** Adds or replaces the item of this key; `undefined` removes it. */
+  with<Key>(key: Key, item: T | undefined, compare: Compare<T, Key>): SortedTree<T> {
+    return this.#with(key, item, compare).#asRoot()
+  }
+
+  summarize<Value>(summary: Summary<T, Value>): Value {
+    const cached = this.#summaries?.get(summary)
+    if (cached !== undefined) return cached as Value // stored below
+    const value = summary.combine(
+      this.#children?.map((child) => child.summarize(summary)) ?? this.#items.map(summary.of),
+    )
+    if (this.#items.length >= CACHED_ITEMS_MIN) (this.#summaries ??= new Map()).set(summary, value)
+    return value
+  }
+
+  /** The items whose summary passes the test. Subtrees whose summary fails it are skipped. */
+  select<Value>(summary: Summary<T, Value>, test: (value: Value) => boolean): ReadonlyArray<T> {
+    if (this.#children === undefined) return this.#items.filter((item) => test(summary.of(item)))
+    return this.#children.flatMap((child) =>
+      test(child.summarize(summary)) ? child.select(summary, test) : [],
+    )
+  }
+
+  /** The items that only one of two trees has, by identity. Shared subtrees are skipped. */
+  since(earlier: SortedTree<T>): Record<"added" | "removed", ReadonlyArray<T>> {
+    let ours: ReadonlyArray<SortedTree<T>> = [this]
+    let theirs: ReadonlyArray<SortedTree<T>> = [earlier]
+    while ([...ours, ...theirs].some((node) => node.#children !== undefined))
+      [ours, theirs] = unshared(ours, theirs, (node) => node.#children ?? [node])
+    const [added, removed] = unshared(ours, theirs, (node) => node.#items)
+    return { added, removed }
+  }
+
+  /** The index of the last item that is not after the key; -1 if there is none. */
+  #floor<Key>(key: Key, compare: Compare<T, Key>): number {
+    let low = 0
+    let high = this.#items.length
+    while (low < high) {
+      const middle = (low + high) >>> 1
+      const item = this.#items[middle] as T // within the bounds
+      if (compare(item, key) <= 0) low = middle + 1
+      else high = middle
+    }
+    return low - 1
+  }
+
+  /** The result may be empty or overfull. */
+  #with<Key>(key: Key, item: T | undefined, compare: Compare<T, Key>): SortedTree<T> {
+    const items = this.#items
+    const at = this.#floor(key, compare)
+    if (this.#children === undefined) {
+      const isThere = at >= 0 && compare(items[at] as T, key) === 0 // within the bounds
+      if (item === undefined) return isThere ? new SortedTree(items.toSpliced(at, 1)) : this
+      return new SortedTree(isThere ? items.with(at, item) : items.toSpliced(at + 1, 0, item))
+    }
+    const index = Math.max(at, 0)
+    const child = this.#children[index] as SortedTree<T> // a branch is never empty
+    const nodes = child.#with(key, item, compare).#split()
+    if (nodes.length === 0 && items.length === 1) return new SortedTree<T>([])
+    return new SortedTree(
+      items.toSpliced(index, 1, ...SortedTree.#firsts(nodes)),
+      this.#children.toSpliced(index, 1, ...nodes),
+    )
+  }
+
+  #asRoot(): SortedTree<T> {
+    if (this.#items.length <= FANOUT) return this
+    const nodes = this.#split()
+    return new SortedTree(SortedTree.#firsts(nodes), nodes).#asRoot()
+  }
+
+  /** As many nodes as the items need. */
+  #split(): ReadonlyArray<SortedTree<T>> {
+    const { length } = this.#items
+    if (length <= FANOUT) return length === 0 ? [] : [this]
+    const size = Math.ceil(length / Math.ceil(length / FANOUT))
+    const nodes: Array<SortedTree<T>> = []
+    for (let at = 0; at < length; at += size)
+      nodes.push(new SortedTree(this.#items.slice(at, at + size), this.#children?.slice(at, at + size)))
+    return nodes
+  }
+
+  static #firsts<T>(nodes: ReadonlyArray<SortedTree<T>>): ReadonlyArray<T> {
+    return nodes.map((node) => node.#items[0] as T) // no child is empty
+  }
+}
+
+/** The contents of each side, without those that both have. */
+function unshared<Node, Content>(
+  ours: ReadonlyArray<Node>,
+  theirs: ReadonlyArray<Node>,
+  contentsOf: (node: Node) => ReadonlyArray<Content>,
+): readonly [ReadonlyArray<Content>, ReadonlyArray<Content>] {
+  const left = new Set<Content>()
+  for (const node of theirs) for (const content of contentsOf(node)) left.add(content)
+  return [ours.flatMap((node) => contentsOf(node).filter((content) => !left.delete(content))), [...left]]
+}
