@@ -16,3 +16,9 @@ function ranNs(file: string): number {
     return 0
   }
 }
+
+/** What a process has written to files and sockets. Undefined where /proc does not say. */
+export function writtenBytes(pid: number): number | undefined {
+  const file = `/proc/${pid}/io`
+  return existsSync(file) ? Number(/wchar: (\d+)/.exec(readFileSync(file, "utf8"))?.[1]) : undefined
+}

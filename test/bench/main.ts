@@ -3,6 +3,7 @@ import { cpus, release, totalmem } from "node:os"
 import { NatsServerMissing } from "lockstep"
 import { commandLine, misuse } from "../command-line.ts"
 import { measureActors } from "./actors.ts"
+import { measureChangeCost } from "./change-cost.ts"
 import { measureCheckpointCost } from "./checkpoint-cost.ts"
 import { measureCodedCheckpoints } from "./coded-checkpoints.ts"
 import { measureCommands } from "./commands.ts"
@@ -23,7 +24,7 @@ import { measureTracing } from "./tracing.ts"
 import { measureVariants } from "./variants.ts"
 import { bytes, render, type Table } from "./table.ts"
 
-/** One table for each subject, in this order. */
+/** One table for each subject, in this order. `merging` also selects `merging/change`. */
 const SUBJECTS: Readonly<Record<string, (scale: Scale) => Promise<Table>>> = {
   comparison: measureComparison,
   peers: measurePeers,
@@ -32,7 +33,9 @@ const SUBJECTS: Readonly<Record<string, (scale: Scale) => Promise<Table>>> = {
   faults: measureFaults,
   modes: measureModes,
   merging: measureMerging,
+  "merging/change": (scale) => measureChangeCost("multiMaster", scale),
   quorums: measureQuorums,
+  "quorums/change": (scale) => measureChangeCost("leaderless", scale),
   tracing: measureTracing,
   sizes: measureSizes,
   recovery: measureRecovery,
@@ -80,7 +83,7 @@ async function run(): Promise<void> {
   const tables: Record<string, Outcome> = {}
   if (!json) print(Object.entries(settings).map(([name, value]) => `  ${name.padEnd(24)}${value}`))
   for (const [name, measure] of Object.entries(SUBJECTS)) {
-    if (names.length > 0 && !names.includes(name)) continue
+    if (names.length > 0 && !names.some((asked) => `${name}/`.startsWith(`${asked}/`))) continue
     process.stderr.write(`${name} …\n`)
     const table = await measured(measure, scale)
     tables[name] = table

@@ -1,5 +1,6 @@
 import { defineAll, type Executed, Executor } from "@lockstep/actor"
-import { encode } from "@lockstep/core"
+import { encode, ReplicaId } from "@lockstep/core"
+import { Document, VersionVector, Writer } from "@lockstep/replication/merging"
 import fc from "fast-check"
 import {
   ActorError,
@@ -14,14 +15,13 @@ import {
 } from "lockstep"
 import { YDoc } from "lockstep/yjs"
 import { expect, it } from "vitest"
-import { SoleWriter } from "../../runtime/src/sole-writer.ts"
 
 const mode = multiMaster({ conflicts: crdt() })
 
 @Replicated({ name: "Board", version: 1, mode, onError: "rollback" })
 class Board {
   count = new PNCounter()
-  title = new LWWRegister<number>()
+  title = new LWWRegister<Array<number>>()
   tags = new ORMap<number, ORSet<number>>(() => new ORSet())
   page = new YDoc()
 
@@ -30,11 +30,12 @@ class Board {
     const text = this.page.doc.getText()
     for (const [what, n] of edits) {
       if (what === 0) this.count.add(n)
-      if (what === 1) this.title.set(n)
+      if (what === 1) this.title.set([n])
       if (what === 2) this.tags.at(n % 2).add(n)
       if (what === 3) this.tags.at(n % 2).remove(n)
       if (what === 4) this.tags.remove(n % 2)
       if (what === 5) text.insert(0, String(n))
+      if (what === 6) this.title.value?.push(n)
     }
     if (fails) throw new ActorError("Failed")
     return [
@@ -61,21 +62,24 @@ function after(batches: ReadonlyArray<Batch>): Executed["outcomes"] | undefined 
     ...world,
     ...(mode.state && { state: mode.state }),
   })
-  const writer = new SoleWriter()
-  let row: Uint8Array | undefined
+  const writer = Writer(ReplicaId("r0"), "a")
+  const [document, seen] = [Document.empty(), new VersionVector()]
   let last: Executed | undefined
   for (const batch of [...batches, [[[], false]]]) {
     const commands = batch.map((args) => ({ actor: 0, member: "edit", args: encode(args), trace: undefined }))
-    const actors = [{ type: "Board", key: "a", id: "a", row }]
-    const of = { token: 0, client: "c", session: 1, number: 0, room: 1e6, writer: writer.name }
+    const actors = [{ type: "Board", key: "a", id: "a", row: undefined, decoded: document.copy() }]
+    const of = { token: 0, client: "c", session: 1, number: 0, room: 1e6, writer }
     executor.run({ ...of, kind: "command", actors, commands }, (executed) => (last = executed))
-    if (last?.rows[0] !== undefined) row = writer.apply(row, last.rows[0], 0)
+    if (last?.rows[0] === undefined) continue
+    const dot = { writer, seq: seen.last(writer) + 1 }
+    document.apply(last.rows[0], { dot, stamp: { ms: dot.seq, count: 0, writer }, after: seen })
+    seen.advance(dot)
   }
   return last?.outcomes
 }
 
 it("leaves converging values as if the failed commands of a batch had never run", () => {
-  const command = fc.tuple(fc.array(fc.tuple(fc.nat(5), fc.nat(3))), fc.boolean())
+  const command = fc.tuple(fc.array(fc.tuple(fc.nat(6), fc.nat(3))), fc.boolean())
   fc.assert(
     fc.property(fc.array(fc.array(command), { maxLength: 3 }), (batches) => {
       expect(after(batches)).toEqual(after(batches.map((batch) => batch.filter(([, fails]) => !fails))))

@@ -1,10 +1,10 @@
-import { convergingFields } from "@lockstep/replication/merging"
+import { convergingFields, Document } from "@lockstep/replication/merging"
 import { ReplicaId } from "@lockstep/core"
 import { Command, LWWRegister, ORMap, Query, Replicated } from "lockstep"
 import { YDoc } from "lockstep/yjs"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { applyUpdate, Doc, encodeStateAsUpdate, type Text } from "yjs"
+import { applyUpdate, Doc, encodeStateAsUpdate, type Map as YMap, type Text } from "yjs"
 import { runs } from "../../core/test/runs.ts"
 import { ask, baskets, heal, merging, states, turnTo } from "../../replication/test/multi-master/harness.ts"
 import { type Made, Peer } from "../../replication/test/merging/group.ts"
@@ -92,6 +92,91 @@ describe("a Yjs document in an actor", () => {
     expect(() => new ORMap(() => new YDoc())).toThrow(
       "an ORMap cannot hold a YDoc: make it a field of an actor",
     )
+  })
+})
+
+/** The updates of two editors who type and erase, and see each other's work now and then; and the final text. */
+function twoAuthors(edits: ReadonlyArray<number>): { updates: ReadonlyArray<Uint8Array>; text: string } {
+  const [ann, bob] = [Object.assign(new Doc(), { clientID: 1 }), Object.assign(new Doc(), { clientID: 2 })]
+  const updates: Array<Uint8Array> = []
+  for (const doc of [ann, bob]) doc.on("update", (update, origin) => origin === null && updates.push(update))
+  for (const [i, n] of edits.entries()) {
+    const [me, other] = n % 2 === 0 ? [ann, bob] : [bob, ann]
+    if (n % 3 === 0) applyUpdate(me, encodeStateAsUpdate(other), "sync")
+    const body = me.getText("body")
+    if (n % 5 === 0 && body.length > 3) body.delete(n % (body.length - 3), 3)
+    else body.insert(n % (body.length + 1), `word number ${i} `)
+  }
+  applyUpdate(ann, encodeStateAsUpdate(bob), "sync")
+  return { updates, text: ann.getText("body").toJSON() }
+}
+
+it("keeps two authors' updates in any order, across sites, restarts and compactions", () => {
+  const numbers = fc.noShrink(fc.noBias(fc.array(fc.nat(9999), { minLength: 120, maxLength: 120 })))
+  const law = fc.property(numbers, numbers, fc.constantFrom(5, 30, 1000), (edits, dice, delayMax) => {
+    const { updates, text } = twoAuthors(edits)
+    const arrivals = updates.map((update, i) => ({
+      update,
+      n: dice[i] ?? 0,
+      time: i + ((dice[i] ?? 0) % delayMax),
+    }))
+    const [a, b] = [replica("a"), replica("b")]
+    const records: Array<Made | undefined> = []
+    for (const { update, n } of arrivals.toSorted((x, y) => x.time - y.time)) {
+      const [me, other] = n < 5000 ? [a, b] : [b, a]
+      records.push(me.run((page) => applyUpdate(page.content.doc, update)))
+      if (n % 7 === 0) for (const made of records) me.hear(made)
+      if (n % 17 === 0) me.join(other)
+      if (n % 19 === 0) me.document = Document.decode(me.row)
+    }
+    for (const peer of [a, b]) {
+      for (const made of records) peer.hear(made)
+      expect(peer.run((page) => expect(page.text).toBe(text))).toBeUndefined()
+      expect(peer.actor.text).toBe(text)
+    }
+  })
+  fc.assert(law, { numRuns: runs(10) })
+})
+
+describe("the Yjs document in memory", () => {
+  it("is reused across local and remote changes", () => {
+    const [a, b] = [replica("a"), replica("b")]
+    const docs = new Set<Doc>()
+    for (let i = 1; i <= 20; i++) {
+      b.hear(a.run((page) => page.type(0, "a")))
+      a.hear(b.run((page) => page.type(0, "b")))
+      a.run((page) => {
+        docs.add(page.content.doc)
+        expect(page.text).toBe("ba".repeat(i))
+      })
+    }
+    expect(docs.size).toBe(1)
+  })
+
+  it("keeps nothing that was not stored", () => {
+    const a = replica("a")
+    let body: Text | undefined
+    a.run((page) => page.type(0, "kept"))
+    const before = a.document.copy()
+    a.run((page) => page.type(0, "discarded"))
+    a.document = before
+    a.run((page) => expect((body = page.body).toJSON()).toBe("kept"))
+    body?.insert(0, "late")
+    a.run((page) => page.body.observe(() => expect.fail("an observer outlived its batch")))
+    a.run((page) => page.type(4, "!"))
+    a.run((page) => expect(page.text).toBe("kept!"))
+  })
+
+  it("refuses changes that Yjs does not report", () => {
+    const a = replica("a")
+    const edit = (change: (map: YMap<object>) => unknown): unknown =>
+      a.run((page) => void change(page.content.doc.getMap("map")))
+    edit((map) => map.set("k", { n: 1 }))
+    expect(() => edit((map) => Object.assign(map.get("k") ?? {}, { n: 2 }))).toThrow("changed in place")
+    expect(() => edit((map) => map.set("sub", new Doc()).getText().insert(0, "x"))).toThrow("subdocument")
+    edit((map) => expect(map.toJSON()).toEqual({ k: { n: 1 } }))
+    edit((map) => map.set("k", Object.assign(map.get("k") ?? {}, { n: 3 })))
+    expect(a.actor.content.doc.getMap("map").toJSON()).toEqual({ k: { n: 3 } })
   })
 })
 

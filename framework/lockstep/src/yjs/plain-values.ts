@@ -25,7 +25,7 @@ export class PlainValues {
   readonly #doc: Doc
   readonly #onAccess: () => void
   readonly #ids = new WeakMap<object, ID>()
-  readonly #held = new Map<object, { readonly access: Access; readonly bytes: Uint8Array }>()
+  readonly #held = new Map<object, { access: Access; readonly bytes: Uint8Array }>()
 
   constructor(doc: Doc, onAccess: () => void) {
     this.#doc = doc
@@ -40,6 +40,7 @@ export class PlainValues {
       const id = this.#ids.get(value)
       if (id === undefined || getItem(this.#doc.store, id).deleted) continue
       if (!isDeepStrictEqual(bytesOf(value), bytes)) changed.add(access)
+      else if (!isPlain(value)) changed.add("inserted") // Yjs has stored something else, such as {} for a Date
     }
     this.#held.clear()
     return changed
@@ -90,8 +91,10 @@ export class PlainValues {
   }
 
   #hold(value: unknown, access: Access): unknown {
-    if (typeof value !== "object" || value === null || this.#held.has(value)) return value
-    this.#held.set(value, { access, bytes: bytesOf(value) })
+    if (typeof value !== "object" || value === null) return value
+    const held = this.#held.get(value)
+    if (held === undefined) this.#held.set(value, { access, bytes: bytesOf(value) })
+    else if (access === "read") held.access = access
     this.#onAccess()
     return value
   }
@@ -101,4 +104,10 @@ function bytesOf(value: object): Uint8Array {
   const encoder = new UpdateEncoderV1()
   encoder.writeAny(value)
   return encoder.toUint8Array()
+}
+
+function isPlain(value: unknown): boolean {
+  if (typeof value !== "object" || value === null) return typeof value !== "function"
+  if (value instanceof Uint8Array) return true
+  return (Array.isArray(value) || value.constructor === Object) && Object.values(value).every(isPlain)
 }

@@ -35,14 +35,14 @@ export class Peer<Actor extends object> {
     return this.document.encode()
   }
 
-  /** The actor, as it would wake now. */
+  /** The actor, as it would wake from its row after a restart. */
   get actor(): Actor {
     return this.#state.wake(this.#definition, this.row, this.name) as Actor // of the class that was given
   }
 
   /** Runs what a command does. Undefined where it changed nothing. */
   run(command: (actor: Actor) => void, wallMs = 0): Made | undefined {
-    const { actor } = this
+    const actor = this.#state.wake(this.#definition, this.document.copy(), this.name) as Actor // as above
     command(actor)
     const operations = this.#state.changesOf(actor)
     if (operations === undefined) return undefined
