@@ -9,6 +9,9 @@ const OVERHEAD_BYTES = 512
 const DIRTY_BYTES_MAX = 4 * 1024 * 1024
 /** A document counts towards that with no more than this, or large ones would be encoded for each change. */
 const COUNTED_BYTES_MAX = 4096
+/** Bytes of large documents that a routine checkpoint may write for each change since the last one. */
+const CHECKPOINT_BYTES_PER_CHANGE = 256
+const LARGE_BYTES = 64 * 1024
 
 /** Where documents are as bytes. */
 export interface RowStore {
@@ -34,12 +37,19 @@ export class Documents {
   #dirtyBytes = 0
   /** The full size of the dirty documents, which cannot be evicted. */
   #heldBytes = 0
+  /** Bytes of large dirty documents that changes have not paid for yet. */
+  #unpaidBytes = 0
 
   constructor(rows: RowStore, bytesMax: number) {
     this.#rows = rows
     this.#recent = new RecentMap(bytesMax, ({ bytes }) => bytes)
     this.#dirtyBytesMax = Math.min(DIRTY_BYTES_MAX, bytesMax / 2)
     this.#heldBytesMax = bytesMax / 2
+  }
+
+  /** A checkpoint writes documents whole, so large ones stay in the journal for proportionally more changes. */
+  get isWorthCheckpoint(): boolean {
+    return this.#unpaidBytes <= 0
   }
 
   /** The actor as it is now, for an execution: what that does to it changes nothing here. */
@@ -54,6 +64,7 @@ export class Documents {
 
   /** Changes a document, which grows by about so many bytes at most. A new one has its row at once. */
   change(id: string, bytes: number, change: (document: Document) => void): void {
+    this.#unpaidBytes -= CHECKPOINT_BYTES_PER_CHANGE
     const cached = this.#find(id)
     if (cached === undefined) {
       const document = Document.empty()
@@ -66,6 +77,7 @@ export class Documents {
       this.#dirty.set(id, cached)
       this.#dirtyBytes += Math.min(cached.bytes, COUNTED_BYTES_MAX)
       this.#heldBytes += cached.bytes
+      if (cached.bytes > LARGE_BYTES) this.#unpaidBytes += cached.bytes
     }
     this.#dirtyBytes += bytes
     const holdsTooMuch = this.#dirty.size > 1 && this.#heldBytes > this.#heldBytesMax
@@ -76,7 +88,7 @@ export class Documents {
   flush(): void {
     for (const [id, cached] of this.#dirty) this.#write(id, cached)
     this.#dirty.clear()
-    this.#dirtyBytes = this.#heldBytes = 0
+    this.#dirtyBytes = this.#heldBytes = this.#unpaidBytes = 0
   }
 
   #find(id: string): Cached | undefined {

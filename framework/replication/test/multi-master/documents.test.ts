@@ -11,8 +11,8 @@ import { Documents } from "../../src/multi-master/documents.ts"
 const writer = Writer(ReplicaId("r0"), "a")
 const ONE = encodeChanges([[placeName(Kind.Counter, textOf("n", "name")), { clears: false, value: 1n }]])
 
-function add(document: Document, seq: number): void {
-  document.apply(ONE, {
+function add(document: Document, seq: number, operations = ONE): void {
+  document.apply(operations, {
     dot: { writer, seq },
     stamp: { ms: 0, count: 0, writer },
     after: new VersionVector(),
@@ -42,3 +42,16 @@ it.each([0, 3000, 10_000, 1e6])(
     for (const [id, expected] of model) expect(rows.get(id)).toEqual(expected.encode())
   },
 )
+
+it("writes a large document only after changes in proportion to its size", () => {
+  let writes = 0
+  const documents = new Documents({ read: () => undefined, write: () => void writes++ }, 1e8)
+  const value = textOf("x".repeat(5e6), "value")
+  const large = encodeChanges([[placeName(Kind.MultiValue, textOf("m", "name")), { clears: false, value }]])
+  documents.change("a", large.length, (document) => add(document, 1, large))
+  let seq = 1
+  do documents.change("a", ONE.length, (document) => add(document, ++seq))
+  while (!documents.isWorthCheckpoint)
+  expect(writes).toBe(1)
+  expect(seq).toBeGreaterThan(10_000)
+})
