@@ -49,7 +49,8 @@ function inflated(bytes: Uint8Array): Buffer {
 const scratch = new ByteWriter(1024)
 
 function writeChanges(writer: ByteWriter, changes: Changes): void {
-  const sorted = [...changes]
+  const sorted: Array<readonly [PlaceName, Change]> = []
+  for (const entry of changes) sorted.push(entry) // a spread of a Map is slower
   if (sorted.length > 1) sorted.sort(([a], [b]) => (a < b ? -1 : 1))
   writer.varint(sorted.length)
   for (const [name, change] of sorted) {

@@ -14,7 +14,7 @@ interface DraftedChange extends Change {
 /** Places as one batch of calls sees them, with its changes so far. The replica's document stays untouched. */
 export class Draft {
   places: Places
-  changes = new Map<PlaceName, DraftedChange>()
+  #changes: Map<PlaceName, DraftedChange> | undefined
   /** Under which name these commands are recorded; undefined where nothing is. */
   readonly writer: string | undefined
   /** See `Document.lineage`. */
@@ -30,6 +30,10 @@ export class Draft {
     this.places = places
     this.writer = writer
     this.lineage = lineage
+  }
+
+  get changes(): Map<PlaceName, DraftedChange> {
+    return (this.#changes ??= new Map())
   }
 
   /** Runs once, when the current call ends. It may make changes, or throw Unsupported to refuse them all. */
@@ -70,7 +74,8 @@ export class Draft {
     return () => {
       for (const step of undo.toReversed()) step()
       const restored = new Draft(places, this.writer, this.lineage)
-      ;[restored.changes, this.changes] = [this.changes, restored.changes]
+      restored.#changes = this.#changes
+      this.#changes = undefined
       return restored
     }
   }

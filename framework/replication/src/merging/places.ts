@@ -88,7 +88,7 @@ export class Places {
 }
 
 function compareName(entry: Entry, name: PlaceName): number {
-  return entry[0] < name ? -1 : entry[0] === name ? 0 : 1
+  return entry[0] === name ? 0 : entry[0] < name ? -1 : 1
 }
 
 const COUNTS: Partial<Record<Kind, Summary<Entry, number>>> = {}

@@ -49,11 +49,9 @@ export class SortedTree<T> {
   }
 
   get<Key>(key: Key, compare: Compare<T, Key>): T | undefined {
-    const at = this.#floor(key, compare)
-    if (at < 0) return undefined
-    if (this.#children !== undefined) return this.#children[at]?.get(key, compare)
-    const item = this.#items[at] as T // within the bounds
-    return compare(item, key) === 0 ? item : undefined
+    const at = this.#search(key, compare)
+    if (this.#children !== undefined) return this.#children[childIndex(at)]?.get(key, compare)
+    return at < 0 ? undefined : this.#items[at]
   }
 
   /** Adds or replaces the item of this key; `undefined` removes it. */
@@ -89,29 +87,30 @@ export class SortedTree<T> {
     return { added, removed }
   }
 
-  /** The index of the last item that is not after the key; -1 if there is none. */
-  #floor<Key>(key: Key, compare: Compare<T, Key>): number {
+  /** The index of the key; if it is missing, the complement (`~`) of where it belongs. */
+  #search<Key>(key: Key, compare: Compare<T, Key>): number {
     let low = 0
     let high = this.#items.length
     while (low < high) {
       const middle = (low + high) >>> 1
       const item = this.#items[middle] as T // within the bounds
-      if (compare(item, key) <= 0) low = middle + 1
+      const order = compare(item, key)
+      if (order === 0) return middle
+      if (order < 0) low = middle + 1
       else high = middle
     }
-    return low - 1
+    return ~low
   }
 
   /** The result may be empty or overfull. */
   #with<Key>(key: Key, item: T | undefined, compare: Compare<T, Key>): SortedTree<T> {
     const items = this.#items
-    const at = this.#floor(key, compare)
+    const at = this.#search(key, compare)
     if (this.#children === undefined) {
-      const isThere = at >= 0 && compare(items[at] as T, key) === 0 // within the bounds
-      if (item === undefined) return isThere ? new SortedTree(items.toSpliced(at, 1)) : this
-      return new SortedTree(isThere ? items.with(at, item) : items.toSpliced(at + 1, 0, item))
+      if (item === undefined) return at < 0 ? this : new SortedTree(items.toSpliced(at, 1))
+      return new SortedTree(at < 0 ? items.toSpliced(~at, 0, item) : replaced(items, at, item))
     }
-    const index = Math.max(at, 0)
+    const index = childIndex(at)
     const child = this.#children[index] as SortedTree<T> // a branch is never empty
     const nodes = child.#with(key, item, compare).#split()
     if (nodes.length === 0 && items.length === 1) return new SortedTree<T>([])
@@ -141,6 +140,17 @@ export class SortedTree<T> {
   static #firsts<T>(nodes: ReadonlyArray<SortedTree<T>>): ReadonlyArray<T> {
     return nodes.map((node) => node.#items[0] as T) // no child is empty
   }
+}
+
+function childIndex(found: number): number {
+  return found < 0 ? Math.max(~found - 1, 0) : found
+}
+
+/** Like `Array.prototype.with`, which is slower. */
+export function replaced<T>(items: ReadonlyArray<T>, index: number, item: T): ReadonlyArray<T> {
+  const copy = items.slice()
+  copy[index] = item
+  return copy
 }
 
 /** The contents of each side, without those that both have. */

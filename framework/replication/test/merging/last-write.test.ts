@@ -60,11 +60,12 @@ describe("under lastWriteWins()", () => {
     expect([...a.lost, ...b.lost]).toEqual([])
   })
 
-  it("fields that a class did not have come and stay, and none can go", () => {
+  it("fields that a class did not have come and stay until they are deleted", () => {
     const a = new Peer("a", lastWrittenFields, Profile)
     a.run((profile) => Object.assign(profile, { nick: "Al" }))
     expect(a.actor).toMatchObject({ nick: "Al" })
-    expect(Reflect.deleteProperty(a.actor, "nick")).toBe(false)
+    a.run((profile) => Reflect.deleteProperty(profile, "nick"))
+    expect(a.actor).not.toHaveProperty("nick")
   })
 
   it("what is no data is told with its place, and nothing is kept of it", () => {
