@@ -19,3 +19,7 @@ it("tells a class whose replicas all take writes which of its invariants a comma
     "few like it does not hold: after like",
   )
 })
+
+it("finds no divergence in a correct class without a query", () => {
+  expect(simulate(Likes, { commands: [(likes) => likes.like()], seeds: 2 }).answered).toBeGreaterThan(0)
+})

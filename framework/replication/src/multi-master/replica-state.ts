@@ -2,6 +2,7 @@ import type { VersionVector } from "../merging/version.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../mode.ts"
 import type { Identity } from "./identity.ts"
 import type { Ledger } from "./ledger.ts"
+import type { Peers } from "./peers.ts"
 import type { Readiness } from "./readiness.ts"
 import type { Shipments } from "./shipments.ts"
 
@@ -10,6 +11,7 @@ export interface ReplicaState {
   readonly options: ReplicaOptions
   readonly identity: Identity
   readonly ledger: Ledger
+  readonly peers: Peers
   readonly shipments: Shipments
   /** What all replicas have, as far as is known. */
   stable: VersionVector

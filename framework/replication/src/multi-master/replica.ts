@@ -73,6 +73,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       options,
       identity: this.#identity,
       ledger: this.#ledger,
+      peers: this.#peers,
       shipments: new Shipments(options.shipments, this.#peers.members),
       stable: new VersionVector(),
       readiness: this.#readiness,

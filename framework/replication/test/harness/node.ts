@@ -38,6 +38,8 @@ export class Node {
   build: Build
   /** By how much its machine's clock is wrong. */
   clockAheadMs = 0
+  /** Overrides for its next starts. */
+  options: Partial<ReplicaOptions> = {}
   readonly #around: Surroundings
   #isAttached = false
   /** Up to where it has been given the log. */
@@ -62,6 +64,7 @@ export class Node {
     const restore = fetched ?? (mode.storage === "copies" ? newest : undefined)
     this.protocol = mode.replica({
       ...this.#around.options(this),
+      ...this.options,
       replica: this.name,
       definitions,
       determinism: "guarded",

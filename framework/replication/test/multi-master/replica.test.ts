@@ -249,30 +249,36 @@ describe("with lastWriteWins", () => {
     expect(cluster.seen.events).toEqual([])
   })
 
-  it("does not take what a clock says that is far ahead before its time, and tells operators", () => {
+  it("applies a write from a clock that is a day ahead, tells operators, and lets others overwrite it", () => {
     const cluster = notes()
-    cluster.node(R0).clockAheadMs = 5000
+    cluster.node(R0).clockAheadMs = 86_400_000
     turnTo(cluster, R0)
     cluster.network.partition([])
     ask(cluster, "write", "a", "of tomorrow")
-    expect(states(cluster).size).toBe(2)
+    expect(states(cluster).size).toBe(1)
     expect(cluster.seen.events.map(({ from, event }) => [from, event.event])).toEqual([
       [R1, "clock-ahead"],
       [R2, "clock-ahead"],
     ])
-    cluster.advance(5000)
-    expect(states(cluster).size).toBe(1)
+    turnTo(cluster, R1)
+    ask(cluster, "write", "a", "of today")
+    heal(cluster)
+    expect(ask(cluster, "get", "a")).toBe("of today")
   })
 
-  it("refuses to write where its clock is far behind what it has written itself, and says so", () => {
+  it.each(["running", "restarted"])("stamps by a corrected clock at once, %s", (how) => {
     const cluster = notes()
+    cluster.node(R0).clockAheadMs = 86_400_000
     turnTo(cluster, R0)
-    ask(cluster, "write", "a", "x")
-    cluster.node(R0).clockAheadMs = -10_000
-    const call = cluster.call("write", "a", "y")
-    cluster.advance(1000)
-    expect(call.error).toBeInstanceOf(Overloaded)
-    expect(call.error?.message).toMatch(/r0: its clock is \d+ ms behind/)
+    ask(cluster, "write", "a", "of tomorrow")
+    cluster.node(R0).clockAheadMs = 0
+    if (how === "restarted") cluster.restart(R0)
+    ask(cluster, "write", "b", "earlier")
+    cluster.renewClient()
+    turnTo(cluster, R1)
+    ask(cluster, "write", "b", "later")
+    heal(cluster)
+    expect([ask(cluster, "get", "a"), ask(cluster, "get", "b")]).toEqual(["of tomorrow", "later"])
   })
 })
 

@@ -1,6 +1,14 @@
-import { type LockstepError, NoQuorum, OutcomeUnknown, Overloaded, type ReplicaId } from "@lockstep/core"
+import {
+  type LockstepError,
+  NoQuorum,
+  OutcomeUnknown,
+  Overloaded,
+  type ReplicaId,
+  SessionExpired,
+} from "@lockstep/core"
 import { decodeMultiMasterQuestion } from "@lockstep/replication"
 import type { Findings } from "../findings.ts"
+import { forgets } from "../session-limits.ts"
 import type { World } from "../world.ts"
 import type { MultiMasterScenario } from "./scenario.ts"
 
@@ -51,7 +59,7 @@ export class Availability {
     this.#requests.set(client, requests)
   }
 
-  /** `lossAtMs`: when a record was first lost for good, which a client may have seen. */
+  /** `lossAtMs`: when a disk first lost a record, which a client may have seen. */
   judge(findings: Findings, lossAtMs: number): void {
     const unexplained: Array<string> = []
     for (const { id, client, calledAtMs, errors, failedAtMs } of this.#world.records)
@@ -65,7 +73,9 @@ export class Availability {
   }
 
   #explain(error: LockstepError, client: string, period: Period, lossAtMs: number): string | undefined {
-    const { replicas } = this.#world
+    const { replicas, scenario } = this.#world
+    if (error instanceof SessionExpired)
+      return forgets(scenario.sessionLimits) ? "error: the session table is full" : undefined
     const requests = (this.#requests.get(client) ?? []).filter(({ atMs }) => atMs <= period.untilMs)
     if (error instanceof Overloaded) {
       if (!error.message.includes("lacks something that this client has seen")) return undefined

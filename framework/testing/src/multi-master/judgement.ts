@@ -24,6 +24,7 @@ export function judgeMultiMaster(run: MultiMasterRun): Judgement {
   findings.found("every command may be replicated", refused(records))
   findings.found("nobody halts", halted(run, findings))
   findings.found("everybody is served after the last fault", checkTail(finalCalls(world)))
+  findings.excuse("in doubt at a retired site", records.filter((record) => run.isStranded(record)).length)
   run.availability.judge(findings, run.archive.lossAtMs)
   if (world.scenario.setting.acceptsDataLoss) findings.excuse("accepted data loss", run.unrecovered.length)
   else findings.found("a replica that lost its disk recovers before it is ready", run.unrecovered)

@@ -1,11 +1,11 @@
-import type { ReplicaId } from "@lockstep/core"
+import { OutcomeUnknown, type ReplicaId } from "@lockstep/core"
 import {
   decodeOperationRecord,
   type DiskState,
   type ReplicaOutput,
   type ReplicaStatus,
 } from "@lockstep/replication"
-import type { CallerOptions } from "../caller.ts"
+import type { CallerOptions, CallRecord } from "../caller.ts"
 import type { SimulatedDisk } from "../disk.ts"
 import { SimulatedExecutor } from "../executor.ts"
 import { type Fault, ROBS } from "../faults.ts"
@@ -58,8 +58,15 @@ export class MultiMasterRun implements ModeRun {
     return this.#sites.drawClockRate(random)
   }
 
-  habits(): Pick<CallerOptions, "reads"> {
-    return { reads: "eventual" }
+  habits(): Pick<CallerOptions, "reads" | "isHopeless"> {
+    return { reads: "eventual", isHopeless: (record) => this.isStranded(record) }
+  }
+
+  /** The command was sent to a site that is now retired: only that site could rule out that it was executed. */
+  isStranded({ errors, output }: CallRecord): boolean {
+    const error = errors.at(-1)
+    if (output !== undefined || !(error instanceof OutcomeUnknown)) return false
+    return error.missing.some((replica) => !this.operator.copy.voters.includes(replica))
   }
 
   attend(replica: ReplicaId, index: number): Attendant {
