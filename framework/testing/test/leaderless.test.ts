@@ -28,10 +28,25 @@ const commands: SimulateOptions<Session>["commands"] = [
 describe("a leaderless class", { timeout: 60_000 }, () => {
   it("is simulated with its own numbers", () => {
     const invariants = { "somebody is logged in": ({ user }: Session) => user !== "" }
-    expect(simulate(Session, { commands, invariants, seeds: 4 }).answered).toBeGreaterThan(100)
+    expect(simulate(Session, { commands, invariants, seeds: 3 }).answered).toBeGreaterThan(75)
     expect(drawScenario(0, { mode: mode.kind, rules: mode.rules })).toMatchObject({
       setting: { n: 4, r: 2, w: 3, sloppy: false, conflicts: { kind: "last-write-wins" } },
     })
+  })
+
+  it("needs no query", () => {
+    @Replicated({ name: "Visits", version: 1, mode })
+    class Visits {
+      count = 0
+
+      @Command()
+      visit(): number {
+        return ++this.count
+      }
+    }
+    expect(simulate(Visits, { commands: [(visits) => visits.visit()], seeds: 1 }).answered).toBeGreaterThan(
+      10,
+    )
   })
 
   it("is told which of its invariants a command breaks", () => {

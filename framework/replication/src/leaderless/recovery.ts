@@ -93,7 +93,7 @@ export class Recovery {
       const former = new Set(open.flatMap((range) => placement.formerOwners(range)))
       const gone = [...former].filter((peer) => !answered.has(peer) && peers.isGone(peer))
       if (gone.length > 0)
-        this.#waits = `acknowledged writes of its actors may exist only on their former owners, so it must first fetch from ${gone.join(", ")}`
+        this.#waits = `acknowledged writes of its actors may exist only on their former owners, so it must first fetch from ${gone.join(", ")} (starting one with an empty folder gives up the writes that only it held)`
       return
     }
     ledger.stand({ roster: placement.roster, isFilled: true })

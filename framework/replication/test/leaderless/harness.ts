@@ -7,6 +7,7 @@ import {
   type LeaderlessOptions,
   ORMap,
   PNCounter,
+  type ReplicaOptions,
 } from "@lockstep/replication"
 import { decode } from "../../src/leaderless/codec.ts"
 import { Message } from "../../src/leaderless/message.ts"
@@ -15,6 +16,7 @@ import { type Rules, rulesOf } from "../../src/leaderless/rules.ts"
 import { actorId } from "../../src/row.ts"
 import { type Call, value } from "../harness/call.ts"
 import { Cluster, type ClusterOptions } from "../harness/cluster.ts"
+import type { Node } from "../harness/node.ts"
 
 @Replicated({
   name: "Register",
@@ -67,6 +69,8 @@ type Options = Partial<LeaderlessOptions> & ClusterOptions & { readonly replicas
 /** Replicas that have heard of each other, and a client that has heard of them. */
 export class Quorums extends Cluster {
   roster: Roster = this.membership.roster
+  /** Extra options for the replica that is being started. */
+  starting: Pick<ReplicaOptions, "disk" | "acceptsDataLoss"> | undefined
   readonly #rules: Rules
   readonly #type: string
 
@@ -79,6 +83,23 @@ export class Quorums extends Cluster {
     this.client.reads = "eventual"
     this.advance(300)
     this.asks("get", "nothing")
+  }
+
+  override options(node: Node) {
+    return { ...super.options(node), ...this.starting }
+  }
+
+  /** Restarts a replica with an empty disk, and tells it so. */
+  replaceDisk(name: ReplicaId, options: Pick<ReplicaOptions, "acceptsDataLoss"> = {}): void {
+    this.node(name).lose()
+    this.starting = { disk: "lost", ...options }
+    this.restart(name)
+    this.starting = undefined
+  }
+
+  /** All such messages between replicas so far, lost ones included. */
+  sent(tag: Message["_tag"]): ReadonlyArray<Uint8Array> {
+    return this.seen.told.map(({ bytes }) => bytes).filter((bytes) => decode(Message, bytes)._tag === tag)
   }
 
   /** The preference list. */

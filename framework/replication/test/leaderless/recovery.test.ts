@@ -1,0 +1,126 @@
+import { NoQuorum, OutcomeUnknown, ReplicaId } from "@lockstep/core"
+import { describe, expect, it } from "vitest"
+import { Quorums, Register, Tallies } from "./harness.ts"
+
+describe("a replica with a lost disk", () => {
+  /** Two owners have a write. One of them is down, and the other has lost its disk. */
+  function lost(options: { readonly acceptsDataLoss?: boolean } = {}) {
+    const group = new Quorums(Register)
+    const [holder, empty, stale] = group.of("a")
+    group.stop(stale)
+    group.asks("write", "a", "x")
+    group.stop(holder)
+    group.restart(stale)
+    group.replaceDisk(empty, options)
+    return { group, holder, empty }
+  }
+
+  it("counts in no quorum, however long it waits, and says for whom", () => {
+    const { group, holder, empty } = lost()
+    group.advance(70_000)
+    expect(group.replica(empty).status).toMatchObject({
+      caughtUp: false,
+      waits: expect.stringContaining(holder),
+    })
+    expect(group.ended(group.call("get", "a")).error).toBeInstanceOf(NoQuorum)
+    group.heal()
+    group.stop(holder)
+    expect(group.asks("get", "a")).toBe("x")
+  })
+
+  it("serves without the write if the operator accepts the loss", () => {
+    const { group } = lost({ acceptsDataLoss: true })
+    expect(group.asks("get", "a")).toBe("")
+  })
+
+  it("recovers at once if all peers are empty too", () => {
+    const group = new Quorums(Register)
+    for (const name of group.names) group.replaceDisk(name)
+    group.advance(100)
+    expect(group.names.map((name) => group.replica(name).status.caughtUp)).toEqual([true, true, true])
+  })
+
+  it("does not wait for a dead voter that it is to replace", () => {
+    const [group, standby] = [new Quorums(Register), ReplicaId("r3")]
+    group.stop(ReplicaId("r0"))
+    group.restart(standby)
+    group.replaceDisk(standby)
+    group.advance(1000, [...group.names, standby])
+    expect(group.replica(standby).status.caughtUp).toBe(true)
+  })
+
+  it("is not counted for a confirmation that it sent before the loss", () => {
+    const group = new Quorums(Register)
+    const [coordinator, witness, third] = group.of("a")
+    group.network.isLost = (to) =>
+      to === third || (to === coordinator && group.replica(witness).status.actors > 0)
+    const call = group.call("write", "a", "x")
+    if (group.replica(witness).status.actors === 0) group.advance(50)
+    const [late] = group.sent("Written")
+    group.lose(["Write"])
+    group.replaceDisk(witness)
+    group.advance(150)
+    expect(group.replica(witness).status).toMatchObject({ caughtUp: true, actors: 0 })
+    group.tell(coordinator, { _tag: "Peer", from: witness, bytes: late ?? Buffer.of() })
+    expect([group.replica(coordinator).status.actors, call.settled]).toEqual([1, 0])
+    group.lose([])
+    expect(group.ended(call).error).toBeUndefined()
+  })
+})
+
+describe("a removed replica that alone has a write", () => {
+  it.each([
+    { until: "it is back", text: "x" },
+    { until: "it is started empty", text: "" },
+  ])("is waited for until $until", ({ text }) => {
+    const group = new Quorums(Register, { replicas: 2, n: 1, r: 1, w: 1 })
+    const [removed] = group.of("a")
+    group.asks("write", "a", "x")
+    group.stop(removed)
+    group.change(group.names.filter((name) => name !== removed))
+    group.advance(70_000)
+    expect(group.ended(group.call("get", "a")).error).toBeInstanceOf(NoQuorum)
+    expect(group.replica(group.of("a")[0]).status.waits).toContain(removed)
+    if (text === "") group.replaceDisk(removed)
+    else group.restart(removed)
+    expect(group.asks("get", "a")).toBe(text)
+  })
+})
+
+it("does not acknowledge a repeated removal that is on too few disks", () => {
+  const group = new Quorums(Tallies, { r: 1, w: 3 })
+  group.asks("add", "a", "token")
+  group.stop(group.of("a")[2])
+  for (let i = 0; i < 2; i++)
+    expect(group.ended(group.call("remove", "a", "token")).error).toBeInstanceOf(OutcomeUnknown)
+})
+
+it("moves callers away from a full disk, until it works again", () => {
+  const group = new Quorums(Register, { r: 3, w: 1 })
+  const [first, second] = group.of("a")
+  group.node(first).disk.isStuck = true
+  group.tell(first, { _tag: "JournalFailed", error: "ENOSPC" })
+  group.asks("write", "a", "x")
+  expect(group.seen.executions).toEqual([expect.stringContaining(second)])
+  expect(group.replica(first).status.caughtUp).toBe(false)
+  group.node(first).disk.isStuck = false
+  group.tell(first, { _tag: "JournalResumed" })
+  group.advance(1000)
+  expect([group.replica(first).status.caughtUp, group.states()]).toEqual([true, 1])
+})
+
+it("reports a clock that is a day ahead, and overwrites its write after the correction", () => {
+  const group = new Quorums(Register)
+  const [first] = group.of("a")
+  group.node(first).clockAheadMs = 86_400_000
+  group.asks("write", "a", "early")
+  group.advance(2000)
+  expect(group.replica(first).status).toMatchObject({
+    caughtUp: false,
+    waits: expect.stringContaining("clock"),
+  })
+  group.node(first).clockAheadMs = 0
+  group.advance(2000)
+  group.asks("write", "a", "later")
+  expect([group.replica(first).status.caughtUp, group.asks("get", "a")]).toEqual([true, "later"])
+})
