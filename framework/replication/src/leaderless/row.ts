@@ -44,7 +44,7 @@ export type ActorRow = readonly [id: string, row: Row]
 /** One version of an actor. It is immutable, and is encoded or decoded only on demand. */
 export class Row {
   /** Of an actor that nobody has written. */
-  static readonly NONE: Row = new Row(encodeDeltas(new VersionVector(), []))
+  static readonly NONE: Row = new this(encodeDeltas(new VersionVector(), [])) // compiled, `Row` is not bound yet
 
   /** The encoded row; until that is needed, only its version. */
   #update: Uint8Array

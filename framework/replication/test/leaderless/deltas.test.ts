@@ -26,7 +26,7 @@ describe("a large actor", () => {
     for (let i = 0; i < 10; i++) group.asks("add", "a", `name${i}`)
     expect(largest()).toBeLessThan(200)
     expect(checkpoints.newest?.seq).toBe(before)
-    for (let i = 0; i < 300; i++) group.asks("add", "a", "name0")
+    for (let i = 0; i < 50; i++) group.asks("add", "a", "z".repeat(900))
     expect(checkpoints.newest?.seq).toBeGreaterThan(before ?? 0)
   })
 
