@@ -135,7 +135,7 @@ it("keeps two authors' updates in any order, across sites, restarts and compacti
       expect(peer.actor.text).toBe(text)
     }
   })
-  fc.assert(law, { numRuns: runs(10) })
+  fc.assert(law, { numRuns: runs(20, 4) })
 })
 
 describe("the Yjs document in memory", () => {
