@@ -26,7 +26,7 @@ it("makes a leaderless group, upgrades it, and removes a replica under load", as
   expect(load.failures).toEqual([])
 })
 
-it("makes a multi-master group, upgrades it, and refuses other replicas", async () => {
+it("makes a multi-master group, upgrades it, and replaces a lost site", async () => {
   const mode = "multiMaster({ conflicts: lastWriteWins() })"
   await using group = new Deployed(counter({ mode }))
   const manifest = await group.render()
@@ -43,9 +43,13 @@ it("makes a multi-master group, upgrades it, and refuses other replicas", async 
   using upgrade = group.upgrade(counter({ mode, before: "// new" }))
   expect(await upgrade.ended).toMatchObject({ code: 0 })
   expect(await caller.add("ada")).toBe(2)
-  await writeManifest(group.project, { ...manifest, replicas: manifest.replicas.slice(0, 2) })
-  expect(await group.project.run("apply")).toMatchObject({
-    code: 3,
-    stderr: expect.stringContaining("keeps the replicas that it was made with"),
-  })
+  await group.supervisor.stop("replica-r2", "SIGKILL")
+  const replicas = manifest.replicas.map((one) => (one.name === "r2" ? { ...one, name: "r3" } : one))
+  await group.render({ ...manifest, replicas })
+  group.supervisor.reload()
+  group.supervisor.start("replica-r3")
+  expect(await group.succeed("apply")).toBe("change the voters: add r3, remove r2\n")
+  // The caller knows only the old roster, and only the new site is left to serve its session.
+  await Promise.all(["replica-r0", "replica-r1"].map((unit) => group.supervisor.stop(unit)))
+  expect(await caller.add("ada")).toBe(3)
 })

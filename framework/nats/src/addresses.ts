@@ -14,10 +14,19 @@ const FORMER_MS_MAX = 5 * 60_000
 export class Addresses extends Servers {
   /** When an address was missing first, by `performance.now()`. */
   readonly #formerMs = new Map<string, number>()
+  readonly #first: Address | undefined
+  /** Whether the first given address is tried before all others. */
+  prefersFirst = false
 
   constructor(given: ReadonlyArray<string>) {
     super({ randomize: false })
-    this.setServers(shuffled(given))
+    const order = shuffled(given)
+    this.setServers(order)
+    this.#first = this.getServers()[order.indexOf(given[0] ?? "")]
+  }
+
+  get preferred(): Address | undefined {
+    return this.prefersFirst ? this.#first : undefined
   }
 
   copy(): Addresses {
@@ -35,11 +44,13 @@ export class Addresses extends Servers {
     return changes
   }
 
-  /** Those that are known now, the current one last, and the others in any order: so that not everybody goes to the same server. */
+  /** Those that are known now: a preferred one first, the current one last, and the others in any order: so that not everybody goes to the same server. */
   get known(): ReadonlyArray<Address> {
     const current = this.getCurrentServer()
     const others = this.getServers().filter((address) => address !== current)
-    return [...shuffled(others), current]
+    const all = [...shuffled(others), current]
+    const { preferred } = this
+    return preferred === undefined ? all : [preferred, ...all.filter((address) => address !== preferred)]
   }
 
   /** Those that were announced until lately: they are known again, until a server announces others. */

@@ -51,6 +51,8 @@ export interface Connection extends AsyncDisposable {
    * cut off from its peers is like that. What is on the way is lost, as at any reconnection.
    */
   leave(): void
+  /** If it was given one address only, it returns there from now on whenever that server is back. */
+  preferGivenServer(): void
   /** A connection of its own to another server, as the same user. Rejects where no other is there. */
   beside(): Promise<Connection>
   /** What the server says comes late, because the line is busy with what was sent before, or dead: its silence says nothing of the log. */
@@ -109,17 +111,17 @@ export class ServerTooOld extends Error {
  * Rejects with {@link LogUnavailable} or {@link ServerTooOld}. `"messages"`: whoever can do without the log connects to a server that cannot reach JetStream, too.
  */
 export async function openConnection(
-  options: ConnectionOptions,
+  options: ConnectionOptions & { readonly prefersFirstServer?: boolean },
   onForbidden: ForbiddenListener = () => undefined,
   needs: "log" | "messages" = "log",
 ): Promise<Connection> {
-  const { servers, name } = options
+  const { servers, name, prefersFirstServer = false } = options
   const addresses = [...addressesIn(servers)]
   if (addresses.length === 0) throw new LogUnavailable(servers, "no server was named")
   if (hasWsProtocol({ servers: addresses }))
     throw new LogUnavailable(servers, "web sockets are not supported")
   const { key, login: who } = loginOf(options)
-  const login = { ...who, servers: addresses, name }
+  const login = { ...who, servers: addresses, name, prefersFirstServer }
   let opened: { readonly nats: NatsConnection; readonly line: Line }
   try {
     opened = await openLine(login)
@@ -214,6 +216,9 @@ function connectionOf(
     },
     leave() {
       if (!nats.isClosed() && !nats.isDraining()) line.leave()
+    },
+    preferGivenServer() {
+      if (login.servers.length === 1) line.preferFirstServer()
     },
     beside: async () => connectionOf(await openLine(login, line), { login, key }, () => undefined),
     get isLate() {

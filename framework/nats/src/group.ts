@@ -14,6 +14,7 @@ import {
   type LogSettings,
   readSyncSettings,
 } from "./settings.ts"
+import { STARTS_KEY } from "./first-start.ts"
 import { GENESIS_KEY, genesisOf, rosterOf } from "./roster.ts"
 import { identityMetadata, logIdentityIn } from "./signed-log.ts"
 import { addStream, manager, streamInfo } from "./stream.ts"
@@ -99,6 +100,7 @@ export async function createGroup(
     logConfig(group, Partition(index), log, {
       ...identityMetadata({ logId: randomUUID(), ...(authority !== undefined && { authority }) }),
       [GENESIS_KEY]: replicas.join(","),
+      [STARTS_KEY]: "1",
       [META.semantics]: String(SEMANTICS),
       [META.partitions]: String(partitions),
       [META.checkpoints]: String(options.checkpointEveryBatches),

@@ -34,9 +34,13 @@ const ROUND_MS = 100
 const REFUSED_MS_MAX = 5000
 /** A first connection is tried so often while this thread is too busy to log in. */
 const BUSY_ROUNDS_MAX = 10
+/** Between two probes of the preferred server. It doubles while that server greets but cannot be used. */
+const PROBE_MS = 1000
+const PROBE_MS_MAX = 60_000
 
 interface Given {
   readonly servers: Array<string>
+  readonly prefersFirstServer?: boolean
 }
 
 /** Where a server may be, and the address that led there. */
@@ -84,6 +88,7 @@ export class Line extends ProtocolHandler {
     this.#addresses = beside?.addresses.copy() ?? new Addresses(options.servers)
     this.servers = this.#addresses
     this.#besides = beside?.info?.server_id
+    if (options.prefersFirstServer === true && beside === undefined) this.preferFirstServer()
   }
 
   get addresses(): Addresses {
@@ -117,6 +122,13 @@ export class Line extends ProtocolHandler {
     if (!this.connected || this.addresses.known.length < 2) return
     this.#left = this.info?.server_id
     void this.reconnect()
+  }
+
+  /** From now on it uses other servers only while the first given one is away. */
+  preferFirstServer(): void {
+    if (this.#addresses.prefersFirst) return
+    this.#addresses.prefersFirst = true
+    this.#keepReturning().catch(() => undefined) // it rejects when the line ends
   }
 
   override publish(subject: string, payload?: Payload, options?: PublishOptions): void {
@@ -216,6 +228,29 @@ export class Line extends ProtocolHandler {
         if (this.connectedOnce) this.#addresses.recall()
       }
     }
+  }
+
+  async #keepReturning(): Promise<never> {
+    const { signal } = this.#ending
+    for (let returns = 0; ;) {
+      await sleep(Math.min(PROBE_MS * 2 ** returns, PROBE_MS_MAX), undefined, { signal, ref: false })
+      const { preferred } = this.#addresses
+      if (!this.connected || preferred === undefined) continue
+      if (this.server === preferred) returns = 0
+      else if (await this.#returnTo(preferred)) returns++
+    }
+  }
+
+  /** Reconnects if another server than the current one greets at this address. Returns whether it did. */
+  async #returnTo(address: Address): Promise<boolean> {
+    const servers = (await doorsOf(address)).map(({ server }) => server)
+    const { greeting } = await firstToGreet(servers, () => true, this.#ending.signal)
+    greeting?.socket.destroy()
+    if (greeting === undefined || !this.connected) return false
+    const isElsewhere = greeting.info.server_id !== this.info?.server_id
+    if (isElsewhere) void this.reconnect()
+    else this.#enter(address) // the same server, reached by an address that it announced
+    return isElsewhere
   }
 
   async #resolved(): Promise<ReadonlyArray<Door>> {
@@ -330,7 +365,8 @@ export async function openLine(
   beside?: Line,
 ): Promise<{ readonly nats: NatsConnection; readonly line: Line }> {
   const nats = Reflect.construct(NatsConnectionImpl, [options]) as NatsConnectionImpl // private to its connect(), which would make a connection of its own
-  const line = new Line({ ...nats.options, servers: options.servers }, nats, beside)
+  const { servers, prefersFirstServer = false } = options
+  const line = new Line({ ...nats.options, servers, prefersFirstServer }, nats, beside)
   nats.protocol = line
   try {
     await line.dialLoop()

@@ -57,6 +57,10 @@ export type HostEvent =
       readonly position: number
       readonly bytes: number
     }
+  /** Its disk is new or damaged: it is not ready until it has recovered. `detail` names the override. */
+  | { readonly event: "disk-lost"; readonly partition: number; readonly detail: string }
+  /** It has recovered from its peers; with `acceptsDataLoss`, perhaps not from all that it needed. */
+  | { readonly event: "recovered"; readonly partition: number; readonly acceptsDataLoss: boolean }
   | { readonly event: "truncation-failed"; readonly partition: number; readonly error: string }
   /** Three quarters of the log's room are used, and nobody truncates it, or nothing may go yet; `"log-full"`: calls are refused, or will be in a moment. */
   | {
@@ -90,7 +94,7 @@ export type HostEvent =
   | { readonly event: "checkpoint-failed"; readonly partition: number; readonly error: string }
   /** Two replicas have assigned to one field without having seen each other's value: this one's is gone. */
   | ({ readonly event: "overwritten"; readonly partition: number } & OverwrittenValue)
-  /** The clock of a replica is ahead of this one's by more than its classes allow. What it writes is taken when that time has come. */
+  /** The clock of a replica is ahead of this one's by more than its classes allow. */
   | {
       readonly event: "clock-ahead"
       readonly partition: number

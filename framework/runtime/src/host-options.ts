@@ -47,6 +47,12 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly forgetLogs?: ReadonlyArray<string>
   /**
+   * With `multiMaster` and `leaderless`: ids of disk losses, as `waits` names them. The replica recovers from
+   * the peers that answer, and gives up acknowledged writes that only its disk and the absent peers held.
+   * A later loss has another id.
+   */
+  readonly acceptDataLoss?: ReadonlyArray<string>
+  /**
    * Default: `"checked"` in development, where every command runs twice, on copies: it takes the longer the larger the actor is. `"guarded"` in
    * production. All replicas use one.
    */

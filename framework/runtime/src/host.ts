@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto"
 import { define, defineAll } from "@lockstep/actor"
 import { type Build, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
@@ -14,6 +15,7 @@ import {
 import { CLIENT_LIMITS, contractOf } from "@lockstep/replication"
 import { stateContract } from "./contract-watch.ts"
 import { CHECKPOINT_EVERY_BATCHES, replicaIds } from "./create.ts"
+import { DiskMarker } from "./disk-marker.ts"
 import type { HostEvent } from "./events.ts"
 import { type HostStatus, hostStatus } from "./former-names.ts"
 import type { HostOptions } from "./host-options.ts"
@@ -118,9 +120,12 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     const build = describeBuild(definitions, { determinism, name: options.build, onWarning })
     const all = { connection, group, replica, definitions, options, determinism, build, environment, ahead }
     const shapes = await ShapeHistory.check(all)
+    const disks = needsLog(options) ? [] : await openDiskMarkers(all)
     stateContract(connection, { group: group.group, replica }, contract)
     for (let index = 0; index < group.partitions; index++)
-      hosted.push(hostPartition({ ...all, partition: Partition(index) }, () => watch?.logs[index]))
+      hosted.push(
+        hostPartition({ ...all, partition: Partition(index), disk: disks[index] }, () => watch?.logs[index]),
+      )
     shapes.commit(hosted.map(({ replicaHost }) => replicaHost.status))
     for (const detail of warningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
     if (!needsLog(options)) rosters = watchRosters(all, hosted)
@@ -132,6 +137,32 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     await drain()
     throw cause
   }
+}
+
+/** By partition. They share one loss id, so that one override covers a replaced disk. */
+function openDiskMarkers({
+  connection,
+  group: descriptor,
+  replica,
+  options: { actors, dataDir, acceptDataLoss: acceptedLosses = [] },
+}: Pick<StartedReplica, "connection" | "group" | "replica" | "options">): Promise<ReadonlyArray<DiskMarker>> {
+  const { group, logIds, replicas: founders } = descriptor
+  // Where actors move with the roster, the move itself fills a newcomer.
+  const mustCopy =
+    !founders.includes(replica) && actors.some((one) => hostable(one, descriptor).moves === undefined)
+  const disk = {
+    group,
+    replica,
+    mustCopy,
+    dataDir,
+    acceptedLosses,
+    lossId: `d${randomBytes(5).toString("hex")}`,
+  }
+  return Promise.all(
+    logIds.map((logId, index) =>
+      DiskMarker.open(connection, { ...disk, logId, partition: Partition(index) }),
+    ),
+  )
 }
 
 /** Replicas that read no log are told its rosters, and tell callers what the group is. */
@@ -201,7 +232,7 @@ function openReplicaConnection(
 ): Promise<Connection> {
   const { environment = currentEnvironment(), truncateMarginEntries } = options
   return openConnection(
-    { ...options, name: `lockstep-replica-${replica}` },
+    { ...options, name: `lockstep-replica-${replica}`, prefersFirstServer: !needsLog(options) },
     (detail, subject) => {
       // what it does only where it may is nothing that it lacks
       const isOptional =

@@ -14,7 +14,7 @@ import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { type GroupName, invariant, type Partition, type ReplicaId } from "@lockstep/core"
 import { exchange } from "./aside.ts"
-import { decodeHeader, encodeFrames, encodeHeader, framesOf } from "./segment.ts"
+import { decodeHeader, encodeFrames, encodeHeader, framesOf, isTorn } from "./segment.ts"
 import { openSynced, syncNow, writeSynced } from "./synced.ts"
 
 /** The journal is from a position on these records and nothing else. */
@@ -33,10 +33,14 @@ export interface JournalListener {
   onFailed(error: string): void
   /** When it was opened, it was whole up to this position only: the rest, so many bytes, was torn or rotten, and is gone. */
   onCut(cut: { readonly position: number; readonly bytes: number }): void
+  /** It is about to cut off more than an unfinished write: acknowledged records may be among that. */
+  onDamaged?(): void
+  /** Writes are held up by this error; undefined once they succeed again. */
+  onBlocked?(error: string | undefined): void
 }
 
 /** What a replica host needs of its journal. */
-export type Journaling = Pick<Journal, "records" | "write" | "trim" | "reset" | "close">
+export type Journaling = Pick<Journal, "first" | "records" | "write" | "trim" | "reset" | "close">
 
 /**
  * The journal of one replica's partition, in files of its folder: records by position, appended, replaced from a position on, and removed at the
@@ -83,6 +87,11 @@ export class Journal {
     this.#segmentBytesMax = of.segmentBytesMax ?? SEGMENT_BYTES_MAX
     this.#listener = listener
     this.#segments = this.#open()
+  }
+
+  /** The position at which {@link records} begin; undefined if there is no file. */
+  get first(): number | undefined {
+    return this.#resets > 0 ? undefined : this.#segments[0]?.first
   }
 
   /** What was there when it was opened, in order. To be read before anything is written. */
@@ -188,6 +197,7 @@ export class Journal {
       const last = segments.at(-1)
       const follows = last === undefined || (header?.first === last.end && header.chain === last.chain)
       if (cutBytes > 0 || header === undefined || header.first !== first || !follows) {
+        if (bytes.length > 0) this.#listener.onDamaged?.()
         cutBytes += bytes.length
         rmSync(file)
         continue
@@ -197,6 +207,7 @@ export class Journal {
         [end, bytesWhole, chain] = [frame.position + 1, frame.end, frame.chain]
       segments.push({ file, first, end, bytes: bytesWhole, chain })
       cutBytes += bytes.length - bytesWhole
+      if (!isTorn(bytes.subarray(bytesWhole), { position: end, chain })) this.#listener.onDamaged?.()
       if (cutBytes > 0) truncateSync(file, bytesWhole)
     }
     if (cutBytes > 0) {
@@ -254,13 +265,18 @@ export class Journal {
     for (;;) {
       try {
         await attempt()
+        if (this.#failing) this.#listener.onBlocked?.(undefined)
         this.#failing = false
         return true
       } catch (cause) {
         await this.#letGo()
         const isNews = !this.#failing
         this.#failing = true
-        if (isNews) this.#listener.onFailed(cause instanceof Error ? cause.message : String(cause))
+        if (isNews) {
+          const error = cause instanceof Error ? cause.message : String(cause)
+          this.#listener.onFailed(error)
+          this.#listener.onBlocked?.(error)
+        }
         // the disk may be full of what is not needed any more
         if (this.#trimBelow > 0) await this.#shorten()
         if (!this.#closing) await sleep(RETRY_MS)
@@ -365,6 +381,16 @@ export class Journal {
       await handle.close()
     }
   }
+}
+
+/** Whether a folder holds a journal of this replica and log. Changes nothing. */
+export function hasJournal(directory: string, of: ConstructorParameters<typeof Journal>[1]): boolean {
+  if (!existsSync(directory)) return false
+  return readdirSync(directory)
+    .filter(
+      (name) => name.startsWith(`${of.group}-${of.partition}-${of.replica}.`) && name.endsWith(".journal"),
+    )
+    .some((name) => decodeHeader(readFileSync(join(directory, name)))?.logId === of.logId)
 }
 
 /** One file, as far as it is known to be on the disk. */

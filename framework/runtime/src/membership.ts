@@ -28,6 +28,7 @@ import type { Moves, ReplicationMode } from "@lockstep/replication"
 import { replicaIds } from "./create.ts"
 import { Move } from "./move.ts"
 import { onReports, REPORTS_MS } from "./reports.ts"
+import { SiteChange } from "./site-change.ts"
 
 /** Who is to vote in a group from now on, and who is to follow. */
 export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name"> {
@@ -42,7 +43,7 @@ export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name">
   readonly voters: ReadonlyArray<string>
   /** All replicas that are to follow without a vote. Default: none. */
   readonly standbys?: ReadonlyArray<string>
-  /** With `leaderless`: how long to wait for actors to move, milliseconds. They go on moving after that. Default: 120 000. */
+  /** With `leaderless` and `multiMaster`: how long to wait for actors to move, milliseconds. They go on moving after that. Default: 120 000. */
   readonly deadlineMs?: number
 }
 
@@ -118,6 +119,9 @@ export class MembershipConflict extends Error {
  * With `leaderless`, actors move to their new owners while calls go on. It needs n voters, the move before complete, and at most n − w of the present voters
  * silent; otherwise it rejects with MoveRefused. It resolves when the replicas that were left out may be stopped, or rejects with MoveUnfinished: say it again.
  *
+ * With `multiMaster`, the voters are the sites. All that stay or join must be up; one that is left out
+ * may be lost. It rejects as with `leaderless`, and also asks on `status.<group>` and listens below that.
+ *
  * An operator does this, with permissions that neither replicas nor callers have: to publish on `cmd.<group>.*.operator`,
  * `$JS.API.STREAM.NAMES`, and `$JS.API.STREAM.INFO.*`, `$JS.API.STREAM.MSG.GET.*` and `$JS.API.STREAM.UPDATE.*` of the group's
  * streams; to subscribe to `peer.<group>.>` and `_INBOX.>`.
@@ -137,7 +141,8 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
     checkKey(connection.key, descriptor, "operator")
     const { rosters } = descriptor
     const logs = rosters.map((_, index) => ({ group, partition: Partition(index) }))
-    if (mode.moves === undefined) await changeVotes(connection, logs, { wanted, mode, rosters })
+    if (mode.uses.includes("log")) await changeVotes(connection, logs, { wanted, mode, rosters })
+    else if (mode.moves === undefined) await changeSites(connection, descriptor, { wanted, mode, deadlineMs })
     else await moveActors(connection, logs, { wanted, mode, moves: mode.moves, deadlineMs })
     return await describeGroup(connection, group)
   } finally {
@@ -179,6 +184,20 @@ async function changeVotes(
   )
   for (const [index, log] of logs.entries())
     await change(connection, log, { wanted, known: known[index] as Roster, mode }) // one for each partition
+}
+
+/** Where every replica has all actors, and reads no log. */
+async function changeSites(
+  connection: Connection,
+  { group, rosters }: GroupDescriptor,
+  { wanted, mode, deadlineMs }: Change & { readonly deadlineMs: number },
+): Promise<void> {
+  const sites = new SiteChange(connection, group)
+  const logs = rosters.map((known, index) => ({ group, partition: Partition(index), known }))
+  for (const { partition, known } of logs)
+    if (!isSameMembership(wanted, known)) await sites.mayBegin(partition, known, wanted.voters)
+  for (const { known, ...log } of logs) await change(connection, log, { wanted, known, mode })
+  for (const log of logs) await sites.ended(log.partition, await readRoster(connection, log), deadlineMs)
 }
 
 /** Where each has some of them. */

@@ -100,6 +100,7 @@ export class PartitionClient {
     })
     this.#connection = partitionClient.connection
     this.#mode = partitionClient.mode
+    if (!this.#mode.uses.includes("log")) this.#connection.preferGivenServer()
     this.#contracts = partitionClient.contracts
     this.#signer = partitionClient.signer
     this.#onDissent = partitionClient.onDissent

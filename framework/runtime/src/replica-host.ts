@@ -9,6 +9,7 @@ import type {
   ReplicationMode,
 } from "@lockstep/replication"
 import { departure } from "./departure.ts"
+import type { DiskMarker } from "./disk-marker.ts"
 import { eventOf, type HostEvent } from "./events.ts"
 import { FollowedLog } from "./followed-log.ts"
 import { hostable } from "./hosting.ts"
@@ -40,6 +41,9 @@ export class ReplicaHost {
   readonly #stops: ReadonlyArray<() => void>
   /** What came while the protocol was at work, and for which protocol, where it is the business of one only. */
   readonly #inputs: Array<{ readonly input: ReplicaInput; readonly by: ReplicaProtocol | undefined }> = []
+  readonly #disk: DiskMarker | undefined
+  /** Why the journal cannot be written at present. */
+  #journalError: string | undefined
   #isAtWork = false
   #caughtUp = false
   #failed = false
@@ -51,6 +55,7 @@ export class ReplicaHost {
     this.#connection = connection
     this.#place = place
     this.#times = times
+    this.#disk = started.disk
     const [actorClass] = options.actors
     invariant(actorClass !== undefined, "a host has at least one actor class")
     const mode = hostable(actorClass, group)
@@ -68,6 +73,7 @@ export class ReplicaHost {
     this.#protocol = protocol
     const { applied: seq, actors } = protocol.status
     if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
+    this.#reportLoss()
     const identity = logIdentityOf(group, partition)
     if (mode.uses.includes("log"))
       this.#log = new FollowedLog(
@@ -122,6 +128,12 @@ export class ReplicaHost {
 
   get status(): ReplicaStatus {
     const { status } = this.#protocol
+    if (this.#journalError !== undefined) {
+      const waits = `its disk refuses writes (${this.#journalError}). Make room or repair it: the replica resumes by itself`
+      return { ...status, caughtUp: false, waits }
+    }
+    if (this.#disk?.isLost === true && !status.caughtUp)
+      return { ...status, waits: `${(status.waits ?? LOST).replace(/\.$/, "")}. ${this.#disk.advice}` }
     // one that hears nothing of the log cannot know whether it has caught up
     return status.caughtUp && this.#log?.isReading === false ? { ...status, caughtUp: false } : status
   }
@@ -185,6 +197,9 @@ export class ReplicaHost {
   #take(input: ReplicaInput): void {
     if (this.#failed) return
     try {
+      if (input._tag === "Journaled") this.#disk?.journaled()
+      else if (input._tag === "JournalFailed") this.#journalError = input.error
+      else if (input._tag === "JournalResumed") this.#journalError = undefined
       const nowMs = performance.now()
       this.#times?.turn(nowMs)
       const now = { monotonicMs: nowMs, wallMs: Date.now() }
@@ -229,8 +244,11 @@ export class ReplicaHost {
       case "Trim":
         used(this.#parts.journal).trim(output.below)
         return this.#parts.checkpoints?.release(output.below)
-      case "Recovered":
-        return
+      case "Recovered": {
+        const { acceptsDataLoss } = used(this.#disk)
+        used(this.#disk).recovered()
+        return this.#onEvent({ event: "recovered", partition, acceptsDataLoss })
+      }
       case "Persist":
         return used(this.#parts.checkpoints).keep(output.changes)
       case "Request":
@@ -281,6 +299,7 @@ export class ReplicaHost {
   /** What is known here is put aside as evidence, and forgotten. */
   #rejoin(report: HaltReport): void {
     // first: one that ends before it is done must not begin with nothing, and a vote
+    this.#disk?.lose()
     this.#parts.checkpoints?.putOn("open")
     this.#parts.journal?.reset()
     const evidence = this.#parts.checkpoints?.putAside(report.applied)
@@ -292,8 +311,18 @@ export class ReplicaHost {
     this.#protocol = this.#parts.make({ probation: "open", ...(this.#log === undefined && { roster }) })
     this.#caughtUp = false
     this.#log?.beginAnew()
+    this.#reportLoss()
+    if (this.#journalError !== undefined) this.#step({ _tag: "JournalFailed", error: this.#journalError })
+  }
+
+  #reportLoss(): void {
+    if (this.#disk?.isLost !== true) return
+    const detail = `${LOST}. ${this.#disk.advice}`
+    this.#onEvent({ event: "disk-lost", partition: this.#place.partition, detail })
   }
 }
+
+const LOST = "its disk is new or damaged, and may lack acknowledged writes"
 
 /** The part that an output is for. */
 function used<Part>(part: Part | undefined): Part {

@@ -10,6 +10,7 @@ import {
   type ReplicationMode,
 } from "@lockstep/replication"
 import { Checkpoints } from "./checkpoints.ts"
+import type { DiskMarker } from "./disk-marker.ts"
 import { eventOf, type HostEvent } from "./events.ts"
 import type { HostOptions } from "./host-options.ts"
 import { cautionOf } from "./hosting.ts"
@@ -35,6 +36,8 @@ export interface StartedReplica {
   readonly environment: Environment
   /** Of a group that is developed. */
   readonly ahead: TimeAhead | undefined
+  /** For a replica that reads no log. */
+  readonly disk: DiskMarker | undefined
   /** Where anybody measures. */
   readonly times: ReplicaTimes | undefined
 }
@@ -91,6 +94,9 @@ export class ReplicaParts {
         {
           onJournaled: (write) => onInput({ _tag: "Journaled", write }),
           onFailed: (error) => onEvent({ event: "journal-failed", partition, error }),
+          onBlocked: (error) =>
+            onInput(error === undefined ? { _tag: "JournalResumed" } : { _tag: "JournalFailed", error }),
+          onDamaged: () => started.disk?.lose(),
           onCut: (cut) => onEvent({ event: "journal-cut", partition, ...cut }),
         },
       )
@@ -135,7 +141,7 @@ export class ReplicaParts {
 
   /** Another protocol, in place of the one before. */
   make(beginning: Partial<ReplicaOptions>): ReplicaProtocol {
-    const { group, definitions, options, determinism, build, environment, times } = this.#started
+    const { group, definitions, options, determinism, build, environment, times, disk } = this.#started
     const { mode, observer, replications } = this.#surroundings
     replications.end()
     if (this.#orphaned !== undefined) return this.#orphaned
@@ -160,6 +166,7 @@ export class ReplicaParts {
       ...(this.journal && { journal: this.journal.records() }),
       ...this.checkpoints?.begin(),
       ...this.knownLogs?.begin(),
+      ...disk?.begin({ journalFirst: this.journal?.first, hasCheckpoint: beginning.restore !== undefined }),
       ...beginning,
     })
   }

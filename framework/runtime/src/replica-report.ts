@@ -34,6 +34,8 @@ export interface ReplicaReport {
   readonly partitions: ReadonlyArray<PartitionReport>
   /** The fields of its classes. Replicas of earlier releases do not report them. */
   readonly shapes?: ReadonlyArray<ClassShape>
+  /** Absent in earlier releases, whose multi-master replicas ignore a new roster. */
+  readonly followsRosters?: true
 }
 
 /** What it says of one partition. */
@@ -98,6 +100,7 @@ export function reportOf(host: Reporter, { actors, dataDir, drainMs }: HostOptio
     group: host.group.group,
     build: host.build.digest.slice(0, 8),
     shapes: actors.map(define).map(shapeOf),
+    followsRosters: true,
     engine: host.build.parts.get("Node"),
     mode: { kind, decides: traits.decides, quorum, usesLog: uses.includes("log") },
     live: host.live,

@@ -86,6 +86,21 @@ export function* framesOf(
   }
 }
 
+/**
+ * Whether the bytes after a file's last whole frame are an unfinished write, which was never acknowledged.
+ * Anything else may be a damaged record. `next` is the position and preceding checksum of the frame due there.
+ */
+export function isTorn(rest: Buffer, next: Pick<Frame, "position" | "chain">): boolean {
+  if (rest.length < FRAME_BYTES || rest.every((byte) => byte === 0)) return true
+  if (rest.readUIntLE(8, POSITION_BYTES) !== next.position) return false
+  if (FRAME_BYTES + rest.readUInt32LE(4) <= rest.length) return false
+  // If only the length is damaged, another frame follows, or the rest is one whole record.
+  const successor = Buffer.alloc(POSITION_BYTES)
+  successor.writeUIntLE(next.position + 1, 0, POSITION_BYTES)
+  const { chain } = encodeFrames([rest.subarray(FRAME_BYTES)], next.position, next.chain)
+  return !rest.includes(successor, FRAME_BYTES) && chain !== rest.readUInt32LE(0)
+}
+
 const MAGIC = "LSJ1"
 const POSITION_BYTES = 6
 /** Magic, checksum, first position, chain, length of the log's id. */

@@ -2,6 +2,7 @@ import type { Journaling, JournalWrite } from "./journal.ts"
 
 /** A journal of a replica without a disk: what is in it is as safe as the replica's memory. */
 export class VolatileJournal implements Journaling {
+  readonly first = undefined
   readonly #onJournaled: (write: number) => void
   #last: number | undefined
   #closed = false

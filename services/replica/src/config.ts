@@ -35,6 +35,7 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
     createPartitions: optional("CREATE_PARTITIONS", Config.Int("CREATE_PARTITIONS")),
     accept: read("ACCEPT", Config.Array(Acceptance, "ACCEPT").pipe(Config.withDefault([]))),
     forgetLogs: optional("FORGET_LOGS", texts("FORGET_LOGS")),
+    acceptDataLoss: optional("ACCEPT_DATA_LOSS", texts("ACCEPT_DATA_LOSS")),
     dataDir: optional("DATA_DIR", Config.String("DATA_DIR")),
     actorBytesMax: optional("ACTOR_BYTES_MAX", Config.Int("ACTOR_BYTES_MAX")),
     truncateMarginEntries: optional(
@@ -84,6 +85,8 @@ const SETTINGS = {
   ACCEPT: `unsafe settings to run with knowingly, comma separated, out of ${Object.keys(RISKS).join(", ")}`,
   FORGET_LOGS:
     "the ids of logs that are lost for good, comma separated, as the event `waits` names them: this replica begins anew without what it holds of them",
+  ACCEPT_DATA_LOSS:
+    "the ids of disk losses, comma separated, as the event `disk-lost` names them: this replica gives up acknowledged writes that only its disk and absent peers held",
   DATA_DIR: "a folder for this replica's checkpoints and its journal, of its own",
   ACTOR_BYTES_MAX:
     "a whole number: about so many bytes of actors stay in memory, for each partition, although they are in DATA_DIR",

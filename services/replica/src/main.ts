@@ -53,6 +53,7 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
     onEvent: (event) => repeats.hear(event),
     ...(dataDir === undefined ? {} : { dataDir }),
     ...(config.forgetLogs === undefined ? {} : { forgetLogs: config.forgetLogs }),
+    ...(config.acceptDataLoss === undefined ? {} : { acceptDataLoss: config.acceptDataLoss }),
     ...(config.actorBytesMax === undefined ? {} : { actorBytesMax: config.actorBytesMax }),
     ...(config.truncateMarginEntries === undefined
       ? {}

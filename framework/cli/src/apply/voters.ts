@@ -23,13 +23,6 @@ export async function voterSteps(deployment: Deployment, survey: Survey): Promis
   const removed = [...listed].filter((name) => !names.includes(name))
   if (areVoters(names, survey) && removed.length === 0)
     return isChanging(survey) ? [{ text: "finish the last change of voters", run }] : []
-  const { kind, uses, moves } = classes.mode
-  if (!uses.includes("log") && moves === undefined)
-    throw new Failure(
-      "refused",
-      `${manifest.placeOf("replicas")}: a ${kind} group keeps the replicas that it was made with. Nothing was changed.`,
-      `name ${[...listed].join(", ")}: a replacement takes its predecessor's name, and starts with an empty folder`,
-    )
   const added = names.filter((name) => rosters.some(({ voters }) => !voters.some((voter) => voter === name)))
   const left = await deployment.waitFor((now) => {
     const [wrong] = added.flatMap((name) => misconfigured(name, now, deployment) ?? [])

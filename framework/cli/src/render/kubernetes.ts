@@ -1,5 +1,5 @@
 import { join } from "node:path"
-import type { Manifest } from "../manifest/manifest.ts"
+import { type Manifest, urlOf } from "../manifest/manifest.ts"
 import { chartValues } from "./chart-values.ts"
 import { AUTHORITY, authority, certificateOf, keyOf, operatorFiles } from "./credentials.ts"
 import { inFolder, type Places, type Rendered, yamlFile } from "./files.ts"
@@ -94,9 +94,21 @@ function replicaObjects(manifest: PodManifest): ReadonlyArray<object> {
   ]
 }
 
+/** Pods share one template. Each names the server of its own index first, if every pod has one. */
+function serversOfPod(manifest: PodManifest): string {
+  const [urls, set] = [manifest.log.servers.map(urlOf), nameOf(manifest, "nats")]
+  const hasOwn = numbering(manifest.replicas).start + manifest.replicas.length <= urls.length
+  const own = urls.slice(0, Number(hasOwn)).map((url) => url.replace(`${set}-0.`, `${set}-$(POD_INDEX).`))
+  return [...own, ...urls].join(",")
+}
+
 function replicaPod(manifest: PodManifest): object {
   const { own } = numbering(manifest.replicas)
-  const settings = Object.entries({ ...containerEnvironment(manifest, own), LOCKSTEP_HEALTH_HOST: "0.0.0.0" })
+  const settings = Object.entries({
+    ...containerEnvironment(manifest, own),
+    LOCKSTEP_SERVERS: serversOfPod(manifest),
+    LOCKSTEP_HEALTH_HOST: "0.0.0.0",
+  })
   // not /live, which fails for a halted replica: that one waits for an operator. And a port is open however long a replay takes
   const listens = { tcpSocket: { port: HEALTH_PORT } }
   const container = {
@@ -106,7 +118,9 @@ function replicaPod(manifest: PodManifest): object {
       { name: "POD_INDEX", ...POD_INDEX },
       ...settings.map(([name, value]) => ({
         name,
-        value: name === "LOCKSTEP_REPLICA" ? value : value.replaceAll("$", "$$$$"),
+        value: ["LOCKSTEP_REPLICA", "LOCKSTEP_SERVERS"].includes(name)
+          ? value
+          : value.replaceAll("$", "$$$$"),
       })),
     ],
     startupProbe: { ...listens, ...PATIENT },

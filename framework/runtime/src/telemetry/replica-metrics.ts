@@ -171,6 +171,8 @@ export const NO_EVENTS: Readonly<Record<HostEvent["event"], number>> = {
   serves: 0,
   "journal-failed": 0,
   "journal-cut": 0,
+  "disk-lost": 0,
+  recovered: 0,
   "truncation-failed": 0,
   "log-filling": 0,
   "log-full": 0,
