@@ -1,5 +1,6 @@
 import { execFileSync } from "node:child_process"
 import { commandLine, misuse } from "../command-line.ts"
+import type { MergingMode } from "./merging/actors.ts"
 import { counted, verdictOf } from "./primary-backup/table.ts"
 import type { Report } from "./run.ts"
 
@@ -8,6 +9,7 @@ Strikes real servers and real replicas with real faults, and judges at the end w
 
   npm run chaos -- [--minutes N] [--replicas 3|5] [--lie value|state|error]
   npm run chaos -- --mode primary-backup [--replication KIND] [--strikes N] [--servers 1|3]
+  npm run chaos -- --mode multi-master|leaderless [--minutes N]
 
   --minutes N          how long faults come: 2 by default
   --replicas 3|5       3 (f = 1) by default, or 5 (f = 2)
@@ -45,7 +47,8 @@ const watch = {
 }
 if (options.mode === "primary-backup") await strikePrimaries()
 else if (options.mode === "state-machine") await strikeEverything()
-else misuse(`--mode is state-machine or primary-backup, not ${options.mode}`)
+else if (options.mode === "multi-master" || options.mode === "leaderless") await strikeSites(options.mode)
+else misuse(`--mode is state-machine, primary-backup, multi-master or leaderless, not ${options.mode}`)
 
 /** Anything at all is struck, while replicas mask it. */
 async function strikeEverything(): Promise<never> {
@@ -84,7 +87,16 @@ async function strikePrimaries(): Promise<never> {
   return end(await run({ ...watch, replication, strikes, servers }), primaryTable.table, command)
 }
 
-/** Options of the other mode: what is not looked at must not seem to have been. */
+/** Replicas, disks, servers and the network between three sites are struck. */
+async function strikeSites(mode: MergingMode): Promise<never> {
+  refuse("replicas", "lie", "replication", "strikes", "servers")
+  const minutes = positive("minutes", options.minutes ?? "2")
+  const merging = await import("./merging/run.ts")
+  const command = announce(`--mode ${mode} --minutes ${minutes} --seed ${seed}`)
+  return end(await merging.run({ ...watch, mode, minutes }), merging.table, command)
+}
+
+/** Options of other modes: what is not looked at must not seem to have been. */
 function refuse(...others: ReadonlyArray<Exclude<keyof typeof options, "json" | "mode">>): void {
   const given = others.find((name) => options[name] !== undefined)
   if (given !== undefined) misuse(`--${given} is no option of --mode ${options.mode}`)

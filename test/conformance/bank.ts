@@ -1,27 +1,84 @@
-import type { ReplicationMode } from "@lockstep/replication"
+import { ReplicaId } from "@lockstep/core"
+import type { ReplicaInput, ReplicationMode } from "@lockstep/replication"
 import type { ActorClass, ActorClient, ActorOptions, Client } from "lockstep"
 import { HostGroup } from "../groups/hosts.ts"
+import { withClientFilter, withReplicaInputs } from "./intercepted.ts"
 import { type Wallet, walletIn } from "./wallet.ts"
+
+/** Declares a test of a guarantee. */
+export type Register = (title: string, test: () => Promise<void>) => void
+
+export interface BankOptions {
+  /** How long a test waits for something that must happen eventually. */
+  readonly patienceMs?: number
+  /** How long `whilePeersLag` holds messages back, at most. */
+  readonly lagMs?: number
+  readonly drainMs?: number
+}
 
 /** Replicas that host wallets in one mode, and a caller. */
 export class Bank {
   readonly mode: ReplicationMode
   readonly actor: ActorClass<Wallet>
+  readonly patienceMs: number
+  readonly #options: BankOptions
+  readonly #stack = new AsyncDisposableStack()
   #opened: { readonly group: HostGroup; readonly client: Client } | undefined
+  #lagsUntilMs = 0
 
-  constructor(mode: ReplicationMode) {
+  constructor(mode: ReplicationMode, options: BankOptions = {}) {
     this.mode = mode
-    this.actor = walletIn(mode)
+    this.patienceMs = options.patienceMs ?? 60_000
+    this.#options = options
+    const lagging = withReplicaInputs(mode, () => {
+      const held: Array<ReplicaInput> = []
+      return (input) => {
+        if (performance.now() >= this.#lagsUntilMs) return [...held.splice(0), input]
+        if (input._tag !== "Peer") return [input]
+        held.push(input)
+        return []
+      }
+    })
+    this.actor = walletIn(lagging)
   }
 
   async open(): Promise<void> {
-    const group = await HostGroup.start([this.actor])
-    this.#opened = { group, client: await group.connect() }
+    const { drainMs } = this.#options
+    const hosting = drainMs === undefined ? {} : { drainMs }
+    const group = this.#stack.use(await HostGroup.start([this.actor], { hosting }))
+    this.#opened = { group, client: this.#stack.use(await group.connect()) }
   }
 
-  async close(): Promise<void> {
-    await this.#opened?.client.close()
-    await this.#opened?.group[Symbol.asyncDispose]()
+  close(): Promise<void> {
+    return this.#stack.disposeAsync()
+  }
+
+  /** One wallet through several callers. Each cannot reach one replica, so only a primary can serve them all. */
+  scattered(key: string, options?: ActorOptions): Promise<ReadonlyArray<ActorClient<Wallet>>> {
+    return Promise.all(
+      this.group.names.map(async (unreachable) => {
+        const mode = withClientFilter(this.mode, {
+          output: (output) =>
+            output._tag === "Ask" && output.replica === unreachable && unreachable !== this.group.primary
+              ? { ...output, replica: ReplicaId("nobody") }
+              : output,
+        })
+        const wallet = this.#stack.use(await this.group.connect()).actor(walletIn(mode), key, options)
+        await wallet.balance() // finds its replica
+        return wallet
+      }),
+    )
+  }
+
+  /** Holds back the messages between replicas, until the work is done or has waited for `lagMs`. */
+  async whilePeersLag<Result>(work: () => Promise<Result>): Promise<Result> {
+    this.#lagsUntilMs = performance.now() + (this.#options.lagMs ?? 200)
+    try {
+      return await work()
+    } finally {
+      this.#lagsUntilMs = 0
+      if (this.mode.traits.executes === "primary") await this.group.inSync()
+    }
   }
 
   get group(): HostGroup {

@@ -1,6 +1,6 @@
 import type { ReplicationMode } from "@lockstep/replication"
-import { afterAll, beforeAll, describe, vi } from "vitest"
-import { Bank } from "./bank.ts"
+import { afterAll, beforeAll, describe, it, vi } from "vitest"
+import { Bank, type Register } from "./bank.ts"
 import { isAtomic } from "./guarantees/atomic-commands.ts"
 import { staysAvailable } from "./guarantees/availability.ts"
 import { boundsStaleness } from "./guarantees/bounded-staleness.ts"
@@ -16,7 +16,7 @@ import { type Guarantee, guaranteesOf } from "./modes.ts"
 
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 
-const GUARANTEES: Readonly<Record<Guarantee, (bank: Bank) => void>> = {
+export const GUARANTEES: Readonly<Record<Guarantee, (bank: Bank, it: Register) => void>> = {
   "faithful calls": carriesCalls,
   "atomic commands": isAtomic,
   linearizability: isLinearizable,
@@ -44,7 +44,7 @@ export function keepsGuarantees(mode: ReplicationMode): void {
     const why = reason === true ? "" : `: not given, because ${reason}`
     // the title says why the mode does not give it
     describe.skipIf(reason !== true)(`${name}${why}`, () => {
-      test(bank)
+      test(bank, it)
     })
   }
 }

@@ -8,6 +8,7 @@ export const MODES: Readonly<Record<string, ReplicationMode>> = {
   "primary and backups, synchronous": primaryBackup({ replication: "synchronous" }),
   "primary and backups, semi-synchronous": primaryBackup({ replication: "semi-synchronous" }),
   "primary and backups, asynchronous": primaryBackup({ replication: "asynchronous" }),
+  "multi-master": multiMaster({ conflicts: lastWriteWins(), replicas: 3 }),
   "leaderless, quorums that overlap": leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() }),
 }
 

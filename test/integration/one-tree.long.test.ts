@@ -100,8 +100,13 @@ const DIALECTS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   r2: { OTEL_EXPORTER_OTLP_COMPRESSION: "gzip" },
 }
 
-/** Replicas that may crash make the same tree as those that may lie. */
-const SETTINGS = Object.entries(MODES).filter(([name]) => name !== "state machine, replicas may crash")
+/**
+ * Replicas that may crash make the same tree as those that may lie. Multi-master callers may have to wait for
+ * their killed replica, and this test needs them to go on.
+ */
+const SETTINGS = Object.entries(MODES).filter(
+  ([name]) => !["state machine, replicas may crash", "multi-master"].includes(name),
+)
 
 describe.each(SETTINGS)("%s", (name, mode) => {
   it("is told of in one tree for each call, and nothing twice, while replicas are killed and replay, and calls are retried", async () => {

@@ -1,14 +1,14 @@
-import { expect, it } from "vitest"
-import type { Bank } from "../bank.ts"
+import { expect } from "vitest"
+import type { Bank, Register } from "../bank.ts"
 
 /** No other command comes between what a command reads and what it writes. */
-export function isAtomic(bank: Bank): void {
-  it("executes each call once, one after the other, and a query sees what was answered before it", async () => {
-    const wallet = bank.wallet("once")
-    const told = await Promise.all(Array.from({ length: 200 }, () => wallet.deposit(1n)))
-    expect(told.toSorted((a, b) => Number(a - b))).toEqual(
-      Array.from({ length: 200 }, (_, i) => BigInt(i + 1)),
+export function isAtomic(bank: Bank, it: Register): void {
+  it("executes the calls of callers at different replicas one after the other", async () => {
+    const wallets = await bank.scattered("once")
+    const told = await bank.whilePeersLag(() =>
+      Promise.all(wallets.flatMap((wallet) => Array.from({ length: 60 }, () => wallet.deposit(1n)))),
     )
-    expect(await wallet.balance()).toBe(200n)
+    expect(told.toSorted((a, b) => Number(a - b))).toEqual(told.map((_, i) => BigInt(i + 1)))
+    expect(await bank.wallet("once").balance()).toBe(BigInt(told.length))
   })
 }

@@ -1,9 +1,9 @@
-import { expect, it } from "vitest"
-import type { Bank } from "../bank.ts"
+import { expect } from "vitest"
+import type { Bank, Register } from "../bank.ts"
 import { guaranteesOf } from "../modes.ts"
 
 /** Callers are served while a replica is away. What a crash may cost is tried on processes that are killed: `test/chaos`. */
-export function staysAvailable(bank: Bank): void {
+export function staysAvailable(bank: Bank, it: Register): void {
   it("goes on while any one of its replicas is away, one after the other, and nothing is lost or done twice", async () => {
     // callers can share a wallet only where a deposit is atomic
     const isShared = guaranteesOf(bank.mode)["atomic commands"] === true
@@ -19,10 +19,11 @@ export function staysAvailable(bank: Bank): void {
       return answered
     }
     const callers = Promise.all(keys.map(load))
+    callers.catch(() => undefined) // awaited below, unless an earlier expectation fails
     for (const name of bank.group.names) {
-      const before = await balance()
       await bank.group.stop(name)
-      await expect.poll(balance, { timeout: 60_000 }).toBeGreaterThan(before + 20n)
+      const before = await balance()
+      await expect.poll(balance, { timeout: bank.patienceMs }).toBeGreaterThan(before + 20n)
       await bank.bringBack(name)
     }
     stop.abort()

@@ -1,9 +1,9 @@
 import { type Diverged, LockstepError, type NoQuorum, type OutcomeUnknown } from "lockstep"
-import { expect, it } from "vitest"
-import { type Bank, errorOf } from "../bank.ts"
+import { expect } from "vitest"
+import { type Bank, errorOf, type Register } from "../bank.ts"
 
 /** A command is executed once, although its caller was in doubt, and asked for it again. */
-export function executesOnce(bank: Bank): void {
+export function executesOnce(bank: Bank, it: Register): void {
   it("says that nothing was executed, or that nobody knows, while nobody is there; and then finds out, or executes it", async () => {
     const wallet = bank.wallet("nobody")
     await wallet.deposit(1n)

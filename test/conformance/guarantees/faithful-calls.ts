@@ -1,9 +1,9 @@
 import { ActorError } from "lockstep"
-import { expect, it } from "vitest"
-import { type Bank, errorOf } from "../bank.ts"
+import { expect } from "vitest"
+import { type Bank, errorOf, type Register } from "../bank.ts"
 
 /** A call reaches the actor that it names, and its caller is told what that returned or threw, however the class is replicated. */
-export function carriesCalls(bank: Bank): void {
+export function carriesCalls(bank: Bank, it: Register): void {
   it("keeps actors apart, whatever their keys are", async () => {
     const keys = ["a", "A", "a/b", "a b", "*", ">", "ä", "\u0000", "🏦", "x".repeat(200)]
     await Promise.all(keys.map((key, i) => bank.wallet(key).deposit(BigInt(i))))

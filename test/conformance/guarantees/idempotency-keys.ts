@@ -1,21 +1,22 @@
 import { type ChildProcess, spawn } from "node:child_process"
 import { once } from "node:events"
 import type { ReplicationMode } from "@lockstep/replication"
-import { expect, it } from "vitest"
+import { expect } from "vitest"
 import { TYPESCRIPT } from "../../groups/processes.ts"
-import { type Bank, errorOf } from "../bank.ts"
+import { type Bank, errorOf, type Register } from "../bank.ts"
 import { MODES } from "../modes.ts"
 
 /** A command is executed once, although its caller died, and another one asked for it again. */
-export function remembersKeys(bank: Bank): void {
+export function remembersKeys(bank: Bank, it: Register): void {
   it("executes a command once that a caller asks for again under its idempotency key, after the first caller was killed", async () => {
     const again = (key: string, cents = 5n): Promise<bigint> =>
       bank.wallet(key, { idempotencyKey: "order-1" }).deposit(cents)
+    expect([await again("twice"), await again("twice")]).toEqual([5n, 5n])
     const killed = await callIn(bank.mode, bank.group.server.url, "killed", "order-1")
     killed.kill("SIGKILL") // just when it has called: nobody knows how far that came
     expect(await again("killed")).toBe(5n)
     const late = await callIn(bank.mode, bank.group.server.url, "late", "order-1")
-    await expect.poll(() => bank.wallet("late").balance(), { timeout: 60_000 }).toBe(5n)
+    await expect.poll(() => bank.wallet("late").balance(), { timeout: bank.patienceMs }).toBe(5n)
     late.kill("SIGKILL")
     await bank.wallet("late").deposit(1n)
     const first = bank.group.primary ?? bank.group.names[0] ?? "" // where there is a primary, another one answers then

@@ -1,14 +1,16 @@
-import { expect, it } from "vitest"
-import type { Bank } from "../bank.ts"
+import { expect } from "vitest"
+import type { Bank, Register } from "../bank.ts"
 
 /** Reads and writes seem to happen one after the other, each between its beginning and its answer. (Herlihy and Wing, 1990.) */
-export function isLinearizable(bank: Bank): void {
-  it("shows a caller what another one was told", async () => {
-    await using other = await bank.group.connect()
-    const theirs = other.actor(bank.actor, "shared", { reads: "linearizable" })
-    for (let cents = 1n; cents <= 10n; cents++) {
-      expect(await bank.wallet("shared").deposit(1n)).toBe(cents)
-      expect(await theirs.balance()).toBe(cents)
-    }
+export function isLinearizable(bank: Bank, it: Register): void {
+  it("shows callers at all replicas what another caller was told, although replication lags", async () => {
+    const isOffered = bank.mode.traits.reads.includes("linearizable")
+    const readers = await bank.scattered("shared", isOffered ? { reads: "linearizable" } : {})
+    await bank.whilePeersLag(async () => {
+      for (let cents = 1n; cents <= 10n; cents++) {
+        expect(await bank.wallet("shared").deposit(1n)).toBe(cents)
+        for (const reader of readers) expect(await reader.balance()).toBe(cents)
+      }
+    })
   })
 }

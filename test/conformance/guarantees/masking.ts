@@ -1,10 +1,10 @@
-import { expect, it } from "vitest"
+import { expect } from "vitest"
 import { HostGroup } from "../../groups/hosts.ts"
-import type { Bank } from "../bank.ts"
+import type { Bank, Register } from "../bank.ts"
 import { walletIn } from "../wallet.ts"
 
 /** No caller is told what only faulty replicas say, and it learns which ones they were. */
-export function masksWrongAnswers(bank: Bank): void {
+export function masksWrongAnswers(bank: Bank, it: Register): void {
   it("tells callers the right result while one replica answers wrongly, and names it", async () => {
     const wrong = walletIn(bank.mode, { miscountsBy: 1n })
     await using group = await HostGroup.start([bank.actor], {
@@ -18,6 +18,6 @@ export function masksWrongAnswers(bank: Bank): void {
       expect(await wallet.deposit(1n)).toBe(cents)
       expect(await wallet.balance()).toBe(cents)
     }
-    await expect.poll(() => [...client.counts.dissents.keys()], { timeout: 60_000 }).toEqual(["r0"])
+    await expect.poll(() => [...client.counts.dissents.keys()], { timeout: bank.patienceMs }).toEqual(["r0"])
   })
 }

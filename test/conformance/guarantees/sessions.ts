@@ -1,8 +1,8 @@
-import { expect, it } from "vitest"
-import type { Bank } from "../bank.ts"
+import { expect } from "vitest"
+import type { Bank, Register } from "../bank.ts"
 
 /** What one caller sees agrees with what it did and saw before, whatever others see. (Terry and others, 1994.) */
-export function keepsSessions(bank: Bank): void {
+export function keepsSessions(bank: Bank, it: Register): void {
   const loosest = bank.mode.traits.reads.includes("bounded") ? { reads: { maxStalenessMs: 60_000 } } : {}
 
   it("lets a caller read its own writes, however stale its queries may be", async () => {

@@ -1,0 +1,42 @@
+import type {
+  ClientInput,
+  ClientOutput,
+  ReplicaInput,
+  ReplicationMode,
+  Submission,
+} from "@lockstep/replication"
+
+/** The mode, with a function per replica that replaces each input by any number of inputs. */
+export function withReplicaInputs(
+  mode: ReplicationMode,
+  create: () => (input: ReplicaInput) => ReadonlyArray<ReplicaInput>,
+): ReplicationMode {
+  return {
+    ...mode,
+    replica(options) {
+      const [replica, replace] = [mode.replica(options), create()]
+      const step = replica.step.bind(replica)
+      replica.step = (input, now) => replace(input).flatMap((each) => step(each, now))
+      return replica
+    },
+  }
+}
+
+interface ClientFilter {
+  input?<Call extends Submission>(input: ClientInput<Call>): ClientInput<Call>
+  output?<Call extends Submission>(output: ClientOutput<Call>): ClientOutput<Call>
+}
+
+/** The mode, with its clients' inputs and outputs replaced. */
+export function withClientFilter(mode: ReplicationMode, filter: ClientFilter): ReplicationMode {
+  return {
+    ...mode,
+    client<Call extends Submission>(options: Parameters<ReplicationMode["client"]>[0]) {
+      const client = mode.client<Call>(options)
+      const step = client.step.bind(client)
+      client.step = (input) =>
+        step(filter.input?.(input) ?? input).map((each) => filter.output?.(each) ?? each)
+      return client
+    },
+  }
+}
