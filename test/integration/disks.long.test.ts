@@ -58,8 +58,7 @@ describe.concurrent.each(MERGING_MODES)("%s", (mode) => {
     expect(await client.actor(Roll, "a").read()).toEqual({ names: ["Ada"], count: 1 })
   })
 
-  // without prlimit, no disk can be filled
-  it.skipIf(!canFillDisks)(
+  it.skipIf(!canFillDisks /* it needs prlimit */)(
     "is not ready with a full disk, says why, and resumes",
     async ({ expect: { poll } }) => {
       await using group = await ProcessGroup.start(processes)

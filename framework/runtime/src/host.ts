@@ -120,7 +120,8 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     const build = describeBuild(definitions, { determinism, name: options.build, onWarning })
     const all = { connection, group, replica, definitions, options, determinism, build, environment, ahead }
     const shapes = await ShapeHistory.check(all)
-    const disks = needsLog(options) ? [] : await openDiskMarkers(all)
+    const hasJournal = options.actors.some((one) => hostable(one, group).uses.includes("journal"))
+    const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all) : []
     stateContract(connection, { group: group.group, replica }, contract)
     for (let index = 0; index < group.partitions; index++)
       hosted.push(
