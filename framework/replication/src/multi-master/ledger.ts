@@ -207,8 +207,9 @@ export class Ledger {
 
   /** A checkpoint that is complete, and may be kept. One is begun if it is time for that. */
   checkpoint(clockMs: number): CheckpointChanges | undefined {
-    if (this.#complete === undefined && this.#rows.isDue({ position: this.#position, log: 0 }))
-      this.#begin(clockMs)
+    // The number of batches alone does not make a large actor due; the limits on bytes and commands still do.
+    const position = this.#documents.isWorthCheckpoint ? this.#position : 0
+    if (this.#complete === undefined && this.#rows.isDue({ position, log: 0 })) this.#begin(clockMs)
     this.#complete ??= this.#rows.complete()
     if (this.#complete === undefined || this.#complete.seq > this.#synced) return undefined
     const complete = this.#complete
