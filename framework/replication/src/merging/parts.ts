@@ -76,7 +76,10 @@ export class Parts {
     const before = all[at]
     if (before === undefined) return this.with(part)
     const { writer, seq, ms, count, isStable } = part // a spread takes several times as long
-    return new Parts(this.kind, replaced(all, at, { writer, seq, value: sum(before, part), ms, count, isStable }))
+    return new Parts(
+      this.kind,
+      replaced(all, at, { writer, seq, value: sum(before, part), ms, count, isStable }),
+    )
   }
 
   /** What both sides have; and what one has, if the other has not seen it: else it was removed there. */
