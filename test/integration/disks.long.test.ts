@@ -1,6 +1,7 @@
 import { execFileSync } from "node:child_process"
 import { rmSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
+import { changeMembership, crdt, multiMaster } from "lockstep"
 import { describe, expect, it } from "vitest"
 import { MERGING_MODES, rollIn } from "../chaos/merging/actors.ts"
 import { canFillDisks, emptyDisk } from "../chaos/replica-store.ts"
@@ -58,26 +59,46 @@ describe.concurrent.each(MERGING_MODES)("%s", (mode) => {
     expect(await client.actor(Roll, "a").read()).toEqual({ names: ["Ada"], count: 1 })
   })
 
-  it.skipIf(!canFillDisks /* it needs prlimit */)(
-    "is not ready with a full disk, says why, and resumes",
-    async ({ expect: { poll } }) => {
-      await using group = await ProcessGroup.start(processes)
-      await using client = await group.connect({ limits: { deadlineMs: 2000 } })
-      const roll = client.actor(Roll, "a")
-      await roll.add("first")
-      const executed = await Promise.all(group.replicas.map(async (one) => (await one.status())[0]?.executed))
-      const serving = group.replica(`r${executed.indexOf(1)}`)
-      const readiness = async (): Promise<string> => {
-        const answer = await fetch(`${serving.health}/ready`)
-        return `${answer.status} ${await answer.text()}`
-      }
-      execFileSync("prlimit", ["--pid", String(serving.pid), "--fsize=1:"])
-      await roll.add("meets the full disk").catch(() => undefined)
-      await poll(readiness, soon).toMatch(/^503 .*its disk refuses writes \(EFBIG/)
-      await roll.add("moved")
-      emptyDisk(serving.pid)
-      await poll(readiness, soon).toMatch(/^200/)
-      expect((await roll.read()).names).toEqual(expect.arrayContaining(["first", "moved"]))
-    },
-  )
+  it.skipIf(
+    !canFillDisks, // it needs prlimit
+  )("is not ready with a full disk, says why, and resumes", async ({ expect: { poll } }) => {
+    await using group = await ProcessGroup.start(processes)
+    await using client = await group.connect({ limits: { deadlineMs: 2000 } })
+    const roll = client.actor(Roll, "a")
+    await roll.add("first")
+    const executed = await Promise.all(group.replicas.map(async (one) => (await one.status())[0]?.executed))
+    const serving = group.replica(`r${executed.indexOf(1)}`)
+    const readiness = async (): Promise<string> => {
+      const answer = await fetch(`${serving.health}/ready`)
+      return `${answer.status} ${await answer.text()}`
+    }
+    execFileSync("prlimit", ["--pid", String(serving.pid), "--fsize=1:"])
+    await roll.add("meets the full disk").catch(() => undefined)
+    await poll(readiness, soon).toMatch(/^503 .*its disk refuses writes \(EFBIG/)
+    await roll.add("moved")
+    emptyDisk(serving.pid)
+    await poll(readiness, soon).toMatch(/^200/)
+    expect((await roll.read()).names).toEqual(expect.arrayContaining(["first", "moved"]))
+  })
+})
+
+it.concurrent("retires a lost multi-master site, which ends a recovery that waited for it", async () => {
+  const Roll = rollIn("multi-master")
+  await using group = await HostGroup.start([Roll], { create: { partitions: 2 } })
+  const change = (...voters: Array<string>) =>
+    changeMembership({ servers: group.server.url, mode: multiMaster({ conflicts: crdt() }), voters })
+  await using client = await group.connect()
+  await client.actor(Roll, "a").add("Ada")
+  await client.converged()
+  await Promise.all([group.stop("r1"), group.stop("r2")])
+  rmSync(group.dataDir("r1"), { recursive: true })
+  const recovering = await group.start("r1")
+  await expect(change("r0", "r2")).rejects.toMatchObject({ _tag: "MoveRefused", missing: ["r2"] })
+  expect(recovering.caughtUp).toBe(false)
+  await change("r0", "r1")
+  expect(recovering.caughtUp).toBe(true)
+  await client.actor(Roll, "a").add("Ben")
+  await client.converged()
+  await group.stop("r0")
+  expect(await client.actor(Roll, "a").read()).toEqual({ names: ["Ada", "Ben"], count: 2 })
 })
