@@ -13,6 +13,7 @@ it(
     expect(Object.keys(faults).filter((kind) => !kind.includes(" "))).toHaveLength(26)
     expect(faults["membership changed"]).toBeGreaterThan(200)
     expect(faults["replica retired"]).toBeGreaterThan(100)
+    expect(faults["buffer full"]).toBeGreaterThan(500)
     expect(checked["linearizability"]).toBeGreaterThan(5000)
     expect(checked["freshness"]).toBeGreaterThan(5000)
   },

@@ -57,7 +57,24 @@ export function drawLeaderless(seed: number, limits: ScenarioLimits): Leaderless
     sparesFromMs: random.pick([0, 0, random.real() * durationMs]),
     changes,
   }
-  return random.chance(0.1) ? withOneOutage(random, scenario) : scenario
+  if (random.chance(0.1)) return withOneOutage(random, scenario)
+  return limits.rules === undefined && random.chance(0.06) ? withPartialWrites(random, scenario) : scenario
+}
+
+/** A split leaves writes on too few owners, while each side answers queries. */
+function withPartialWrites(random: Random, scenario: LeaderlessScenario): LeaderlessScenario {
+  const { setting, network } = scenario
+  const durationMs = DURATIONS_MS_MAX.usual
+  return {
+    ...scenario,
+    setting: { ...setting, n: setting.replicas, r: 1, w: setting.replicas, sloppy: false },
+    network: { ...network, latencyMs: 0 },
+    clients: 5,
+    durationMs,
+    deadlineMs: 1000,
+    events: [{ kind: "split", atMs: random.real() * 1000, durationMs, target: 0, amount: 0 }],
+    changes: [],
+  }
 }
 
 /** One replica is out of service throughout, and nothing else goes wrong: hardly any error has an excuse. */

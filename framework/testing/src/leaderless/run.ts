@@ -106,8 +106,9 @@ export class LeaderlessRun implements ModeRun {
         const stepped = execution === undefined ? protocol : this.#chronicled(protocol, execution)
         return stepped.step(input, { ...now, wallMs: this.#sites.wallMs(index) })
       },
-      says: ({ _tag }) => {
-        if (_tag === "Recovered") this.losses.recovered(index)
+      says: (output) => {
+        if (output._tag === "Recovered") this.losses.recovered(index)
+        if (output._tag === "Send" && Buffer.from(output.bytes).includes("too much")) this.world.count("buffer full")
       },
       execute: (execution, done) => {
         running.set(execution.token, execution)
