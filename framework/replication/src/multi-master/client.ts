@@ -242,9 +242,15 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
         if (vote.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
         const detail = reply._tag === "Refused" ? reply.detail : BEHIND
         if (reply._tag === "Behind") this.#doubt(nowMs)
-        return this.#session.refuse(batch, () => new Overloaded(`${vote.replica}: ${detail}`))
+        return this.#refuse(batch, `${vote.replica}: ${detail}`)
       }
     }
+  }
+
+  #refuse(batch: Sent<Call>, refusal: string): void {
+    batch.refusal = refusal
+    this.#session.refuse(batch, () => new Overloaded(refusal))
+    if (batch.calls.includes(undefined)) this.#session.undecided.add(batch)
   }
 
   /** The process that it was sent to has ended, and nobody has a record of it. */
@@ -294,6 +300,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
   #retry(number: number, call: Call, nowMs: number): void {
     const batch = this.#session.retry(number, call, nowMs, this.#unknown(ASKED_AGAIN))
     if (batch === undefined) return
+    if (batch.refusal !== undefined) return this.#refuse(batch, batch.refusal)
     batch.isRetried = true
     batch.sends = 0
     this.#send(batch, nowMs)

@@ -19,12 +19,18 @@ export class Sent<Call> extends Batch<Call> {
   readonly copies = new Set<number>()
   /** The caller has asked for it again: it is to be executed, if nobody has recorded it. */
   isRetried = false
+  /** Why it was refused. Its other callers are told the same when they retry. */
+  refusal: string | undefined
   /** What is here of an answer that comes in several messages. */
   #answer: { readonly statement: string; readonly parts: Parts } | undefined
 
   /** Whether it is a command that was sent once, not long ago: its answer is to come soon. */
   get isPrompt(): boolean {
     return this.kind === "command" && !this.isRetried && this.sends <= 1
+  }
+
+  get isDecided(): boolean {
+    return this.refusal !== undefined
   }
 
   /** A copy of it reached nobody who would execute it. Yields whether none did: then it can be sent to another replica. */

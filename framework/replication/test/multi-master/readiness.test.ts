@@ -116,6 +116,17 @@ it("ignores records of a superseded run, however late they arrive", () => {
   expect(states(cluster).size).toBe(1)
 })
 
+it("tells every caller who retries a refused batch that it was not executed", () => {
+  const cluster = withLostDisk()
+  changeVoters(cluster, [R1])
+  const calls = [1, 2].map((amount) => cluster.client.issue("add", "a", amount))
+  cluster.advance(500)
+  cluster.network.mute = R1
+  cluster.advance(31_000)
+  cluster.network.mute = undefined
+  for (const call of calls) expect(cluster.retry(call).error).toBeInstanceOf(Overloaded)
+})
+
 /** Only r2 has a write, and is down; r0 starts on an empty disk. */
 function withLostDisk(options: { readonly acceptsDataLoss?: boolean } = {}): Cluster {
   const cluster = baskets()

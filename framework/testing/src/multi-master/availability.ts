@@ -4,6 +4,7 @@ import {
   OutcomeUnknown,
   Overloaded,
   type ReplicaId,
+  SESSION_LIMITS,
   SessionExpired,
 } from "@lockstep/core"
 import { decodeMultiMasterQuestion } from "@lockstep/replication"
@@ -74,8 +75,7 @@ export class Availability {
 
   #explain(error: LockstepError, client: string, period: Period, lossAtMs: number): string | undefined {
     const { replicas, scenario } = this.#world
-    if (error instanceof SessionExpired)
-      return forgets(scenario.sessionLimits) ? "error: the session table is full" : undefined
+    if (error instanceof SessionExpired) return forgets(scenario.sessionLimits) ? TABLE_FULL : undefined
     const requests = (this.#requests.get(client) ?? []).filter(({ atMs }) => atMs <= period.untilMs)
     if (error instanceof Overloaded) {
       if (!error.message.includes("lacks something that this client has seen")) return undefined
@@ -88,7 +88,8 @@ export class Availability {
       this.#wasOut(replica, period) || this.#wasOut(linkOf(client.split("-")[0] ?? client, replica), period)
     if (requests.some((request) => request.atMs >= period.fromMs - AFTERMATH_MS && wasOut(request)))
       return "error: the caller's replica failed"
-    return replicas.every(wasOut) ? "error: no replica within reach" : undefined
+    if (replicas.every(wasOut)) return "error: no replica within reach"
+    return scenario.sessionLimits.answerBytesMax < SESSION_LIMITS.answerBytesMax ? TABLE_FULL : undefined
   }
 
   #wasOut(what: string, { fromMs, untilMs }: Period, aftermathMs = AFTERMATH_MS): boolean {
@@ -106,6 +107,7 @@ export class Availability {
   }
 }
 
+const TABLE_FULL = "error: the session table is full"
 const PEERS = "peers"
 
 function linkOf(a: string, b: string): string {

@@ -37,34 +37,7 @@ function mergedClass(onError: OnError): ActorClass {
       const saw = [...this.deeds]
       const deed = nameOf(name, context)
       this.deeds.add(deed)
-      switch (act) {
-        case "count":
-          this.count.add(amount)
-          break
-        case "add":
-          this.things.add(of)
-          break
-        case "remove":
-          this.things.remove(of)
-          break
-        case "tally":
-          this.tallies.at(of).add(amount)
-          break
-        case "forget":
-          this.tallies.remove(of)
-          break
-        case "title":
-          this.title.set(of)
-          break
-        case "latest":
-          this.latest.set(of)
-          break
-        case "enable":
-          this.flag.enable()
-          break
-        case "disable":
-          this.flag.disable()
-      }
+      change(this, { act, of, amount })
       if (amount === FAILING) throw new RangeError("the command fails after its changes")
       return { deed, name, key: context.key, act, of, amount, saw }
     }
@@ -86,6 +59,46 @@ function mergedClass(onError: OnError): ActorClass {
     }
   }
   return Merged
+}
+
+interface MergedFields {
+  readonly count: PNCounter
+  readonly things: ORSet<string>
+  readonly tallies: ORMap<string, PNCounter>
+  readonly title: MVRegister<string>
+  readonly latest: LWWRegister<string>
+  readonly flag: EWFlag
+}
+
+function change(actor: MergedFields, { act, of, amount }: Pick<Account, "act" | "of" | "amount">): void {
+  switch (act) {
+    case "count":
+      actor.count.add(amount)
+      break
+    case "add":
+      actor.things.add(of)
+      break
+    case "remove":
+      actor.things.remove(of)
+      break
+    case "tally":
+      actor.tallies.at(of).add(amount)
+      break
+    case "forget":
+      actor.tallies.remove(of)
+      break
+    case "title":
+      actor.title.set(of)
+      break
+    case "latest":
+      actor.latest.set(of)
+      break
+    case "enable":
+      actor.flag.enable()
+      break
+    case "disable":
+      actor.flag.disable()
+  }
 }
 
 /** Plain fields. Each command adds one of its own, so that what was done can be told from what is left of it. */
