@@ -1,4 +1,4 @@
-import { OutcomeUnknown, Overloaded, ReplicaId } from "@lockstep/core"
+import { OutcomeUnknown, ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { decodeMessage } from "../../src/multi-master/message.ts"
 import { value } from "../harness/call.ts"
