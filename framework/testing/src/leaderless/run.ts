@@ -108,7 +108,8 @@ export class LeaderlessRun implements ModeRun {
       },
       says: (output) => {
         if (output._tag === "Recovered") this.losses.recovered(index)
-        if (output._tag === "Send" && Buffer.from(output.bytes).includes("too much")) this.world.count("buffer full")
+        if (output._tag === "Send" && Buffer.from(output.bytes).includes("too much"))
+          this.world.count("buffer full")
       },
       execute: (execution, done) => {
         running.set(execution.token, execution)
