@@ -1,5 +1,6 @@
 import { readFileSync } from "node:fs"
 import { gunzipSync } from "node:zlib"
+import { digest } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { Quorums, Tallies } from "./harness.ts"
 
@@ -21,7 +22,8 @@ it("opens a disk of format 1, and continues its journal with deltas", () => {
   }
   for (const { disk } of group.nodes.values()) {
     const rows = new Map(stored.rows.map(([id, row]) => [id, bytesOf(row)]))
-    disk.checkpoints.keep({ seq: stored.seq, header: bytesOf(stored.header), rows, buckets: new Map() })
+    const header = bytesOf(stored.header)
+    disk.checkpoints.keep({ seq: stored.seq, header, state: digest(header), rows, buckets: new Map() })
     disk.journal = stored.journal.map(([position, record]) => ({ position, bytes: bytesOf(record) }))
   }
   expect(restarted()).toEqual([1, 108, 1])
