@@ -17,6 +17,10 @@ describe("the multi-master mode in many broken worlds", () => {
     expect(totals.answered).toBeGreaterThan(15_000)
   })
 
+  it("settles a command in doubt after a peer has lost records that it had reported", () => {
+    expect(runJob({ ...slice, from: 1718, count: 1 }).failed).toEqual([])
+  })
+
   it("meets every kind of fault", () => {
     const kinds = Object.keys(done.totals.faults)
     expect(kinds.filter((kind) => kind.startsWith("message "))).toHaveLength(3)

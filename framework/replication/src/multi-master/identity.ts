@@ -42,6 +42,8 @@ export class Identity {
   /** A peer says what it has seen, and which runs it has heard. */
   hear(from: ReplicaId, last: Seen): void {
     if (last.heard.get(this.#replica) !== this.run) return
+    // A restarted peer may have lost what it reported, perhaps after passing it on: all must report again.
+    if ((this.#said.get(from)?.last.run ?? last.run) !== last.run) this.#said.clear()
     this.#said.set(from, { first: this.#said.get(from)?.first ?? last, last })
   }
 
