@@ -52,7 +52,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     file: `${FOLDER}/peers.ts`,
     find: "stable.meet(peer.known)",
     replace: "stable.copy()",
-    seed: 128,
+    seed: 173,
     seedsMax: 1000,
     mode: "multi-master",
   },

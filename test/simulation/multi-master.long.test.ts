@@ -21,6 +21,10 @@ describe("the multi-master mode in many broken worlds", () => {
     expect(runJob({ ...slice, from: 1718, count: 1 }).failed).toEqual([])
   })
 
+  it("lets no queries starve a command while the window is full", () => {
+    expect(runJob({ ...slice, from: 3699, count: 1 }).failed).toEqual([])
+  })
+
   it("meets every kind of fault", () => {
     const kinds = Object.keys(done.totals.faults)
     expect(kinds.filter((kind) => kind.startsWith("message "))).toHaveLength(3)

@@ -99,10 +99,15 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
   }
 
   /** What is to be sent now, if anything waits and the window allows it: it is in flight from here on. The first is the opening of a session. */
-  next(nowMs: number): Sent | undefined {
+  next(nowMs: number, order: "queries-first" | "oldest-first" = "queries-first"): Sent | undefined {
     const { commands, queries } = this.#outboxes
-    for (const { reads, outbox } of queries)
-      if (!outbox.isEmpty && this.#window.admits(this.#size)) return this.#seal(outbox, NO_SESSION, reads)
+    for (const { reads, outbox } of queries) {
+      if (outbox.isEmpty || !this.#window.admits(this.#size)) continue
+      // With a full window, a stream of queries would otherwise starve commands.
+      const yields = order === "oldest-first" && commands.firstDeadlineMs < outbox.firstDeadlineMs
+      if (!yields || !this.#window.admits(this.#size, this.#prompt))
+        return this.#seal(outbox, NO_SESSION, reads)
+    }
     if (commands.isEmpty || !this.#window.admits(this.#size, this.#prompt)) return undefined
     return this.#id === undefined ? this.#open(nowMs) : this.#seal(commands, this.#id)
   }

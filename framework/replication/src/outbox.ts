@@ -65,6 +65,10 @@ export class Outbox<Call extends Submission> {
   }
 
   /** Commands that wait, and the batches of those that were not taken out. */
+  get firstDeadlineMs(): number {
+    return this.#drafts[0]?.deadlineMs ?? Number.POSITIVE_INFINITY
+  }
+
   get counts(): { readonly waiting: number; readonly unsent: number } {
     return { waiting: this.#commands, unsent: this.#drafts.length }
   }

@@ -123,7 +123,8 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     if (this.#nearest.place === undefined) return this.#locate(nowMs)
     if (this.#nearest.looksForLocal(nowMs)) this.#survey(nowMs)
     const session = this.#session
-    for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
+    const next = (): Sent<Call> | undefined => session.next(nowMs, "oldest-first")
+    for (let batch = next(); batch !== undefined; batch = next())
       // a replica knows a session by its client, so nobody has to open it
       if (batch.kind === "opening") session.opened(batch, sessionNamed(this.#options.client, batch.number))
       else this.#send(batch, nowMs)
