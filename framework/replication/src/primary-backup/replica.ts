@@ -137,7 +137,9 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   #take(input: ReplicaInput): void {
     const role = this.#role
     switch (input._tag) {
-      case "Roster": // it reads them in the log
+      case "Roster": // this mode reads rosters from the log
+      case "JournalFailed": // the shell retries the write, and nothing is acknowledged before `Journaled`
+      case "JournalResumed":
         return
       case "Attached":
         return this.#attach(input)
