@@ -2,9 +2,9 @@ import * as core from "@lockstep/core"
 import { readFileSync } from "node:fs"
 import { describe, expect, it } from "vitest"
 import { parse } from "yaml"
-import { type Metric, METRICS, REPLICA_STATES } from "../framework/runtime/src/telemetry/metrics.ts"
+import { type Metric, METRICS, REPLICA_STATES } from "../framework/runtime/src/telemetry/metrics/metrics.ts"
 import { ATTRIBUTES } from "../framework/runtime/src/telemetry/names.ts"
-import { NO_EVENTS, NO_REJOINS, ROLES } from "../framework/runtime/src/telemetry/replica-metrics.ts"
+import { NO_EVENTS, NO_REJOINS, ROLES } from "../framework/runtime/src/telemetry/metrics/replica-metrics.ts"
 
 const read = (file: string): string => readFileSync(new URL(`../infra/${file}`, import.meta.url), "utf8")
 

@@ -4,8 +4,7 @@ import { describe, expect, it } from "vitest"
 import { MUTANTS } from "./simulation/mutants.ts"
 import { type Expression, Source, dotted, root, sources } from "./source.ts"
 
-// Style as a test (STYLE.md, rule 20). What a lint rule can say is in .oxlintrc.json; this is the rest. Each case
-// collects the places that break its rule, so that a failure reads as a list to click through.
+// Style rules that .oxlintrc.json cannot express. Each test lists the places that break its rule.
 
 const all = sources()
 const code = all.filter((source) => source.isCode)
@@ -102,21 +101,19 @@ describe("source files", () => {
 
 describe("packages", () => {
   it("that are a way to replicate consist of the same files", () => {
-    const parts = ["mode.ts", "client.ts", "replica.ts", "README.md"]
-    const folder = /^framework\/replication\/src\/([^/]+)\/(.+)$/
-    const modes = new Set(["state-machine", "primary-backup", "multi-master", "leaderless"])
+    const parts = ["mode.ts", "client.ts", "replica.ts"]
+    const folder = /^framework\/replication\/src\/modes\/([^/]+)\/(.+)$/
     const present = new Map<string, Set<string>>()
     for (const { path } of all) {
       const [, mode, file] = folder.exec(path) ?? []
       if (mode === undefined || file === undefined) continue
       present.set(mode, (present.get(mode) ?? new Set()).add(file))
     }
-    const missing = [...present]
-      .filter(([mode, files]) => modes.has(mode) || parts.slice(0, 3).some((part) => files.has(part)))
-      .flatMap(([mode, files]) =>
-        parts.filter((part) => !files.has(part)).map((part) => `${mode} lacks ${part}`),
-      )
+    const missing = [...present].flatMap(([mode, files]) =>
+      parts.filter((part) => !files.has(part)).map((part) => `${mode} lacks ${part}`),
+    )
     expect(missing).toEqual([])
+    expect(present.size).toBeGreaterThanOrEqual(4)
   })
 
   it("are built: each is a reference of the root tsconfig.json", () => {

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus, or whatever evaluates its rules. A test compares every name with framework/runtime/src/telemetry/metrics.ts.
+# Alert rules for Prometheus, or whatever evaluates its rules. A test compares every name with framework/runtime/src/telemetry/metrics/metrics.ts.
 groups:
   - name: lockstep
     rules:

@@ -1,8 +1,8 @@
-// Writes the table of metrics into docs/telemetry.md, as framework/runtime/src/telemetry/metrics.ts says them. A test compares the two.
+// Writes the table of metrics into docs/reference/telemetry.md, as framework/runtime/src/telemetry/metrics/metrics.ts says them. A test compares the two.
 import { readFileSync, writeFileSync } from "node:fs"
-import { METRICS } from "../../framework/runtime/src/telemetry/metrics.ts"
+import { METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
 
-const page = new URL("../../docs/telemetry.md", import.meta.url)
+const page = new URL("../../docs/reference/telemetry.md", import.meta.url)
 const quoted = (name) => `\`${name}\``
 /** The page says above the table which metrics have these. */
 const COMMON = new Set(["lockstep.group", "lockstep.partition", "lockstep.replica"])
@@ -29,5 +29,6 @@ const section = lines.indexOf("## Metrics")
 const isRow = (line) => line.startsWith("|")
 const first = lines.findIndex((line, i) => i > section && isRow(line))
 const end = lines.findIndex((line, i) => i > first && !isRow(line))
-if (section === -1 || first === -1 || end === -1) throw new Error("docs/telemetry.md has no table of metrics")
+if (section === -1 || first === -1 || end === -1)
+  throw new Error("docs/reference/telemetry.md has no table of metrics")
 writeFileSync(page, [...lines.slice(0, first), ...table, ...lines.slice(end)].join("\n"))

@@ -58,7 +58,7 @@ Measures what the framework costs on this machine, and prints one table for each
 
   Subjects, all of them by default: ${Object.keys(SUBJECTS).join(", ")}
 
-All of them take three quarters of an hour on two cores. docs/performance.md says what each measures.
+All of them take three quarters of an hour on two cores. docs/operating/performance.md says what each measures.
 `
 
 async function run(): Promise<void> {

@@ -14,7 +14,7 @@ import {
   SessionId,
 } from "@lockstep/core"
 import type { CheckpointChanges, ReplicaProtocol, ReplicationMode } from "@lockstep/replication"
-import { CheckpointStore } from "../../framework/runtime/src/store.ts"
+import { CheckpointStore } from "../../framework/runtime/src/storage/store.ts"
 
 /** What one checkpoint took, milliseconds. */
 export interface CheckpointTime {

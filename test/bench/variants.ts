@@ -60,7 +60,7 @@ export async function measureVariants(scale: Scale): Promise<Table> {
       "Medians of rounds (spread). × is by the first row, the median of the ratios of each round. MB/s are of arguments alone.",
       "Any fault: 2f + 1 replicas, decided at f + 1 equal votes. Crashes: f + 1 replicas, decided at one vote.",
       "All replicas of a group share two cores here, or however many there are: where each has its own, further ones cost less.",
-      "These groups are unsigned: docs/guides/security.md says what signatures cost.",
+      "These groups are unsigned: docs/operating/security.md says what signatures cost.",
     ],
     charts: chartsOf(variants),
   }

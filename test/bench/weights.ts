@@ -1,6 +1,6 @@
 import { define } from "@lockstep/actor"
 import { ByteReader, ByteWriter, ReplicaId } from "@lockstep/core"
-import { convergingFields, Document, HybridClock, VersionVector, Writer } from "@lockstep/replication/merging"
+import { convergingFields, Document, HybridClock, VersionVector, Writer } from "@lockstep/replication/crdt"
 import { Command, crdt, LWWRegister, multiMaster, ORMap, Query, Replicated } from "lockstep"
 import { LoroDoc } from "loro-crdt"
 import * as Yjs from "yjs"

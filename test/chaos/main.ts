@@ -20,7 +20,7 @@ Strikes real servers and real replicas with real faults, and judges at the end w
   --seed N             repeats the faults of a run, and not the run
   --json               prints the report for a machine
 
-Ctrl-C ends the faults early. The exit code is 0 only if every check holds. docs/reliability.md says what is done, and what is checked.
+Ctrl-C ends the faults early. The exit code is 0 only if every check holds. docs/internals/chaos.md says what is done, and what is checked.
 `
 const { values: options } = commandLine(USAGE, {
   options: {

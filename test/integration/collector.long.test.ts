@@ -10,7 +10,7 @@ import {
   TracerProvider,
 } from "@opentelemetry/sdk-trace"
 import { afterEach, describe, expect, it } from "vitest"
-import { METRICS } from "../../framework/runtime/src/telemetry/metrics.ts"
+import { METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
 import { ATTRIBUTES, EVENTS } from "../../framework/runtime/src/telemetry/names.ts"
 import { ProcessGroup } from "../groups/processes.ts"
 import { Collector, findCollector } from "../telemetry/collector.ts"

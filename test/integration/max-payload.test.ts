@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
 import { walletIn } from "../conformance/wallet.ts"
 import { stateMachine } from "lockstep"
-import { subscribeToReports, surveySubject } from "../../framework/runtime/src/replica-report.ts"
+import { subscribeToReports, surveySubject } from "../../framework/runtime/src/host/replica-report.ts"
 
 const PAYLOAD_BYTES = 8192
 

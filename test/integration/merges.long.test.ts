@@ -4,7 +4,7 @@ import { expect, it } from "vitest"
 import { inMemory } from "../telemetry/in-memory.ts"
 import { Meters } from "../telemetry/meters.ts"
 import { values } from "../telemetry/points.ts"
-import { METRICS } from "../../framework/runtime/src/telemetry/metrics.ts"
+import { METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
 
 @Replicated({ name: "test/Door", version: 1, mode: multiMaster({ conflicts: lastWriteWins(), replicas: 3 }) })
 class Door {

@@ -1,7 +1,7 @@
 import { type ActorClass, ActorError, Command, Replicated, stateMachine } from "lockstep"
 import { AggregationTemporality } from "@opentelemetry/sdk-metrics"
 import { describe, expect, it } from "vitest"
-import { METRICS } from "../../framework/runtime/src/telemetry/metrics.ts"
+import { METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { ProcessGroup } from "../groups/processes.ts"
 import { measured } from "../telemetry/measured.ts"

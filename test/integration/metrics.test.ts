@@ -1,7 +1,7 @@
 import { ActorError, primaryBackup, stateMachine } from "lockstep"
 import { AggregationTemporality } from "@opentelemetry/sdk-metrics"
 import { describe, expect, it } from "vitest"
-import { METRICS } from "../../framework/runtime/src/telemetry/metrics.ts"
+import { METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
 import { measured } from "../telemetry/measured.ts"
 import type { Meters } from "../telemetry/meters.ts"
 import { values } from "../telemetry/points.ts"

@@ -2,7 +2,7 @@ import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { openConnection, startServer, stateRoster } from "@lockstep/nats"
 import { changeMembership, crdt, leaderless, MoveRefused, Query, Replicated } from "lockstep"
 import { describe, expect, it } from "vitest"
-import { KnownGroup } from "../../framework/runtime/src/known-group.ts"
+import { KnownGroup } from "../../framework/runtime/src/group/known-group.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { Turnstile } from "./turnstile.ts"
 

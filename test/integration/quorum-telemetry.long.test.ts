@@ -1,7 +1,7 @@
 import { SpanStatusCode } from "@opentelemetry/api"
 import { NoQuorum } from "lockstep"
 import { expect, it } from "vitest"
-import { type Metric, METRICS } from "../../framework/runtime/src/telemetry/metrics.ts"
+import { type Metric, METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
 import { Line } from "../../samples/06-sessions/src/line.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { inMemory, isBelow } from "../telemetry/in-memory.ts"

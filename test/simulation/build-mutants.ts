@@ -1,7 +1,7 @@
 import type { Mutant } from "./mutant-list.ts"
 
-const STATED = "replication/src/state-machine/stated-build.ts"
-const TURN = "replication/src/state-machine/turn.ts"
+const STATED = "replication/src/modes/state-machine/stated-build.ts"
+const TURN = "replication/src/modes/state-machine/turn.ts"
 
 /** Deliberate bugs of rolling restarts: whose turn it is to execute. */
 export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [

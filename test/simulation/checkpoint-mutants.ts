@@ -2,15 +2,15 @@ import type { Mutant } from "./mutant-list.ts"
 
 const ACTORS = "actor/src/actors.ts"
 const CHANGES = "actor/src/changes.ts"
-const SHARDS = "replication/src/state-machine/shards.ts"
-const VOTER = "replication/src/state-machine/voter.ts"
+const SHARDS = "replication/src/modes/state-machine/shards.ts"
+const VOTER = "replication/src/modes/state-machine/voter.ts"
 const RESIDENTS = "actor/src/residents.ts"
-const CHECKPOINT = "replication/src/state-machine/checkpoint.ts"
-const CHECKPOINTS = "replication/src/state-machine/checkpoints.ts"
-const PAST = "replication/src/past.ts"
-const REPLICA = "replication/src/state-machine/replica.ts"
-const TRANSFER = "replication/src/state-machine/transfer.ts"
-const STABILITY = "replication/src/state-machine/stability.ts"
+const CHECKPOINT = "replication/src/modes/state-machine/checkpoint.ts"
+const CHECKPOINTS = "replication/src/modes/state-machine/checkpoints.ts"
+const PAST = "replication/src/replica/past.ts"
+const REPLICA = "replication/src/modes/state-machine/replica.ts"
+const TRANSFER = "replication/src/modes/state-machine/transfer.ts"
+const STABILITY = "replication/src/modes/state-machine/stability.ts"
 
 /** Deliberate bugs of checkpoints, and of what replicas say of them. */
 export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [

@@ -1,13 +1,11 @@
 import type { Mutant } from "./mutant-list.ts"
 
-const FOLDER = "replication/src/leaderless"
-
 /** Deliberate bugs of the leaderless mode. */
 export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "hint-counted-towards-w",
     bug: "an owner that is away counts towards w, since it will be handed a hint",
-    file: `${FOLDER}/writes.ts`,
+    file: "replication/src/modes/leaderless/writes.ts",
     find: "holders.size >= write.needed",
     replace:
       "new Set([...holders, ...write.route.owners.filter((owner) => owner !== this.#state.replica && !this.#state.peers.isPresent(owner))]).size >= write.needed",
@@ -18,7 +16,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "repaired-with-an-older-version",
     bug: "a row that is sent to an owner replaces a newer one there",
-    file: `${FOLDER}/row.ts`,
+    file: "replication/src/modes/leaderless/row.ts",
     find: "if (this.version.covers(theirs)) return this",
     replace:
       "if (this.version.covers(theirs)) return update[0] === Form.Row ? new Row(Buffer.from(update)) : this",
@@ -29,7 +27,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "version-without-dot",
     bug: "a version counts the writes of an actor, and does not say who made them",
-    file: `${FOLDER}/replica-state.ts`,
+    file: "replication/src/modes/leaderless/replica-state.ts",
     find: "Writer(this.replica, this.run)",
     replace: 'Writer("any", "00000000")',
     seed: 0,
@@ -39,7 +37,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "tree-skips-a-bucket",
     bug: "anti-entropy does not list the first bucket of a range that has anything in it",
-    file: `${FOLDER}/owner.ts`,
+    file: "replication/src/modes/leaderless/owner.ts",
     find: "of tree.buckets(range))",
     replace: "of tree.buckets(range).slice(1))",
     seed: 5,
@@ -49,7 +47,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "write-back-left-out",
     bug: "a linearizable query is answered before what it saw is on w disks",
-    file: `${FOLDER}/coordinator.ts`,
+    file: "replication/src/modes/leaderless/coordinator.ts",
     find: "job.question.writesBack",
     replace: "false",
     seed: 100,
@@ -59,7 +57,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "old-owner-forgotten",
     bug: "after a change of the roster, a new owner that is not filled reads without the former ones",
-    file: `${FOLDER}/reads.ts`,
+    file: "replication/src/modes/leaderless/reads.ts",
     find: "isFilled && route.owners.includes(replica) ?",
     replace: "true ?",
     seed: 251,
@@ -69,7 +67,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "fenced-witness-takes",
     bug: "a witness takes a write that its caller has fenced",
-    file: `${FOLDER}/owner.ts`,
+    file: "replication/src/modes/leaderless/owner.ts",
     find: 'typeof attempt === "object" ? attempt._tag === "Taken" :',
     replace: 'typeof attempt === "object" ||',
     seed: 35,
@@ -79,7 +77,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "empty-owner-counts",
     bug: "a replica with a lost disk stops waiting for silent peers, and counts in quorums",
-    file: `${FOLDER}/replica-state.ts`,
+    file: "replication/src/modes/leaderless/replica-state.ts",
     find: "this.options.acceptsDataLoss === true && this.peers.isAway(peer)",
     replace: "this.isLost && !this.isListening && !this.peers.isPresent(peer)",
     seed: 56,
@@ -89,7 +87,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "no-change-no-quorum",
     bug: "a command that changes nothing is answered without a write quorum",
-    file: `${FOLDER}/coordinator.ts`,
+    file: "replication/src/modes/leaderless/coordinator.ts",
     find: 'if (job.kind === "command") return',
     replace: "if (executed.rows.some((row) => row !== undefined)) return",
     seed: 171,
@@ -99,7 +97,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "owner-refuses-without-cause",
     bug: "a replica refuses calls while any voter is away, although a quorum is there",
-    file: `${FOLDER}/replica.ts`,
+    file: "replication/src/modes/leaderless/replica.ts",
     find: 'if (this.#isLeaving) return "is ending"',
     replace:
       'if (this.#isLeaving || this.#state.placement.roster.voters.some((voter) => voter !== this.#state.replica && this.#state.peers.isAway(voter))) return "has too much to do"',

@@ -30,13 +30,13 @@ Runs the protocols in simulated worlds, one for each seed, and tells which rules
   --first N            the seed of the first one: 0 by default
   --purpose PURPOSE    only worlds of this kind: survive, exceed or broken-log
   --workload NAME      only worlds with this workload, such as counter
-  --history FILE       writes the calls as JSON lines (docs/history-format.md)
+  --history FILE       writes the calls as JSON lines (docs/reference/history-format.md)
   --traces FILE        writes a hash of what happened in each world: a change that changes nothing leaves all of them equal
   --workers N          how many threads: one for each core by default
   --no-shrink          does not look for a smaller world that breaks the same rule
   --json               prints the totals for a machine
 
-The exit code is 1 where a rule broke. docs/simulation.md says what happens in a world, and what is checked.
+The exit code is 1 where a rule broke. docs/internals/simulation.md says what happens in a world, and what is checked.
 `
 const { values: options } = commandLine(USAGE, {
   options: {

@@ -1,19 +1,19 @@
 import type { Mutant } from "./mutant-list.ts"
 
 const ROSTER = "core/src/roster.ts"
-const INBOX = "replication/src/state-machine/inbox.ts"
-const PENDING = "replication/src/state-machine/pending.ts"
-const REPLICA = "replication/src/state-machine/replica.ts"
-const ROSTER_NEWS = "replication/src/roster-news.ts"
-const STABILITY = "replication/src/state-machine/stability.ts"
-const CERTIFICATES = "replication/src/state-machine/certificates.ts"
+const INBOX = "replication/src/modes/state-machine/inbox.ts"
+const PENDING = "replication/src/modes/state-machine/pending.ts"
+const REPLICA = "replication/src/modes/state-machine/replica.ts"
+const ROSTER_NEWS = "replication/src/client/roster-news.ts"
+const STABILITY = "replication/src/modes/state-machine/stability.ts"
+const CERTIFICATES = "replication/src/modes/state-machine/certificates.ts"
 
 /** Deliberate bugs of membership: who votes, and whose votes count. */
 export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "caller-quorum-trusted",
     bug: "a client decides by the quorum in its own copy of the class",
-    file: "replication/src/state-machine/client.ts",
+    file: "replication/src/modes/state-machine/client.ts",
     find: "Math.max(this.#neededMin, ...stated)",
     replace: "this.#neededMin",
     seed: 44,
@@ -22,7 +22,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "one-contract-believed",
     bug: "one replica that states a smaller quorum lowers a client's",
-    file: "replication/src/stated-contracts.ts",
+    file: "replication/src/protocol/stated-contracts.ts",
     find: "smaller >= Math.min(votes, majorityOf(voters))",
     replace: "smaller >= 1",
     seed: 58,

@@ -1,15 +1,14 @@
 import type { Mutant } from "./mutant-list.ts"
 
-const FOLDER = "replication/src/multi-master"
-const EXECUTIONS = `${FOLDER}/executions.ts`
-const PARTS = "replication/src/merging/parts.ts"
+const EXECUTIONS = "replication/src/modes/multi-master/executions.ts"
+const PARTS = "replication/src/crdt/parts.ts"
 
 /** Deliberate bugs of the multi-master mode. */
 export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "applied-before-its-cause",
     bug: "a replica applies a record before what its commands had seen",
-    file: `${FOLDER}/early.ts`,
+    file: "replication/src/modes/multi-master/early.ts",
     find: "applied.last(dot.writer) + 1 && applied.covers(after)",
     replace: "applied.last(dot.writer) + 1",
     seed: 0,
@@ -49,7 +48,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "folded-too-early",
     bug: "what tells concurrent changes apart is dropped before all replicas have it",
-    file: `${FOLDER}/peers.ts`,
+    file: "replication/src/modes/multi-master/peers.ts",
     find: "stable.meet(peer.known)",
     replace: "stable.copy()",
     seed: 173,
@@ -59,7 +58,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "clock-persisted-after-use",
     bug: "the clock outlives a crash only as of the last checkpoint, although later stamps were given out",
-    file: `${FOLDER}/ledger.ts`,
+    file: "replication/src/modes/multi-master/ledger.ts",
     find: "this.durable.merge(this.applied)",
     replace: "this.durable.merge(this.applied); this.#ms = snapshot?.ms ?? 0",
     seed: 321,
@@ -69,7 +68,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "dots-reused",
     bug: "after a crash a replica goes on counting under its name, although its disk may have lost records",
-    file: `${FOLDER}/identity.ts`,
+    file: "replication/src/modes/multi-master/identity.ts",
     find: " && this.#mayGoOn(this.#former, applied)",
     replace: "",
     seed: 114,
@@ -79,7 +78,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "empty-site-ready",
     bug: "a replica that lost its disk stops waiting for silent peers after a timeout",
-    file: `${FOLDER}/readiness.ts`,
+    file: "replication/src/modes/multi-master/readiness.ts",
     find: "this.#options.acceptsDataLoss === true && waitedMs >= PRESENT_MS",
     replace: "waitedMs >= ALONE_MS",
     seed: 14,
@@ -89,7 +88,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "full-buffer-blocks",
     bug: "a full causal buffer drops the record that would drain it",
-    file: `${FOLDER}/early.ts`,
+    file: "replication/src/modes/multi-master/early.ts",
     find: "seq <= applied.last(writer) + this.#window",
     replace: "this.#size < this.#window",
     seed: 1,
@@ -99,7 +98,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "clock-stays-ahead",
     bug: "a replica goes on stamping in the future after its clock is corrected",
-    file: `${FOLDER}/replica.ts`,
+    file: "replication/src/modes/multi-master/replica.ts",
     find: "this.#clock.correct(now.wallMs)",
     replace: "void now",
     seed: 8,
@@ -109,7 +108,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "future-record-waits",
     bug: "a record from a clock that was ahead is not applied before its time",
-    file: `${FOLDER}/replica.ts`,
+    file: "replication/src/modes/multi-master/replica.ts",
     find: "if (written === undefined) break",
     replace:
       "if (written === undefined || this.#clock.isTooFarAhead(written.record.stamp, this.#state.wallMs)) break",
@@ -131,7 +130,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "unavailable-when-alone",
     bug: "a replica sends its callers away after 3 s without a peer",
-    file: `${FOLDER}/readiness.ts`,
+    file: "replication/src/modes/multi-master/readiness.ts",
     find: "const waitedMs = nowMs - (this.#beganAtMs ??= nowMs)",
     replace:
       'const waitedMs = nowMs - (this.#beganAtMs ??= nowMs); if ((this.journalError ?? "alone") === "alone") this.journalError = waitedMs < 3000 || this.#peers.voters.some((peer) => this.#peers.isPresent(peer, nowMs)) ? undefined : "alone"',

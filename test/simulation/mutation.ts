@@ -9,7 +9,7 @@ Puts each deliberate bug into the source while it is loaded, and looks for a sim
   npm run mutants -- NAME ...   some of them
 
 Prints a table: the bug, the rule that caught it, and how many worlds that took, counted from seed 0. Before it come the seeds that
-differ from those in test/simulation/*mutants.ts. The exit code is 1 where a bug was not found. docs/mutants.md says more.
+differ from those in test/simulation/*mutants.ts. The exit code is 1 where a bug was not found. docs/internals/mutants.md says more.
 `
 const { positionals: names } = commandLine(USAGE, { allowPositionals: true })
 const unknown = names.find((wanted) => MUTANTS.every(({ name }) => name !== wanted))

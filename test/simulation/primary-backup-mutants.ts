@@ -1,14 +1,13 @@
 import type { Mutant } from "./mutant-list.ts"
 
-const FOLDER = "replication/src/primary-backup"
-const BACKUP = `${FOLDER}/backup.ts`
-const IN_SYNC = `${FOLDER}/in-sync.ts`
-const LEDGER = `${FOLDER}/ledger.ts`
-const PENDING = `${FOLDER}/pending.ts`
-const PRIMARY = `${FOLDER}/primary.ts`
-const TERMS = `${FOLDER}/terms.ts`
-const ROWS = "replication/src/rows.ts"
-const LEASE = `${FOLDER}/lease.ts`
+const BACKUP = "replication/src/modes/primary-backup/backup.ts"
+const IN_SYNC = "replication/src/modes/primary-backup/in-sync.ts"
+const LEDGER = "replication/src/modes/primary-backup/ledger.ts"
+const PENDING = "replication/src/modes/primary-backup/pending.ts"
+const PRIMARY = "replication/src/modes/primary-backup/primary.ts"
+const TERMS = "replication/src/modes/primary-backup/terms.ts"
+const ROWS = "replication/src/storage/rows.ts"
+const LEASE = "replication/src/modes/primary-backup/lease.ts"
 
 /** Deliberate bugs of the primary-backup mode. */
 export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
@@ -205,7 +204,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "batch-mates-forgotten",
     bug: "a client forgets the outcome of a batch when one of its undecided callers has asked for it",
-    file: "replication/src/client-session.ts",
+    file: "replication/src/client/client-session.ts",
     find: "    if (batch.calls.includes(undefined)) this.undecided.add(batch)\n",
     replace: "",
     seed: 87,

@@ -1,11 +1,11 @@
 import { defineAll } from "@lockstep/actor"
 import { drawScenario, Random, type Scenario, Simulation, workloadNamed } from "@lockstep/testing"
 import { expect, it } from "vitest"
-import { SimulatedExecutor } from "../../framework/testing/src/executor.ts"
-import { countCalls, finalCalls, Findings } from "../../framework/testing/src/findings.ts"
-import type { ModeRun, SimulatedMode } from "../../framework/testing/src/mode.ts"
-import { checkTail } from "../../framework/testing/src/tail.ts"
-import type { World } from "../../framework/testing/src/world.ts"
+import { SimulatedExecutor } from "../../framework/testing/src/cluster/executor.ts"
+import { countCalls, finalCalls, Findings } from "../../framework/testing/src/checkers/findings.ts"
+import type { ModeRun, SimulatedMode } from "../../framework/testing/src/simulator/mode.ts"
+import { checkTail } from "../../framework/testing/src/checkers/tail.ts"
+import type { World } from "../../framework/testing/src/simulator/world.ts"
 import { solitary } from "../solitary.ts"
 
 /** A replica that is alone, and loses nothing but messages. */

@@ -1,8 +1,8 @@
 import type { Mutant } from "./mutant-list.ts"
 
-const BUILD = "replication/src/state-machine/build.ts"
-const CHECKPOINTS = "replication/src/state-machine/checkpoints.ts"
-const REPLICA = "replication/src/state-machine/replica.ts"
+const BUILD = "replication/src/modes/state-machine/build.ts"
+const CHECKPOINTS = "replication/src/modes/state-machine/checkpoints.ts"
+const REPLICA = "replication/src/modes/state-machine/replica.ts"
 const SCHEMA = "core/src/schema.ts"
 
 /** Deliberate bugs of upgrades: which build executes what. */

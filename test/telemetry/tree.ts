@@ -29,7 +29,7 @@ const CONSUMER = 5
 /** How long before its end a process may have made spans that it had not exported. */
 const UNEXPORTED_MS = 3000
 
-/** All that is wrong with what was received, in words; docs/telemetry.md draws how it ought to be. */
+/** All that is wrong with what was received, in words; docs/reference/telemetry.md draws how it ought to be. */
 export function wrongIn(run: Run): ReadonlyArray<string> {
   const forest = new Forest(run)
   return [

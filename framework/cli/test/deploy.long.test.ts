@@ -8,7 +8,7 @@ import { counter, Deployed, Load } from "./deployed.ts"
 import { PROGRAM } from "./program.ts"
 import { writeManifest } from "./supervisor.ts"
 
-const GUIDE = readFileSync(join(import.meta.dirname, "../../../docs/guides/deploy.md"), "utf8")
+const GUIDE = readFileSync(join(import.meta.dirname, "../../../docs/operating/deploy.md"), "utf8")
 const blocks = (language: string) =>
   [...GUIDE.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)\n\`\`\`$`, "gms"))].map(([, code = ""]) => code)
 const [FOUR_COMMANDS = "", REPLACE = "", UPGRADE = ""] = blocks("sh")

@@ -1,5 +1,5 @@
 import "./node-version.ts"
-import { Converging, Kind, SITE, type Site } from "@lockstep/replication/merging"
+import { Converging, Kind, SITE, type Site } from "@lockstep/replication/crdt"
 import type { Doc } from "yjs"
 import { LiveDoc } from "./yjs/live-doc.ts"
 

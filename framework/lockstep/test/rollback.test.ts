@@ -1,6 +1,6 @@
 import { defineAll, type Executed, Executor } from "@lockstep/actor"
 import { encode, ReplicaId } from "@lockstep/core"
-import { Document, VersionVector, Writer } from "@lockstep/replication/merging"
+import { Document, VersionVector, Writer } from "@lockstep/replication/crdt"
 import fc from "fast-check"
 import {
   ActorError,

@@ -1,4 +1,4 @@
-import { convergingFields, Document } from "@lockstep/replication/merging"
+import { convergingFields, Document } from "@lockstep/replication/crdt"
 import { ReplicaId } from "@lockstep/core"
 import { Command, LWWRegister, ORMap, Query, Replicated } from "lockstep"
 import { YDoc } from "lockstep/yjs"
@@ -6,8 +6,15 @@ import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { applyUpdate, Doc, encodeStateAsUpdate, type Map as YMap, type Text } from "yjs"
 import { runs } from "../../core/test/runs.ts"
-import { ask, baskets, heal, merging, states, turnTo } from "../../replication/test/multi-master/harness.ts"
-import { type Made, Peer } from "../../replication/test/merging/group.ts"
+import {
+  ask,
+  baskets,
+  heal,
+  merging,
+  states,
+  turnTo,
+} from "../../replication/test/modes/multi-master/harness.ts"
+import { type Made, Peer } from "../../replication/test/crdt/group.ts"
 
 class Page {
   readonly title = new LWWRegister<string>()

@@ -29,7 +29,7 @@ export async function creation({ connection, manifest, names }: Deployment): Pro
     throw new Failure(
       "refused",
       `a log of ${group} is gone, and ${survivor.replica} has known it. Nothing was changed.`,
-      "restore it, as docs/guides/backup.md says",
+      "restore it, as docs/operating/backup.md says",
     )
   return {
     text: `create group ${group}: partitions ${partitions}, copies ${log.copies}, voters ${names.join(", ")}`,

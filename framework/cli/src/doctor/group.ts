@@ -28,7 +28,7 @@ export function* copies({ log }: Manifest, { logs, replicas }: Survey): Generato
       yield {
         found: `server ${server}'s copy of log ${partition} lacks entries`,
         remedy:
-          'let it fetch its copy again (services/replica/README.md, "A copy of the log that lacks entries")',
+          'let it fetch its copy again (docs/operating/replica.md, "A copy of the log that lacks entries")',
       }
   }
 }
@@ -61,7 +61,7 @@ function troubleOf(
   if (halted !== undefined)
     return {
       found: `has halted: ${halted.detail}`,
-      remedy: "repair or restore the log (docs/guides/backup.md); a restart alone does not help",
+      remedy: "repair or restore the log (docs/operating/backup.md); a restart alone does not help",
     }
   if (onProbation) return { found: "is on probation", remedy }
   if (!caughtUp) return { found: waits === undefined ? "has not caught up" : `waits: ${waits}`, remedy }
@@ -105,7 +105,7 @@ export function* disks(
       yield {
         found: `log ${partition} holds ${size(bytes)} of ${size(bytesMax)}, and will refuse calls when it is full`,
         remedy:
-          'raise log.maxBytes, run `lockstep apply`, and see why it is not truncated (services/replica/README.md, "A log that fills up")',
+          'raise log.maxBytes, run `lockstep apply`, and see why it is not truncated (docs/operating/replica.md, "A log that fills up")',
       }
 }
 

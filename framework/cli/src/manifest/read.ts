@@ -50,7 +50,7 @@ function textIn(file: string): string {
     throw new Failure(
       "usage",
       `there is no manifest ${file}.`,
-      "write one (docs/guides/deploy.md), or name yours with --manifest",
+      "write one (docs/operating/deploy.md), or name yours with --manifest",
     )
   if (found.size > BYTES_MAX) throw wrong([`${file}: it has ${found.size} bytes, and may have ${BYTES_MAX}`])
   const text = textOf(readFileSync(file))

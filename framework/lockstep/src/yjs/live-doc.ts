@@ -1,5 +1,5 @@
 import { digest, RecentMap, Unsupported } from "@lockstep/core"
-import { type CallKind, type Parts, type Site, textOf, valueOf } from "@lockstep/replication/merging"
+import { type CallKind, type Parts, type Site, textOf, valueOf } from "@lockstep/replication/crdt"
 import { applyUpdate, Doc, encodeStateAsUpdate, mergeUpdates } from "yjs"
 import { onEarlyUpdate } from "./early-updates.ts"
 import { PlainValues } from "./plain-values.ts"

@@ -1,0 +1,36 @@
+import type { ReplicaId } from "@lockstep/core"
+import { append } from "../log/append.ts"
+import type { Connection } from "../connection/connection.ts"
+import type { Log } from "./membership.ts"
+import { patiently } from "../log/stream.ts"
+import { entrySubject, streamName } from "../log/subjects.ts"
+
+/** Set in the metadata of logs whose replicas have recorded their first starts since the log was created. */
+export const STARTS_KEY = "lockstep.starts"
+
+/** Only the entry's subject matters. It is no envelope, so readers of the log skip it. */
+const STARTED = Buffer.from("started")
+
+/**
+ * Records in the log that a replica has started. Returns true only if the log proves that it never did before.
+ * Rejects with LogUnavailable: the replica must not serve, because a later start would look like its first.
+ */
+export function recordStart(connection: Connection, log: Log, replica: ReplicaId): Promise<boolean> {
+  const stream = streamName(log.group, log.partition)
+  const subject = entrySubject(log.group, log.partition, { replica })
+  let ownSeq: number | undefined
+  return patiently(connection, `the start of ${replica} was not recorded on ${subject}`, async (streams) => {
+    if (ownSeq === undefined) {
+      const { config, state } = await streams.info(stream, { subjects_filter: subject })
+      if (config.metadata?.[STARTS_KEY] === undefined || state.subjects?.[subject] !== undefined) return false
+      const result = await append(connection, { ...log, writer: { replica } }, STARTED)
+      if (result._tag !== "Appended") throw new Error(result.detail)
+      ownSeq = result.seq
+    }
+    // The first read may have been stale. One that includes this entry includes all earlier ones.
+    const { state } = await streams.info(stream, { subjects_filter: subject })
+    if (state.last_seq < ownSeq) throw new Error("the server's copy of the log is behind")
+    const isComplete = state.messages === state.last_seq
+    return isComplete && state.subjects?.[subject] === 1
+  })
+}

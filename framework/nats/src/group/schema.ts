@@ -1,0 +1,40 @@
+import { type Attestation, encodeUpgrade, OPERATOR, type Schema } from "@lockstep/core"
+import { append, type AppendResult } from "../log/append.ts"
+import type { Connection } from "../connection/connection.ts"
+import { envelopesOn } from "../log/envelopes.ts"
+import type { Log } from "./membership.ts"
+import { attestationsSubject, entrySubject, streamName } from "../log/subjects.ts"
+
+/** States a schema in the log, in an operator's name. */
+export function stateSchema(connection: Connection, log: Log, schema: Schema): Promise<AppendResult> {
+  return append(connection, { ...log, writer: OPERATOR }, encodeUpgrade(schema))
+}
+
+/** What operators wrote of schemas, as far as the log reaches back, whether or not it takes effect. Rejects with LogUnavailable. */
+export async function statedSchemas(
+  connection: Connection,
+  log: Log,
+): Promise<ReadonlyArray<{ readonly seq: number; readonly schema: Schema }>> {
+  const stated: Array<{ readonly seq: number; readonly schema: Schema }> = []
+  const [stream, subject] = [
+    streamName(log.group, log.partition),
+    entrySubject(log.group, log.partition, OPERATOR),
+  ]
+  for await (const { seq, envelope } of envelopesOn(connection, { stream, subject }))
+    if (envelope._tag === "Upgrade") stated.push({ seq, schema: envelope.schema })
+  return stated
+}
+
+/** What replicas attest from this position on, each under its own name. Rejects with LogUnavailable. */
+export async function attestations(
+  connection: Connection,
+  log: Log,
+  fromSeq: number,
+): Promise<ReadonlyArray<Attestation>> {
+  const found: Array<Attestation> = []
+  const stream = streamName(log.group, log.partition)
+  const subject = attestationsSubject(log.group, log.partition)
+  for await (const { envelope, source } of envelopesOn(connection, { stream, subject, fromSeq }))
+    if (envelope._tag === "Attestation" && source === `replica.${envelope.replica}`) found.push(envelope)
+  return found
+}

@@ -1,0 +1,36 @@
+import { decodeEnvelope, type Envelope, Malformed } from "@lockstep/core"
+import type { Connection } from "../connection/connection.ts"
+import { logIdentityIn, verifierOf } from "../auth/signed-log.ts"
+import { patiently, streamInfo } from "./stream.ts"
+
+/** The entries on a subject that are no garbage, one after the other, until there are no more. Rejects with LogUnavailable. */
+export async function* envelopesOn(
+  connection: Connection,
+  {
+    stream,
+    subject,
+    fromSeq = 1,
+  }: { readonly stream: string; readonly subject: string; readonly fromSeq?: number },
+): AsyncGenerator<{ readonly seq: number; readonly source: string; readonly envelope: Envelope }> {
+  const verifier = verifierOf(logIdentityIn((await streamInfo(connection, stream))?.config.metadata))
+  for (let seq = fromSeq; ;) {
+    const query = { seq, next_by_subj: subject }
+    const message = await patiently(connection, `the log ${stream} could not be read`, (streams) =>
+      streams.getMessage(stream, query),
+    )
+    if (message === null) return
+    seq = message.seq + 1
+    const source = message.subject.split(".").slice(3).join(".")
+    const envelope = understood(verifier?.entry(source, message.data) ?? message.data)
+    if (envelope !== undefined) yield { seq: message.seq, source, envelope }
+  }
+}
+
+function understood(bytes: Uint8Array): Envelope | undefined {
+  try {
+    return decodeEnvelope(bytes)
+  } catch (cause) {
+    if (cause instanceof Malformed) return undefined
+    throw cause
+  }
+}

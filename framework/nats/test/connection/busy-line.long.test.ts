@@ -1,0 +1,64 @@
+import { afterAll, beforeAll, describe, expect, it } from "vitest"
+import { openConnection, type Server, startServer } from "@lockstep/nats"
+import { setTimeout as sleep } from "node:timers/promises"
+import { appending, following, makeLog } from "../log.ts"
+import { relayTo } from "../relay.ts"
+
+let server: Server
+beforeAll(async () => {
+  server = await startServer()
+})
+afterAll(() => server.stop())
+
+const BYTES = 900_000
+
+describe("a line that is busy for seconds with one message", () => {
+  it.each(["to", "from"])("%s the server is not taken for dead", { timeout: 60_000 }, async (direction) => {
+    await using relay = await relayTo(server.url, 150_000)
+    await using slow = await openConnection({ servers: relay.url, name: "slow" })
+    await using quick = await openConnection({ servers: server.url, name: "quick" })
+    const [sender, receiver] = direction === "to" ? [slow, quick] : [quick, slow]
+    const heard: Array<number> = []
+    receiver.subscribe("a", (_, { length }) => heard.push(length))
+    await receiver.flush()
+    sender.publish("a", Buffer.alloc(BYTES))
+    await expect.poll(() => heard, { timeout: 30_000 }).toEqual([BYTES])
+    await slow.flush()
+    expect(relay.connections).toBe(1)
+  })
+
+  it("is not taken for a log that says nothing", { timeout: 60_000 }, async () => {
+    await using log = await makeLog(server, { maxBytes: 8 * BYTES, maxEntryBytes: 2 * BYTES })
+    await using relay = await relayTo(server.url, 150_000)
+    await using connection = await openConnection({ servers: relay.url, name: "slow" })
+    const { attached, seqs, tail } = following({ ...log, connection })
+    await expect.poll(() => attached.length).toBe(1)
+    const append = appending(log)
+    await append(Buffer.alloc(BYTES))
+    await append("short")
+    await expect.poll(seqs, { timeout: 30_000 }).toEqual([1, 2])
+    expect(attached).toHaveLength(1)
+    tail.close()
+  })
+
+  it.each(["to", "from"])("%s the server says what has come", { timeout: 60_000 }, async (direction) => {
+    await using relay = await relayTo(server.url, 150_000)
+    await using slow = await openConnection({ servers: relay.url, name: "slow" })
+    await using quick = await openConnection({ servers: server.url, name: "quick" })
+    const [sender, receiver] = direction === "to" ? [slow, quick] : [quick, slow]
+    const heard: Array<number> = []
+    receiver.subscribe("a", (_, { length }) => heard.push(length))
+    await receiver.flush()
+    sender.publish("a", Buffer.alloc(BYTES))
+    await sleep(1000)
+    const sinceMs = performance.now()
+    // a server that has the message may answer its sender before its receiver has all of it
+    const isUnderway = () => (direction === "to" ? relay.sentBytes < BYTES : heard.length === 0)
+    expect(isUnderway()).toBe(true)
+    while (isUnderway()) {
+      expect(slow.heardMs).toBeLessThan(sinceMs)
+      await sleep(20)
+    }
+    await expect.poll(() => slow.heardMs, { timeout: 5000 }).toBeGreaterThan(sinceMs)
+  })
+})

@@ -1,0 +1,107 @@
+import { type AddressInfo, createServer, type Socket } from "node:net"
+import {
+  type Cluster,
+  type Connection,
+  LogUnavailable,
+  openConnection,
+  type Server,
+  startCluster,
+  startServer,
+} from "@lockstep/nats"
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest"
+import { relayTo } from "../relay.ts"
+
+let server: Server
+let cluster: Cluster
+beforeAll(async () => {
+  ;[server, cluster] = await Promise.all([startServer(), startCluster()])
+})
+afterAll(() => Promise.all([server.stop(), cluster.stop()]))
+
+const back = (connection: Connection): Promise<void> =>
+  new Promise((resolve) => connection.onReconnect(resolve))
+
+describe("a line", () => {
+  it("that is dead is given up also while much waits to be sent on it", async () => {
+    await using relay = await relayTo(server.url)
+    await using connection = await openConnection({ servers: relay.url, name: "test" })
+    relay.forget()
+    const since = performance.now()
+    for (let i = 0; i < 40; i++) connection.publish("a", Buffer.alloc(400_000))
+    await back(connection)
+    await connection.flush()
+    expect(performance.now() - since).toBeLessThan(12_000)
+    expect(connection.isCongested).toBe(false)
+  })
+
+  it("is made again although the clock went back an hour", async () => {
+    onTestFinished(() => void vi.restoreAllMocks())
+    await using own = await startServer()
+    await using connection = await openConnection({ servers: own.url, name: "test" })
+    const { now } = Date
+    vi.spyOn(Date, "now").mockImplementation(() => now() - 3_600_000)
+    const reconnected = back(connection)
+    await own.restart()
+    await expect(reconnected).resolves.toBeUndefined()
+  })
+
+  it("leaves no socket open where nobody answers", async () => {
+    // the first says nothing, the second greets and lets nobody in
+    const sockets: Array<Socket> = []
+    const listen = (greeting: string) => {
+      const listener = createServer((socket) => {
+        sockets.push(socket.on("error", () => undefined).resume())
+        socket.write(greeting)
+      })
+      onTestFinished(() => void listener.close())
+      return new Promise<string>((resolve) => {
+        listener.listen(0, "127.0.0.1", () =>
+          resolve(`nats://127.0.0.1:${(listener.address() as AddressInfo).port}`),
+        )
+      })
+    }
+    const info = JSON.stringify({ server_id: "X", version: "2.15.1", max_payload: 1024, headers: true })
+    const servers = await Promise.all([listen(""), listen(`INFO ${info}\r\n`)])
+    await expect(openConnection({ servers, name: "test" })).rejects.toThrow(/timeout.*nothing was sent/)
+    expect(sockets.length).toBeGreaterThanOrEqual(2)
+    await expect.poll(() => sockets.filter(({ destroyed }) => !destroyed)).toEqual([])
+  })
+})
+
+describe("several servers", () => {
+  it("say that the password is wrong as soon as one does", async () => {
+    for (const servers of [cluster.urls, cluster.urls.slice(0, 1)]) {
+      const since = performance.now()
+      await expect(openConnection({ servers, name: "test", user: "u", password: "wrong" })).rejects.toThrow(
+        LogUnavailable,
+      )
+      expect(performance.now() - since).toBeLessThan(2000)
+    }
+  })
+
+  it("may be one text with commas, of which one server is up", async () => {
+    const dead = "127.0.0.1:1"
+    const up = new URL(server.url).host
+    for (const servers of [
+      `${up},${dead}`,
+      `nats://${dead}, nats://${up}`,
+      [`${up},${dead}`],
+      `nats://user:4@${up}/`,
+    ])
+      await (await openConnection({ servers, name: "test" })).close()
+    await expect(openConnection({ servers: " , ", name: "test" })).rejects.toThrow("no server was named")
+  })
+
+  it("are left for another one, not for another name of the same", async () => {
+    const [url = ""] = cluster.urls
+    const names = [url, url.replace("127.0.0.1", "localhost"), url.replace("127.0.0.1", "127.0.0.2")]
+    await using connection = await openConnection({ servers: names, name: "test" })
+    for (let times = 0; times < 4; times++) {
+      const id = connection.nats.info?.server_id
+      const reconnected = back(connection)
+      connection.leave()
+      await reconnected
+      expect(connection.nats.info?.server_id).not.toBe(id)
+    }
+  })
+})

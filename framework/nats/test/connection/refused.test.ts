@@ -1,0 +1,116 @@
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { basename, join } from "node:path"
+import { GroupName, Partition, ReplicaId } from "@lockstep/core"
+import { expect, it } from "vitest"
+import { openConnection } from "../../src/connection/connection.ts"
+import { createGroup } from "../../src/group/group.ts"
+import { startServer } from "../../src/dev-server/server.ts"
+import { openTail } from "../../src/log/tail.ts"
+
+it(
+  "a connection that is refused again and again comes back once it is not",
+  { timeout: 60_000 },
+  async () => {
+    const storeDir = mkdtempSync(join(tmpdir(), "lockstep-refused-"))
+    const users = (password: string) => `authorization { users: [{ user: u, password: ${password} }] }`
+    const before = await startServer({ storeDir, config: users("right") })
+    const port = Number(new URL(before.url).port)
+    const connection = await openConnection({ servers: before.url, name: "x", user: "u", password: "right" })
+    await before.stop()
+    // who may connect is not known there yet
+    const refusing = await startServer({ storeDir, port, config: users("other") })
+    let times = 0
+    for await (const { type } of connection.nats.status()) if (type === "error" && ++times === 3) break
+    await refusing.stop()
+    await using _ = await startServer({ storeDir, port, config: users("right") })
+    await expect
+      .poll(() => connection.nats.isClosed() || connection.flush().then(() => "back"), { timeout: 10_000 })
+      .toBe("back")
+    await connection.close()
+    rmSync(storeDir, { recursive: true, force: true })
+  },
+)
+
+it("a connection tells that the server's certificate has expired", { timeout: 60_000 }, async () => {
+  await using before = await startServer()
+  const port = Number(new URL(before.url).port)
+  await using connection = await openConnection({ servers: before.url, name: "x" })
+  await before.kill()
+  const folder = mkdtempSync(join(tmpdir(), "lockstep-refused-"))
+  writeFileSync(join(folder, "expired.pem"), EXPIRED)
+  const file = JSON.stringify(join(folder, "expired.pem"))
+  const server = await startServer({ port, config: `tls { cert_file: ${file}, key_file: ${file} }` })
+  await expect
+    .poll(() => connection.refusal, { timeout: 10_000 })
+    .toMatch(/^the servers cannot be used: .*certificate/)
+  await expect(openConnection({ servers: server.url, name: "x" })).rejects.toThrow(
+    /certificate.*NODE_EXTRA_CA_CERTS/,
+  )
+  await server.stop()
+  rmSync(folder, { recursive: true, force: true })
+})
+
+/** Made for this test, of nobody: it was over before it began. */
+const EXPIRED = `-----BEGIN PRIVATE KEY-----
+MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgLr7h8BwdG4BrH/WS
+RUqwOii2oSWl8apJ+5ugJjuxVdOhRANCAASk0ZU18O65tOG9haTeWh9W2EEH14rx
+MhV53udE6sSDvE10/pHATmBKNpNyP1XNGaoO+ZZWF5v04RbCihxo53PV
+-----END PRIVATE KEY-----
+-----BEGIN CERTIFICATE-----
+MIIBIjCByQIUWC8NVZCzx1onZx6GF1pXNTEvjI8wCgYIKoZIzj0EAwIwFDESMBAG
+A1UEAwwJbG9jYWxob3N0MB4XDTI2MTIyMTIxMjI1NVoXDTI2MTIyMDIxMjI1NVow
+FDESMBAGA1UEAwwJbG9jYWxob3N0MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE
+pNGVNfDuubThvYWk3lofVthBB9eK8TIVed7nROrEg7xNdP6RwE5gSjaTcj9VzRmq
+DvmWVheb9OEWwoocaOdz1TAKBggqhkjOPQQDAgNIADBFAiBCD+gJpQtD3zp/S1Ah
+mxZQfK25Ks8NQQjnBRGZYjAfRwIhAIczeJhi7z72/Rc6nrSjslUa/Owr+2nyBzDJ
+VOJtelcZ
+-----END CERTIFICATE-----
+`
+
+it("whoever reads a log is told that its password is no longer right", { timeout: 60_000 }, async () => {
+  const folder = mkdtempSync(join(tmpdir(), "lockstep-refused-"))
+  const give = (password: string): void =>
+    writeFileSync(join(folder, "users.conf"), `authorization { users: [{ user: u, password: ${password} }] }`)
+  give("old")
+  const configFile = join(folder, "nats.conf")
+  // the server reads a copy of this file, in a folder beside this one
+  writeFileSync(
+    configFile,
+    `jetstream { store_dir: $NATS_STORE }\ninclude "../${basename(folder)}/users.conf"`,
+  )
+  await using server = await startServer({ configFile })
+  const given = { servers: server.url, name: "x", user: "u" }
+  await using connection = await openConnection({ ...given, password: "old" })
+  const group = GroupName("g")
+  await createGroup(connection, {
+    group,
+    replicas: [ReplicaId("r0")],
+    partitions: 1,
+    checkpointEveryBatches: 1000,
+    log: { copies: 1, maxBytes: 1024 ** 2, maxEntryBytes: 64 * 1024 },
+    environment: "development",
+    accept: [],
+  })
+  const told: Array<string> = []
+  const tail = openTail(
+    connection,
+    { group, partition: Partition(0), from: () => 1 },
+    {
+      onFound: () => undefined,
+      onAttached: () => told.push("attached"),
+      onAway: (detail) => told.push(detail),
+      onEntries: () => undefined,
+    },
+  )
+  await expect.poll(() => told, { timeout: 10_000 }).toEqual(["attached"])
+  give("new")
+  process.kill(server.pid, "SIGHUP")
+  const refused = /^the servers refuse this user: .*Authorization Violation/i
+  await expect.poll(() => told.at(-1), { timeout: 20_000 }).toMatch(refused)
+  await expect(openConnection({ ...given, password: "old" })).rejects.toThrow(
+    /Give the right `user` and `password`/,
+  )
+  tail.close()
+  rmSync(folder, { recursive: true, force: true })
+})

@@ -1,0 +1,187 @@
+import { execFile, execFileSync } from "node:child_process"
+import { createHash } from "node:crypto"
+import { once } from "node:events"
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs"
+import { createServer, type RequestListener } from "node:http"
+import type { AddressInfo } from "node:net"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { promisify } from "node:util"
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from "vitest"
+import { obtainServer, userCache } from "../../src/dev-server/server-binary.mjs"
+
+const MODULE = new URL("../../src/dev-server/server-binary.mjs", import.meta.url).href
+const folder = mkdtempSync(join(tmpdir(), "lockstep-binary-"))
+const platform = `${process.platform}-${process.arch === "x64" ? "amd64" : process.arch}`
+const name = `nats-server-v2.15.1-${platform}`
+
+// a mirror of the releases, whose one archive has a program that only says its version
+const program = "#!/bin/sh\necho nats-server: v2.15.1\n"
+mkdirSync(join(folder, name))
+writeFileSync(join(folder, name, "nats-server"), program, { mode: 0o755 })
+execFileSync("tar", ["-czf", "archive.tar.gz", name], { cwd: folder })
+const archive = readFileSync(join(folder, "archive.tar.gz"))
+const sha256 = createHash("sha256").update(archive).digest("hex")
+
+// a machine that can unpack it, and has neither apt-get nor go
+const tools = join(folder, "tools")
+mkdirSync(tools)
+symlinkSync(
+  execFileSync("/bin/sh", ["-c", "command -v tar"], { encoding: "utf8" }).trim(),
+  join(tools, "tar"),
+)
+
+let asked: Array<string> = []
+let answer: RequestListener
+const mirror = createServer((request, response) => {
+  asked.push(request.url ?? "")
+  answer(request, response)
+})
+let url = ""
+let cache = ""
+const said = vi.spyOn(process.stderr, "write")
+
+beforeAll(async () => {
+  mirror.listen(0, "127.0.0.1")
+  await once(mirror, "listening")
+  url = `http://127.0.0.1:${(mirror.address() as AddressInfo).port}` // it listens on a port
+})
+afterAll(() => {
+  mirror.close()
+  rmSync(folder, { recursive: true, force: true })
+})
+beforeEach(() => {
+  asked = []
+  answer = (_, response) => response.end(archive)
+  cache = mkdtempSync(join(folder, "cache-"))
+  vi.stubEnv("PATH", tools)
+  vi.stubEnv("NATS_SERVER", "")
+  vi.stubEnv("LOCKSTEP_NATS_RELEASES", url)
+  said.mockReset().mockReturnValue(true)
+})
+afterEach(() => void vi.unstubAllEnvs())
+
+const file = (): string => join(cache, "nats-server/nats-server")
+const why = async (): Promise<string> => {
+  const obtained = await obtainServer({ cache, sha256 })
+  return obtained._tag === "Missing" ? obtained.detail : "found"
+}
+
+describe("a nats-server that is nowhere on the machine", () => {
+  it("is fetched from a mirror of the releases once, however many ask, and found in the cache from then on", async () => {
+    const all = await Promise.all([1, 2, 3].map(() => obtainServer({ cache, sha256 })))
+    expect(all).toEqual(all.map(() => ({ _tag: "Found", file: file() })))
+    expect(await obtainServer({ cache })).toEqual({ _tag: "Found", file: file() })
+    expect(asked).toEqual([`/v2.15.1/${name}.tar.gz`])
+    expect(readFileSync(file(), "utf8")).toBe(program)
+    expect(readdirSync(join(cache, "nats-server"))).toEqual(["nats-server"])
+    expect(said.mock.calls.join("")).toMatch(/trying official release.*\n.*2\.15\.1 from official release in/)
+  })
+
+  it("is fetched from where the mirror sends", async () => {
+    answer = (request, response) =>
+      request.url === "/elsewhere"
+        ? response.end(archive)
+        : response.writeHead(302, { location: "/elsewhere" }).end()
+    expect(await obtainServer({ cache, sha256 })).toEqual({ _tag: "Found", file: file() })
+  })
+
+  it("is put in place whole by two processes at once", async () => {
+    const code = `import { obtainServer } from ${JSON.stringify(MODULE)}
+      console.log((await obtainServer(${JSON.stringify({ cache, sha256 })})).file)`
+    const start = () => promisify(execFile)(process.execPath, ["--input-type=module", "-e", code])
+    const both = await Promise.all([start(), start()])
+    expect(both.map(({ stdout }) => stdout)).toEqual([`${file()}\n`, `${file()}\n`])
+    expect(readdirSync(join(cache, "nats-server"))).toEqual(["nats-server"])
+  })
+
+  it("is not taken from an archive with another checksum than the release has", async () => {
+    const obtained = await obtainServer({ cache })
+    expect(obtained).toMatchObject({
+      _tag: "Missing",
+      detail: expect.stringContaining(`SHA-256 is ${sha256}, not `),
+    })
+    expect(readdirSync(join(cache, "nats-server"))).toEqual([])
+  })
+
+  it("is not taken from an archive that was cut, with its length said or not", async () => {
+    const half = archive.subarray(0, archive.length / 2)
+    answer = (_, response) => response.end(half)
+    expect(await why()).toMatch(/is not used: its SHA-256/)
+    answer = (_, response) => {
+      response.writeHead(200, { "content-length": archive.length })
+      response.write(half, () => response.destroy())
+    }
+    expect(await why()).toMatch(/official release: http.*terminated/)
+    expect(readdirSync(join(cache, "nats-server"))).toEqual([])
+  })
+
+  it("is missing where no way leads to one: the error names what was tried, and what helps", async () => {
+    answer = (_, response) => response.writeHead(404).end()
+    expect(await why()).toMatch(/official release: http.*: the answer is 404/)
+    vi.stubEnv("LOCKSTEP_NATS_RELEASES", "off")
+    expect(await why()).toBe(`no nats-server 2.15.1 or newer. Tried:
+  - PATH: has no nats-server
+  - Debian package: there is no apt-get on this machine
+  - official release: LOCKSTEP_NATS_RELEASES is off
+  - go install: there is no go on this machine
+Any one of these gives it; then run this again:
+  - put a nats-server 2.15.1 or newer on PATH (brew install nats-server, or a release of nats-io/nats-server)
+  - NATS_SERVER=/path/to/nats-server, for a binary that is not on PATH
+  - on Debian or Ubuntu: apt, dpkg and the package debian-archive-keyring; DEBIAN_MIRROR names another mirror
+  - access to the releases of nats-io/nats-server; LOCKSTEP_NATS_RELEASES names a mirror of them
+  - Go 1.26 or newer on PATH, with access to its module proxy`)
+  })
+
+  it("is missing where the cache cannot be written: the error says how to name another", async () => {
+    writeFileSync(join(cache, "nats-server"), "a file")
+    expect(await why()).toMatch(/no place for one: EEXIST.*\nLOCKSTEP_CACHE_DIR names another folder/)
+  })
+})
+
+describe("a nats-server that is there", () => {
+  it("is the one of NATS_SERVER, or none: it is never passed over", async () => {
+    const own = join(folder, name, "nats-server")
+    vi.stubEnv("NATS_SERVER", own)
+    expect(await obtainServer({ cache })).toEqual({ _tag: "Found", file: own })
+    vi.stubEnv("NATS_SERVER", "/bin/sh")
+    expect(await why()).toMatch(/^NATS_SERVER is set to \/bin\/sh, but it does not run, or is no nats-server/)
+    expect(asked).toEqual([])
+  })
+
+  it("is replaced in the cache where it is too old, by a newer one on PATH if there is one", async () => {
+    const old = program.replace("2.15.1", "2.9.9")
+    mkdirSync(join(cache, "nats-server"))
+    writeFileSync(file(), old, { mode: 0o755 })
+    vi.stubEnv("PATH", join(folder, name))
+    expect(await obtainServer({ cache })).toEqual({ _tag: "Found", file: file() })
+    expect(readFileSync(file(), "utf8")).toBe(program)
+    expect(asked).toEqual([])
+  })
+})
+
+describe("the user's cache", () => {
+  it("is where the system has such folders, unless LOCKSTEP_CACHE_DIR names another", () => {
+    vi.stubEnv("HOME", "/somebody")
+    vi.stubEnv("LOCKSTEP_CACHE_DIR", "")
+    vi.stubEnv("XDG_CACHE_HOME", "")
+    const platformOf = vi.spyOn(process, "platform", "get")
+    platformOf.mockReturnValue("darwin")
+    expect(userCache()).toBe("/somebody/Library/Caches/lockstep")
+    platformOf.mockReturnValue("linux")
+    expect(userCache()).toBe("/somebody/.cache/lockstep")
+    vi.stubEnv("XDG_CACHE_HOME", "/caches")
+    expect(userCache()).toBe("/caches/lockstep")
+    vi.stubEnv("LOCKSTEP_CACHE_DIR", "/own")
+    expect(userCache()).toBe("/own")
+    platformOf.mockRestore()
+  })
+})

@@ -1,0 +1,64 @@
+import type { ClientLimits } from "../protocol/limits.ts"
+import type { Reads, Submission } from "../protocol/mode.ts"
+import { type Draft, Outbox, type RouteOf } from "./outbox.ts"
+
+/** Bounds of queries that are remembered although nothing waits, about. */
+const IDLE_MAX = 16
+
+/** What is not sent yet: commands, and queries by what they may miss, because they go to different replicas. */
+export class Outboxes<Call extends Submission> {
+  readonly commands: Outbox<Call>
+  readonly #limits: ClientLimits
+  readonly #routeOf: RouteOf<Call> | undefined
+  readonly #queries = new Map<string, { readonly reads: Reads; readonly outbox: Outbox<Call> }>()
+
+  constructor(limits: ClientLimits, routeOf?: RouteOf<Call>) {
+    this.#routeOf = routeOf
+    this.#limits = limits
+    this.commands = new Outbox(limits, routeOf)
+  }
+
+  get queries(): Iterable<{ readonly reads: Reads; readonly outbox: Outbox<Call> }> {
+    return this.#queries.values()
+  }
+
+  get isEmpty(): boolean {
+    for (const { outbox } of this.#queries.values()) if (!outbox.isEmpty) return false
+    return this.commands.isEmpty
+  }
+
+  get counts(): { readonly waiting: number; readonly unsent: number } {
+    let [waiting, unsent] = [0, 0]
+    for (const { counts } of this.#all) {
+      waiting += counts.waiting
+      unsent += counts.unsent
+    }
+    return { waiting, unsent }
+  }
+
+  /** Where a call goes: a query says what it may miss. */
+  for(reads: Reads | undefined): Outbox<Call> {
+    if (reads === undefined) return this.commands
+    const id = typeof reads === "string" ? reads : String(reads.maxStalenessMs)
+    let queries = this.#queries.get(id)
+    if (queries === undefined) {
+      // bounds may be computed, and never come again
+      if (this.#queries.size >= IDLE_MAX) this.#forgetIdle()
+      this.#queries.set(id, (queries = { reads, outbox: new Outbox(this.#limits, this.#routeOf) }))
+    }
+    return queries.outbox
+  }
+
+  /** Takes out what is too late; without a time, everything. */
+  drop(nowMs?: number): ReadonlyArray<Draft<Call>> {
+    return this.#all.flatMap((outbox) => (nowMs === undefined ? outbox.drop() : outbox.expired(nowMs)))
+  }
+
+  #forgetIdle(): void {
+    for (const [id, { outbox }] of this.#queries) if (outbox.isIdle) this.#queries.delete(id)
+  }
+
+  get #all(): ReadonlyArray<Outbox<Call>> {
+    return [this.commands, ...[...this.#queries.values()].map(({ outbox }) => outbox)]
+  }
+}

@@ -1,0 +1,254 @@
+import { type Digest, invariant, Malformed } from "@lockstep/core"
+import { ACTOR_BYTES_MAX, type Checkpoint, type CheckpointChanges } from "../../protocol/checkpoint.ts"
+import { KeptRows } from "../../storage/kept-rows.ts"
+import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
+import { StoreDamaged } from "../../storage/store-damaged.ts"
+import { actorIdsOf } from "../../storage/row.ts"
+import { decode, encode } from "../../wire/codec.ts"
+import { DigestTree } from "./digest-tree.ts"
+import { Header, JournalRecord, type Standing } from "./record.ts"
+import { RowCache } from "./row-cache.ts"
+import { type ActorRow, Row } from "./row.ts"
+import { Form, type Update } from "./update.ts"
+
+/** A checkpoint rewrites changed rows whole, so it waits until the journal has grown by this multiple of them. */
+const JOURNAL_FACTOR = 2
+
+/** An actor's next row, and the update that makes it of the current one. */
+type Step = readonly [id: string, row: Row, update: Uint8Array]
+
+/** The actors that a replica holds, and what of that is on its disk: synced ≤ position. */
+export class Ledger {
+  readonly tree = new DigestTree()
+  /** Is told of each actor that comes. */
+  onNew: (id: string) => void = () => undefined
+  /** The journal does not continue the checkpoint: records are missing. */
+  readonly hasGap: boolean
+  readonly #rows: KeptRows
+  readonly #cache: RowCache
+  /** Bytes that were journaled, or left the cache, since the last checkpoint. */
+  #writtenBytes = 0
+  readonly #say: (output: ReplicaOutput) => void
+  readonly #waiting: Array<{ readonly position: number; readonly goOn: () => void }> = []
+  #standing: Standing
+  #actors = 0
+  #position = 0
+  #synced: number
+  /** Where this run's first write stands, less one. */
+  readonly #begun: number
+  /** It is complete, and the journal is not on the disk as far as it reaches. */
+  #complete: CheckpointChanges | undefined
+
+  constructor(options: ReplicaOptions, say: (output: ReplicaOutput) => void) {
+    this.#rows = new KeptRows(options)
+    this.#cache = new RowCache(this.#rows, options.actorBytesMax ?? ACTOR_BYTES_MAX)
+    this.#say = say
+    this.#standing = { roster: options.roster, isFilled: false }
+    if (options.restore !== undefined) this.#restore(options.restore)
+    let hasGap = false
+    for (const bytes of options.journal ?? []) {
+      const record = decode(JournalRecord, Buffer.from(bytes))
+      hasGap ||= record.position > this.#position + 1 // its checkpoint was damaged
+      if (record.position > this.#position) this.#apply(record, this.#replayed(record), bytes.length)
+    }
+    this.hasGap = hasGap
+    if (hasGap) this.#standing = { ...this.#standing, isFilled: false }
+    this.#begun = this.#synced = this.#position
+  }
+
+  get position(): number {
+    return this.#position
+  }
+
+  get actors(): number {
+    return this.#actors
+  }
+
+  /** As it was written down last. */
+  get standing(): Standing {
+    return this.#standing
+  }
+
+  get checkpointed(): number {
+    return this.#rows.shelved.position
+  }
+
+  /** How many callbacks wait for the disk. */
+  get backlog(): number {
+    return this.#waiting.length
+  }
+
+  /** Throws {@link StoreDamaged}. */
+  row(id: string): Row {
+    try {
+      return this.tree.has(id) ? this.#cache.get(id) : Row.NONE
+    } catch (cause) {
+      if (cause instanceof Malformed) throw new StoreDamaged(cause.message, { cause })
+      throw cause
+    }
+  }
+
+  rows(ids: ReadonlyArray<string>): ReadonlyArray<ActorRow> {
+    return ids.map((id) => [id, this.row(id)])
+  }
+
+  /** The encoded documents of one class. */
+  *documents(type: string): Iterable<Uint8Array> {
+    this.#cache.flush()
+    for (const [id, row] of this.#rows.all()) {
+      const document = id.startsWith(actorIdsOf(type)) ? new Row(row).document : undefined
+      if (document !== undefined) yield document
+    }
+  }
+
+  /** Takes all updates, or none: yields how many were news, or undefined where one needs something that is not here. */
+  join(updates: ReadonlyArray<Update>): number | undefined {
+    const steps: Array<Step> = []
+    for (const [id, update] of updates) {
+      const before = this.row(id)
+      const row = before.joined(update)
+      if (row === undefined) return undefined
+      if (row !== before) steps.push([id, row, update])
+    }
+    this.#write(steps)
+    return steps.length
+  }
+
+  /** Joins rows that this replica has made. */
+  take(rows: ReadonlyArray<ActorRow>): void {
+    const steps: Array<Step> = []
+    for (const [id, made] of rows) {
+      const before = this.row(id)
+      if (before.version.covers(made.version)) continue
+      const update = made.since(before.version)
+      const row = made.version.covers(before.version) ? made : before.joined(update)
+      invariant(row !== undefined, "an update applies to the version that it was made for")
+      steps.push([id, row, update])
+    }
+    this.#write(steps)
+  }
+
+  drop(ids: ReadonlyArray<string>): void {
+    const rows = ids.map((id) => [id, undefined] as const)
+    this.#append(
+      { _tag: "Rows", position: this.#position + 1, rows },
+      ids.map((id) => [id, Row.NONE]),
+    )
+  }
+
+  stand(standing: Standing): void {
+    invariant(standing.roster.epoch >= this.#standing.roster.epoch, "a replica's epoch never goes back")
+    this.#append({ _tag: "Standing", position: this.#position + 1, standing }, [])
+  }
+
+  /** Goes on once all that is here now is on the disk. */
+  whenSynced(goOn: () => void): void {
+    if (this.#synced === this.#position) goOn()
+    else this.#waiting.push({ position: this.#position, goOn })
+  }
+
+  journaled(write: number): void {
+    invariant(this.#begun + write <= this.#position, "only what was journaled is synced")
+    this.#synced = this.#begun + write
+    while ((this.#waiting[0]?.position ?? Infinity) <= this.#synced) this.#waiting.shift()?.goOn()
+  }
+
+  /** Begins one if it is time for that, and has one kept that is complete. */
+  checkpoint(): void {
+    const [position, standing] = [this.#position, this.#standing]
+    const isWorthwhile =
+      this.#rows.wantsCheckpoint || this.#writtenBytes >= JOURNAL_FACTOR * this.#cache.dirtyBytes
+    if (this.#complete === undefined && isWorthwhile && this.#rows.isDue({ position, log: 0 })) {
+      this.#cache.flush()
+      this.#writtenBytes = 0
+      this.#rows.begin({ position, log: 0 }, (root) =>
+        encode(Header, { _tag: "Header", position, standing, root }),
+      )
+    }
+    this.#complete ??= this.#rows.complete()
+    if (this.#rows.asks()) this.#say({ _tag: "Continue" })
+    if (this.#complete === undefined || this.#complete.seq > this.#synced) return
+    this.#say({ _tag: "Persist", changes: this.#complete })
+    this.#complete = undefined
+  }
+
+  proceed(): void {
+    this.#rows.proceed(this.#position)
+  }
+
+  tick(): void {
+    this.#rows.tick()
+  }
+
+  /** A checkpoint is on the disk. The journal before the one before it is not needed any more. */
+  persisted(position: number): void {
+    if (this.#rows.persisted(position)) this.#say({ _tag: "Trim", below: this.#rows.shelved.before + 1 })
+  }
+
+  #write(steps: ReadonlyArray<Step>): void {
+    if (steps.length === 0) return
+    const position = this.#position + 1
+    if (steps.some(([, , update]) => update[0] === Form.Deltas))
+      this.#append({ _tag: "Updates", position, updates: steps.map(([id, , update]) => [id, update]) }, steps)
+    else this.#append({ _tag: "Rows", position, rows: steps.map(([id, row]) => [id, row.bytes]) }, steps)
+  }
+
+  #append(record: JournalRecord, rows: ReadonlyArray<ActorRow | Step>): void {
+    const bytes = encode(JournalRecord, record)
+    this.#apply(record, rows, bytes.length)
+    this.#say({
+      _tag: "Journal",
+      write: record.position - this.#begun,
+      from: record.position,
+      records: [bytes],
+    })
+  }
+
+  /** After a gap, deltas may lack their rows: recovery fetches those. */
+  #replayed(record: JournalRecord): ReadonlyArray<ActorRow> {
+    switch (record._tag) {
+      case "Standing":
+        return []
+      case "Rows":
+        return record.rows.map(([id, bytes]) => [id, bytes === undefined ? Row.NONE : new Row(bytes)])
+      case "Updates":
+        return record.updates.map(([id, update]) => [id, this.row(id).joined(update) ?? this.row(id)])
+    }
+  }
+
+  #apply(record: JournalRecord, rows: ReadonlyArray<ActorRow | Step>, size: number): void {
+    this.#position = record.position
+    if (record._tag === "Standing") return void (this.#standing = record.standing)
+    for (const [id, row] of rows) {
+      this.#cache.set(id, row, record.position)
+      this.#index(id, row)
+    }
+    this.#rows.committed(rows.length, size)
+    this.#writtenBytes += size
+    if (!this.#cache.isFull) return
+    this.#writtenBytes += this.#cache.dirtyBytes
+    this.#cache.flush()
+  }
+
+  #restore({ header, rows }: Checkpoint): void {
+    const { position, standing, root } = decode(Header, header)
+    this.#rows.restore({ header, rows: this.#indexing(rows) }, root as Digest) // it is compared with one
+    this.#rows.startAt({ position, log: 0 })
+    this.#position = position
+    this.#standing = standing
+  }
+
+  *#indexing(rows: Checkpoint["rows"]): Checkpoint["rows"] {
+    for (const row of rows) {
+      this.#index(row[0], new Row(row[1]))
+      yield row
+    }
+  }
+
+  #index(id: string, row: Row): void {
+    const more = Number(row !== Row.NONE) - Number(this.tree.has(id))
+    this.#actors += more
+    this.tree.set(id, row === Row.NONE ? undefined : row.head)
+    if (more > 0) this.onNew(id)
+  }
+}

@@ -1,0 +1,23 @@
+import { Malformed } from "@lockstep/core"
+import type { Moves } from "../../protocol/mode.ts"
+import { decode } from "../../wire/codec.ts"
+import { Message } from "./message.ts"
+import type { Rules } from "./rules.ts"
+
+/** An operator follows a move by the heartbeats of replicas. */
+export function movesOf({ n, r, w }: Rules): Moves {
+  return {
+    silentMax: n - w,
+    // all ranges of a removed one move, and are fetched from more former owners than this
+    silentWithRemovedMax: n - Math.min(r, w),
+    reportIn(bytes) {
+      try {
+        const message = decode(Message, bytes)
+        return message._tag === "Heartbeat" ? message : undefined
+      } catch (cause) {
+        if (cause instanceof Malformed) return undefined
+        throw cause
+      }
+    },
+  }
+}

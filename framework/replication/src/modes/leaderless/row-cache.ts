@@ -1,0 +1,65 @@
+import { RecentMap } from "@lockstep/core"
+import type { KeptRows } from "../../storage/kept-rows.ts"
+import { Row } from "./row.ts"
+
+/** A decoded row with its history takes about this multiple of its encoded size. */
+const MEMORY_FACTOR = 16
+
+/** A write-back cache of large rows: one that changes often is neither decoded nor encoded for each change. */
+export class RowCache {
+  readonly #store: KeptRows
+  readonly #bytesMax: number
+  readonly #clean: RecentMap<string, Row>
+  /** Rows that are ahead of the store. */
+  readonly #dirty = new Map<string, { readonly row: Row; readonly position: number; readonly size: number }>()
+  #dirtyBytes = 0
+
+  constructor(store: KeptRows, memoryBytesMax: number) {
+    this.#store = store
+    this.#bytesMax = memoryBytesMax / MEMORY_FACTOR
+    this.#clean = new RecentMap(this.#bytesMax, ({ size }) => size)
+  }
+
+  /** What `flush` would encode. */
+  get dirtyBytes(): number {
+    return this.#dirtyBytes
+  }
+
+  /** One row always fits. */
+  get isFull(): boolean {
+    return this.#dirty.size > 1 && this.#dirtyBytes > this.#bytesMax
+  }
+
+  /** Throws Malformed if the store is damaged. */
+  get(id: string): Row {
+    const cached = this.#dirty.get(id)?.row ?? this.#clean.get(id)
+    if (cached !== undefined) return cached
+    const bytes = this.#store.get(id)
+    const row = bytes === undefined ? Row.NONE : new Row(bytes)
+    if (row.isLarge) this.#clean.set(id, row)
+    return row
+  }
+
+  /** `Row.NONE` deletes. */
+  set(id: string, row: Row, position: number): void {
+    this.#dirtyBytes -= this.#dirty.get(id)?.size ?? 0
+    if (row.isLarge) {
+      this.#dirty.set(id, { row, position, size: row.size })
+      this.#dirtyBytes += row.size
+      return
+    }
+    this.#dirty.delete(id)
+    if (this.#clean.get(id) !== undefined) this.#clean.set(id, row)
+    this.#store.change(id, row === Row.NONE ? undefined : row.bytes, position)
+  }
+
+  /** Brings the store up to date. */
+  flush(): void {
+    for (const [id, { row, position }] of this.#dirty) {
+      this.#store.change(id, row.bytes, position)
+      this.#clean.set(id, row)
+    }
+    this.#dirty.clear()
+    this.#dirtyBytes = 0
+  }
+}

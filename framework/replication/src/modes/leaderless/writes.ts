@@ -1,0 +1,218 @@
+import { invariant, type ReplicaId } from "@lockstep/core"
+import type { RoundEnd } from "../../protocol/quorum.ts"
+import type { Message } from "./message.ts"
+import type { ReplicaState } from "./replica-state.ts"
+import type { AttemptId } from "./request.ts"
+import type { Route } from "./ring.ts"
+import type { ActorRow } from "./row.ts"
+import { type Update, versionOf } from "./update.ts"
+
+/** Who has not answered is asked again after so long, and then half as often each time; at last the round gives up. Milliseconds. */
+const AGAIN_MS = 150
+const GIVE_UP_MS = 3000
+/** So long the other owners are waited for, once there is a quorum. */
+const LINGER_MS = 500
+
+/** What is to be on the disks of so many. */
+export interface Write {
+  readonly route: Route
+  /** Of the route. What is taken in another one does not count: the next owners may have read there already. */
+  readonly epoch: number
+  readonly needed: number
+  readonly rows: ReadonlyArray<ActorRow>
+  /** What is sent first, in their place: small rows, deltas, or versions of what the others are likely to have. */
+  readonly brief: ReadonlyArray<Update>
+  readonly proposal?: Proposal
+  readonly observed?: ((end: RoundEnd) => void) | undefined
+  /** The rows are in the coordinator's own. `holders` grows as they reach disks. */
+  readonly onTaken?: (holders: ReadonlySet<ReplicaId>) => void
+  readonly onQuorum: () => void
+  readonly onFailed: () => void
+  /** All owners have the rows, and nothing concurrent to them. */
+  readonly onQuiet?: (() => void) | undefined
+}
+
+/**
+ * Rows that nobody takes, the coordinator included, before one of these witnesses has. So a caller who has fenced all witnesses knows that the attempt never
+ * takes effect, and need not hear its coordinator again.
+ */
+interface Proposal extends Omit<AttemptId, "session"> {
+  readonly outcomes: Uint8Array
+  /** With their sessions. */
+  readonly witnesses: ReadonlyMap<ReplicaId, string>
+}
+
+interface Round {
+  readonly write: Write
+  token: number
+  readonly sinceMs: number
+  readonly asked: Set<ReplicaId>
+  readonly holders: Set<ReplicaId>
+  readonly rejected: Set<ReplicaId>
+  readonly repaired: Set<ReplicaId>
+  stage: "proposed" | "taken" | "acknowledged"
+  /** A witness may have confirmed the proposal, lost its disk, and recovered without it. */
+  isDoubted: boolean
+  isQuiet: boolean
+  againMs: number
+}
+
+/** Write quorums. */
+export class Writes {
+  readonly #state: ReplicaState
+  readonly #onMissed: (owner: ReplicaId, ids: ReadonlyArray<string>) => void
+  readonly #rounds = new Map<number, Round>()
+
+  constructor(state: ReplicaState, onMissed: (owner: ReplicaId, ids: ReadonlyArray<string>) => void) {
+    this.#state = state
+    this.#onMissed = onMissed
+  }
+
+  get isIdle(): boolean {
+    return this.#rounds.size === 0
+  }
+
+  /** Yields how to go on without its witnesses. */
+  begin(write: Write): () => void {
+    const round: Round = {
+      write,
+      token: this.#state.nextToken(),
+      sinceMs: this.#state.nowMs,
+      asked: new Set([this.#state.replica]),
+      holders: new Set(),
+      rejected: new Set(),
+      repaired: new Set(),
+      stage: "proposed",
+      isDoubted: false,
+      isQuiet: true,
+      againMs: AGAIN_MS,
+    }
+    this.#rounds.set(round.token, round)
+    if (write.proposal === undefined) this.#take(round)
+    else for (const witness of write.proposal.witnesses.keys()) this.#send(round, witness)
+    const { token } = round
+    return () => this.#waive(token)
+  }
+
+  /** A peer begins to fetch this replica's rows, perhaps after losing its disk. Proposals are not among them. */
+  compared(peer: ReplicaId): void {
+    for (const round of this.#rounds.values())
+      if (round.stage === "proposed" && round.asked.has(peer)) round.isDoubted = true
+  }
+
+  answered(from: ReplicaId, answer: Message<"Written" | "Lacking" | "Behind" | "Rejected">): void {
+    const round = this.#rounds.get(answer.token)
+    if (round === undefined) return
+    switch (answer._tag) {
+      case "Written":
+        round.isQuiet &&= answer.isQuiet
+        if (round.stage === "proposed") this.#take(round)
+        if (answer.token === round.token) this.#held(round, from, answer.epoch)
+        return
+      case "Lacking":
+      case "Behind":
+        round.repaired.add(from)
+        return this.#send(
+          round,
+          from,
+          missingOf(round.write.rows, answer._tag === "Behind" ? answer.versions : []),
+        )
+      case "Rejected":
+        round.rejected.add(from)
+        if (round.stage === "proposed" && round.rejected.size === round.write.proposal?.witnesses.size)
+          this.#end(round)
+    }
+  }
+
+  tick(): void {
+    const { nowMs, epoch } = this.#state
+    for (const round of this.#rounds.values()) {
+      const { write, stage } = round
+      const ms = nowMs - round.sinceMs
+      const isOutdated = stage === "taken" && write.epoch !== epoch
+      if (isOutdated || ms >= (stage === "acknowledged" ? LINGER_MS : GIVE_UP_MS)) this.#end(round)
+      else if (stage !== "acknowledged" && ms >= round.againMs) {
+        round.againMs = 2 * ms
+        const whom = stage === "proposed" ? round.asked : this.#state.membersOf(write.route)
+        for (const replica of whom) if (!round.holders.has(replica)) this.#send(round, replica)
+      }
+    }
+  }
+
+  #waive(token: number): void {
+    const round = this.#rounds.get(token)
+    if (round?.stage === "proposed") this.#take(round)
+  }
+
+  #take(round: Round): void {
+    const { ledger, replica, epoch } = this.#state
+    const { write, asked, rejected } = round
+    invariant(round.stage === "proposed", "a write is taken once")
+    round.stage = "taken"
+    if (round.isDoubted) {
+      // under a new token, only confirmations from now on count
+      this.#rounds.delete(round.token)
+      round.token = this.#state.nextToken()
+      this.#rounds.set(round.token, round)
+    }
+    for (const other of this.#state.membersOf(write.route))
+      if (round.isDoubted || !asked.has(other) || rejected.has(other)) this.#send(round, other)
+    ledger.take(write.rows)
+    write.onTaken?.(round.holders)
+    const { token } = round
+    ledger.whenSynced(() => this.answered(replica, { _tag: "Written", token, epoch, isQuiet: true }))
+  }
+
+  #send({ write, token, asked, stage }: Round, to: ReplicaId, updates = write.brief): void {
+    if (to === this.#state.replica) return
+    const proposed = stage === "proposed" ? write.proposal : undefined
+    const proposal = proposed && { ...proposed, session: proposed.witnesses.get(to) ?? "" }
+    asked.add(to)
+    this.#state.tell(to, { _tag: "Write", token, updates, proposal, asksQuiet: write.onQuiet !== undefined })
+  }
+
+  #held(round: Round, by: ReplicaId, epoch: number): void {
+    const { write, holders } = round
+    if (epoch !== write.epoch || !write.route.preferred.includes(by)) return
+    invariant(round.stage !== "proposed", "a write has holders only after its coordinator took it")
+    holders.add(by)
+    if (round.stage === "taken" && holders.size >= write.needed) {
+      round.stage = "acknowledged"
+      this.#observe(round)
+      write.onQuorum()
+    }
+    const isAwaited = (owner: ReplicaId): boolean =>
+      !holders.has(owner) && (owner === this.#state.replica || this.#state.peers.isPresent(owner))
+    if (round.stage === "acknowledged" && !write.route.owners.some(isAwaited)) this.#end(round)
+  }
+
+  #end(round: Round): void {
+    const { write, holders, stage } = round
+    if (!this.#rounds.delete(round.token)) return
+    const missing = write.route.owners.filter((owner) => !holders.has(owner))
+    if (missing.length === 0 && round.isQuiet) write.onQuiet?.()
+    if (stage !== "proposed")
+      for (const owner of missing)
+        this.#onMissed(
+          owner,
+          write.rows.map(([id]) => id),
+        )
+    if (stage === "acknowledged") return
+    this.#observe(round)
+    write.onFailed()
+  }
+
+  #observe({ write, stage, asked, holders, repaired }: Round): void {
+    const isReached = stage === "acknowledged"
+    write.observed?.({ isReached, asked: [...asked], answered: [...holders], repaired: [...repaired] })
+  }
+}
+
+/** What a replica with these versions needs of the rows: all of a row whose version it has not stated. */
+function missingOf(rows: ReadonlyArray<ActorRow>, versions: ReadonlyArray<Update>): ReadonlyArray<Update> {
+  const stated = new Map(versions)
+  return rows.map(([id, row]) => {
+    const theirs = stated.get(id)
+    return [id, theirs === undefined ? row.bytes : row.since(versionOf(theirs))]
+  })
+}

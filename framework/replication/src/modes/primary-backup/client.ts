@@ -1,0 +1,290 @@
+import {
+  ByteReader,
+  ByteWriter,
+  decodeOutcomes,
+  decodeVote,
+  Malformed,
+  NotEnoughReplicas,
+  OutcomeUnknown,
+  Overloaded,
+  type ReplicaId,
+  SessionId,
+  type Vote,
+} from "@lockstep/core"
+import { Answers } from "../../client/answers.ts"
+import { ClientSession } from "../../client/client-session.ts"
+import type {
+  ClientCounts,
+  ClientInput,
+  ClientOptions,
+  ClientOutput,
+  ClientProtocol,
+  Submission,
+} from "../../protocol/mode.ts"
+import { Locator } from "./locator.ts"
+import { Pending } from "./pending.ts"
+import { decodeReply, encodeQuestion, type Reply } from "./request.ts"
+import { ADVICE, ASKED_AGAIN, TOO_LATE, UNRECORDED } from "./undecided.ts"
+
+/** What is not answered is sent again after this long, then half as often each time, milliseconds. */
+const AGAIN_MS = 250
+const AGAIN_MS_MAX = 2000
+/** A batch that was sent so often without an answer may have been sent to nobody. */
+const LOST_SENDS = 2
+/** So long before its caller gives up, a batch that the primary has not begun is taken back, milliseconds; and never more than this share of the time that it has. */
+const WITHDRAW_MS = 500
+const WITHDRAW_SHARE = 0.1
+
+/** The caller's side of the primary-backup mode, in one partition: finds the primary, and sends it batches, each once. */
+export class PrimaryBackupClient<Call extends Submission> implements ClientProtocol<Call> {
+  readonly #options: ClientOptions
+  readonly #locator: Locator
+  readonly #session: ClientSession<Call, Pending<Call>>
+  #token = 0
+  /** The last position that this caller was told of: what it reads is not older. */
+  #known: number
+  #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
+  readonly #answers = new Answers()
+
+  constructor(options: ClientOptions) {
+    this.#options = options
+    this.#locator = new Locator(options.roster)
+    this.#session = new ClientSession(options, (batch) => new Pending(batch))
+    this.#known = options.session === undefined ? 0 : new ByteReader(options.session).varint()
+  }
+
+  get session(): Uint8Array | undefined {
+    if (this.#known === 0) return undefined
+    const writer = new ByteWriter(8)
+    writer.varint(this.#known)
+    return writer.take()
+  }
+
+  get busy(): boolean {
+    return this.#session.busy
+  }
+
+  get counts(): ClientCounts {
+    return { ...this.#counts, ...this.#session.counts, ...this.#answers.counts }
+  }
+
+  step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
+    switch (input._tag) {
+      case "Submit":
+        for (const call of input.calls) this.#session.submit(call, input.nowMs, call.reads)
+        break
+      case "Flush":
+        this.#dispatch(input.nowMs)
+        break
+      case "Vote":
+        this.#hear(input.from, input.bytes, input.nowMs)
+        break
+      case "Unheard":
+        this.#unheard(input.token, input.nowMs)
+        break
+      case "Reconnected":
+        for (const pending of this.#session.inFlight.values()) pending.againAtMs = input.nowMs
+        this.#locate(input.nowMs)
+        this.#tick(input.nowMs)
+        break
+      case "Roster":
+        if (this.#locator.adopt(input.roster)) this.#locate(input.nowMs)
+        break
+      case "Retry":
+        this.#retry(input.number, input.call, input.nowMs)
+        break
+      case "Tick":
+        this.#tick(input.nowMs)
+        break
+      case "Close":
+        this.#session.close(input.nowMs)
+        this.#tick(input.nowMs)
+        break
+      default: // nothing is appended here
+    }
+    return this.#session.take()
+  }
+
+  /** Sends what waits, as far as the session and the window allow. */
+  #dispatch(nowMs: number): void {
+    if (!this.busy) return
+    if (this.#locator.primary === undefined) return this.#seek(nowMs)
+    const session = this.#session
+    for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
+      this.#send(batch, nowMs)
+  }
+
+  /** To the primary; a query that may be old, to any replica. */
+  #send(pending: Pending<Call>, nowMs: number): void {
+    const { primary, term } = this.#locator
+    pending.againAtMs = nowMs + Math.min(AGAIN_MS * 2 ** Math.min(pending.sends, 8), AGAIN_MS_MAX)
+    if (primary === undefined) return this.#seek(nowMs)
+    if (pending.sends++ > 0) this.#counts.appendedAgain++
+    const { client } = this.#options
+    const { payload: envelope, kind, reads } = pending
+    if (kind === "query") {
+      const isBounded = typeof reads === "object" && pending.sends === 1
+      const maxStalenessMs = isBounded ? reads.maxStalenessMs : undefined
+      const atLeast = this.#known
+      const question = encodeQuestion({ _tag: "Read", client, term, maxStalenessMs, atLeast, envelope })
+      return this.#ask(isBounded ? this.#locator.anyBackup(primary) : primary, question, pending.calls)
+    }
+    const { sentIn, isRetried } = pending
+    const isFirst = sentIn === undefined || sentIn === term || isRetried || kind === "opening"
+    const _tag = isRetried ? "ExecuteAgain" : isFirst ? "Execute" : "LookUp"
+    if (_tag === "LookUp") return this.#ask(primary, encodeQuestion({ _tag, client, term, envelope }))
+    pending.sentIn = term
+    const token = this.#token++
+    const bytes = encodeQuestion({ _tag, client, term, copy: token, envelope })
+    pending.copies.add(token)
+    this.#session.say({ _tag: "Ask", replica: primary, bytes, token, calls: pending.calls })
+  }
+
+  #ask(replica: ReplicaId, bytes: Uint8Array, calls: Pending<Call>["calls"] = []): void {
+    this.#session.say({ _tag: "Ask", replica, bytes, calls })
+  }
+
+  /** Asks everybody who the primary is, now and then. */
+  #seek(nowMs: number): void {
+    if (this.#locator.isTime(nowMs)) this.#locate(nowMs)
+  }
+
+  #locate(nowMs: number): void {
+    const bytes = encodeQuestion({ _tag: "Locate", client: this.#options.client })
+    const { voters, needsRoster } = this.#locator.ask(nowMs)
+    this.#counts.asked += voters.length
+    for (const voter of voters) this.#ask(voter, bytes)
+    if (needsRoster) this.#session.say({ _tag: "Refresh" })
+  }
+
+  #hear(from: string, bytes: Uint8Array, nowMs: number): void {
+    try {
+      const vote = decodeVote(bytes)
+      const reply = decodeReply(Buffer.from(vote.statement, "latin1"))
+      if (vote.replica !== from) throw new Malformed("a vote in another name")
+      this.#learn(reply, vote.replica, nowMs)
+      this.#take(reply, vote, nowMs)
+    } catch (cause) {
+      if (!(cause instanceof Malformed)) throw cause
+      this.#counts.strangers++
+    }
+  }
+
+  /** A later term has another primary: what is not answered is asked of that one. */
+  #learn(reply: Reply, from: ReplicaId, nowMs: number): void {
+    if (!this.#locator.learn(reply, from)) return
+    const named = reply.number === undefined ? undefined : this.#session.inFlight.get(reply.number)
+    if (reply._tag === "Elsewhere" && named !== undefined) named.spared(reply)
+    for (const pending of this.#session.inFlight.values()) {
+      pending.sends = pending.kind === "query" ? Math.min(pending.sends, 1) : 0
+      this.#send(pending, nowMs)
+    }
+    this.#dispatch(nowMs)
+  }
+
+  /** Where all copies of a batch reached nobody, it can be sent as if it had not been. */
+  #unheard(token: number, nowMs: number): void {
+    for (const pending of this.#session.inFlight.values()) pending.takeBack(token)
+    this.#seek(nowMs)
+  }
+
+  #take(reply: Reply, vote: Vote, nowMs: number): void {
+    const pending = reply.number === undefined ? undefined : this.#session.inFlight.get(reply.number)
+    if (pending === undefined) return
+    switch (reply._tag) {
+      case "Answered": {
+        const outcomes = pending.isOutdated(reply.term) ? undefined : pending.wholeOf(vote)
+        if (outcomes !== undefined) this.#answered(pending, reply, [outcomes, vote.replica], nowMs)
+        return
+      }
+      case "Elsewhere":
+        return pending.spared(reply) ? this.#send(pending, nowMs) : undefined
+      case "Stale":
+        return this.#send(pending, nowMs)
+      case "Unrecorded":
+        if (pending.kind === "command" && pending.sentIn !== undefined && pending.sentIn < reply.term)
+          this.#session.giveUp(pending, this.#unknown(UNRECORDED))
+        return
+      case "Refused":
+        return this.#refused(pending, reply, nowMs)
+    }
+  }
+
+  #answered(
+    pending: Pending<Call>,
+    reply: Reply & { readonly _tag: "Answered" },
+    [bytes, from]: readonly [outcomes: Buffer, from: ReplicaId],
+    nowMs: number,
+  ): void {
+    if (pending.kind === "opening") this.#session.opened(pending, SessionId(reply.session))
+    else {
+      const outcomes = decodeOutcomes(bytes, pending.calls.length)
+      this.#answers.add(from)
+      this.#known = Math.max(this.#known, reply.position)
+      const answer = { outcomes, seq: reply.position }
+      this.#session.settle(pending, answer, { isOnlyCopy: pending.isOnlyIn(reply.term) })
+    }
+    this.#dispatch(nowMs)
+  }
+
+  #refused(pending: Pending<Call>, reply: Reply & { readonly _tag: "Refused" }, nowMs: number): void {
+    // one that comes late says nothing of what was sent since then
+    if (pending.kind !== "query" && pending.sentIn !== reply.term) return
+    if (pending.isRetried) {
+      const detail = `The primary refused it this time: ${reply.detail}.`
+      return this.#session.giveUp(pending, this.#unknown(detail))
+    }
+    const Refusal = reply.reason === "Overloaded" ? Overloaded : NotEnoughReplicas
+    this.#session.refuse(pending, () => new Refusal(reply.detail))
+    this.#dispatch(nowMs)
+  }
+
+  #tick(nowMs: number): void {
+    for (const pending of this.#session.inFlight.values()) {
+      const isOver = nowMs >= pending.deadlineMs
+      if (isOver) this.#expire(pending)
+      if (!isOver && pending.sends >= LOST_SENDS) this.#seek(nowMs)
+      if (!isOver && nowMs >= pending.deadlineMs - this.#withdrawMs) this.#withdraw(pending)
+      if (!isOver && nowMs >= pending.againAtMs) this.#send(pending, nowMs)
+    }
+    this.#session.expireWaiting(nowMs, () => this.#locator.unreachable())
+    this.#dispatch(nowMs)
+  }
+
+  get #withdrawMs(): number {
+    return Math.min(WITHDRAW_MS, this.#options.limits.deadlineMs * WITHDRAW_SHARE)
+  }
+
+  /** What waits behind others can still be refused: then its caller knows that it was not executed. */
+  #withdraw(pending: Pending<Call>): void {
+    const { primary, term } = this.#locator
+    const { kind, sentIn, withdrawnMs, payload: envelope, deadlineMs } = pending
+    if (withdrawnMs === deadlineMs || primary === undefined || kind === "opening") return
+    if (kind === "command" && sentIn !== term) return // the primary of another term may have begun it
+    pending.withdrawnMs = pending.againAtMs = deadlineMs
+    this.#ask(primary, encodeQuestion({ _tag: "Withdraw", client: this.#options.client, term, envelope }))
+  }
+
+  #expire(pending: Pending<Call>): void {
+    if (pending.mayBeExecuted) this.#session.giveUp(pending, this.#unknown(TOO_LATE))
+    else this.#session.abandon(pending, () => this.#locator.unreachable())
+  }
+
+  /** Nobody can say whether it was executed; the caller can have it executed. */
+  #unknown(detail: string) {
+    return ({ session, number }: Pending<Call>, index: number): OutcomeUnknown => {
+      const command = { partition: this.#options.partition, session, number: number + index }
+      const { primary, voters } = this.#locator
+      const missing = primary === undefined ? voters : [primary]
+      return new OutcomeUnknown({ needed: 1, testimonies: [], missing, command, detail }, ADVICE)
+    }
+  }
+
+  /** From here on the caller wants it executed, if the primary has not recorded it. */
+  #retry(number: number, call: Call, nowMs: number): void {
+    const pending = this.#session.retry(number, call, nowMs, this.#unknown(ASKED_AGAIN))
+    if (pending === undefined) return
+    pending.renew()
+    this.#send(pending, nowMs)
+  }
+}

@@ -1,0 +1,34 @@
+import type { Entry, Roster } from "@lockstep/core"
+import type { Certificates } from "../../protocol/mode.ts"
+import type { Rules } from "./rules.ts"
+import { authenticTermEntry } from "./term-entry.ts"
+import { isSame, Terms } from "./terms.ts"
+
+/** What primaries say of the log that nobody in sync needs any more; where another one was elected before that came, it counts for nothing. */
+export class Renewals implements Certificates {
+  readonly #terms: Terms
+
+  constructor(rules: Rules, roster: Roster) {
+    this.#terms = new Terms(rules, roster)
+  }
+
+  read(entries: ReadonlyArray<Entry>): void {
+    for (const entry of entries) {
+      const envelope = authenticTermEntry(entry)
+      if (envelope === undefined) continue
+      const { term, primary } = this.#terms.current
+      // the log may begin after the election of whoever says this
+      const isUnknown =
+        envelope._tag === "Renewal" &&
+        (envelope.term > term ||
+          (envelope.term === term && primary !== undefined && !isSame(primary, envelope.primary)))
+      if (isUnknown) this.#terms.enter(envelope, entry.timeNs)
+      else this.#terms.take(envelope, entry.source, entry.timeNs)
+    }
+  }
+
+  get durable(): { readonly seq: number } | undefined {
+    const { logBelow } = this.#terms.current
+    return logBelow > 0 ? { seq: logBelow } : undefined
+  }
+}

@@ -1,0 +1,330 @@
+import {
+  type Ask,
+  encodeAsk,
+  invariant,
+  type LockstepError,
+  Overloaded,
+  type ReplicaId,
+  type Roster,
+} from "@lockstep/core"
+import { ClientSession } from "../../client/client-session.ts"
+import type {
+  ClientCounts,
+  ClientInput,
+  ClientOptions,
+  ClientOutput,
+  ClientProtocol,
+  Submission,
+} from "../../protocol/mode.ts"
+import { type Heard, Inbox } from "./inbox.ts"
+import { APPEND_AGAIN_MS, Pending, type Quorum, type Times } from "./pending.ts"
+import { RosterNews } from "../../client/roster-news.ts"
+import { Verdicts } from "./verdicts.ts"
+
+/**
+ * The caller's side of the state machine mode, in one partition: commands in, decisions out. It believes f+1 equal votes of
+ * distinct replicas and nothing else; whatever else it is told can only cost time.
+ */
+export class StateMachineClient<Call extends Submission> implements ClientProtocol<Call> {
+  readonly #options: ClientOptions
+  /** The quorum in the caller's copy of the class: the group's contract may raise it. */
+  readonly #neededMin: number
+  /** The classes called so far. They share batches, so the largest of their quorums applies. */
+  readonly #types = new Set<string>()
+  /** The revision of the contracts that `#quorum` was computed from. */
+  #revision: number | undefined
+  #quorum: Quorum
+  #epoch: number
+  readonly #rosterNews = new RosterNews()
+  readonly #inbox: Inbox
+  readonly #session: ClientSession<Call, Pending<Call>>
+  readonly #verdicts = new Verdicts()
+  /** The last opening of a session that the log took, and too few replicas confirmed in time. */
+  #unconfirmed: Pending<Call> | undefined
+  /** When a part of an answer came last that is not its last one. */
+  #partMs = Number.NEGATIVE_INFINITY
+  /** Openings of a session since the last one was decided. */
+  #openings = 0
+  #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
+
+  constructor(options: ClientOptions, needed: number) {
+    this.#options = options
+    this.#neededMin = needed
+    this.#quorum = { needed, replicas: options.roster.voters }
+    this.#epoch = options.roster.epoch
+    this.#inbox = new Inbox(options)
+    this.#session = new ClientSession(options, (batch) => new Pending(batch, this.#quorum))
+  }
+
+  get busy(): boolean {
+    return this.#session.busy
+  }
+
+  get counts(): ClientCounts {
+    return { ...this.#counts, ...this.#session.counts, ...this.#verdicts.counts }
+  }
+
+  margin(nowMs: number): number | undefined {
+    return this.#verdicts.margin(this.#quorum, nowMs)
+  }
+
+  step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
+    if (this.#revision !== this.#options.contracts?.revision && input._tag !== "Appended")
+      this.#followContracts(input.nowMs)
+    switch (input._tag) {
+      case "Submit":
+        for (const call of input.calls) this.#submit(call, input.nowMs)
+        break
+      case "Flush":
+        this.#dispatch(input.nowMs)
+        break
+      case "Vote":
+        this.#vote(input.from, input.bytes, input.nowMs)
+        break
+      case "Appended":
+        this.#appended(input.token, input.seq)
+        break
+      case "AppendRefused":
+        this.#appendRefused(input.token, input.detail, input.nowMs)
+        break
+      case "AppendUnknown":
+        this.#appendUnknown(input.token, input.nowMs, input.detail)
+        break
+      case "Unheard":
+        break // replicas are asked again, in any case
+      case "Compare":
+        break // what was decided is decided for all
+      case "Reconnected":
+        for (const pending of this.#session.inFlight.values())
+          pending.appendAtMs = pending.askAtMs = input.nowMs
+        this.#tick(input.nowMs)
+        break
+      case "Roster":
+        this.#adopt(input.roster, input.nowMs)
+        break
+      case "Retry":
+        this.#retry(input.number, input.call, input.nowMs)
+        break
+      case "Tick":
+        this.#tick(input.nowMs, input.heardMs)
+        break
+      case "Close":
+        this.#session.close(input.nowMs)
+        this.#tick(input.nowMs)
+        break
+    }
+    return this.#session.take()
+  }
+
+  #submit(call: Call, nowMs: number): void {
+    if (!this.#types.has(call.type)) {
+      this.#types.add(call.type)
+      this.#followContracts(nowMs)
+    }
+    this.#session.submit(call, nowMs)
+  }
+
+  #followContracts(nowMs: number): void {
+    this.#revision = this.#options.contracts?.revision
+    const quorum = this.#quorumOf(this.#quorum.replicas)
+    if (quorum.needed !== this.#quorum.needed) this.#recount(quorum, nowMs)
+  }
+
+  #quorumOf(replicas: ReadonlyArray<ReplicaId>): Quorum {
+    const stated = [...this.#types].map((type) => this.#options.contracts?.votesFor(type, replicas) ?? 1)
+    return { needed: Math.max(this.#neededMin, ...stated), replicas }
+  }
+
+  /** Sends what waits, as far as the session and the window allow. */
+  #dispatch(nowMs: number): void {
+    const session = this.#session
+    for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs)) {
+      // an opening that is lost is not repeated: another one is sent, and whichever is decided first counts
+      if (batch.kind === "opening")
+        batch.deadlineMs = Math.min(batch.deadlineMs, nowMs + APPEND_AGAIN_MS * 2 ** this.#openings++)
+      this.#append(batch, nowMs)
+    }
+  }
+
+  #append(pending: Pending<Call>, nowMs: number): void {
+    if (pending.appends++ > 0) this.#counts.appendedAgain++
+    pending.sent(nowMs)
+    const { number: token, payload: bytes, calls } = pending
+    this.#session.say({ _tag: "Append", token, bytes, calls })
+  }
+
+  #appended(token: number, seq: number): void {
+    const pending = this.#session.inFlight.get(token) ?? this.#session.undecided.get(token)
+    if (pending === undefined) return
+    pending.ackedSeq ??= seq
+    pending.unconfirmed = false
+  }
+
+  #appendRefused(token: number, detail: string, nowMs: number): void {
+    const pending = this.#session.inFlight.get(token)
+    if (pending === undefined || !pending.unconfirmed) return
+    // An earlier copy may have been accepted without our knowing: only a first copy's refusal says "not executed".
+    if (pending.appends > 1) return this.#appendUnknown(token, nowMs, detail)
+    const what = pending.kind === "opening" ? "a session" : "the command"
+    this.#session.refuse(pending, () => new Overloaded(`The log refused ${what}: ${detail}`))
+    this.#dispatch(nowMs)
+  }
+
+  #appendUnknown(token: number, nowMs: number, detail?: string): void {
+    const pending = this.#session.inFlight.get(token)
+    if (pending?.unconfirmed) pending.appendSoon(nowMs, detail)
+  }
+
+  #vote(from: string, bytes: Uint8Array, nowMs: number): void {
+    const heard = this.#inbox.read(from, bytes)
+    if (heard === "later") this.#refresh(nowMs)
+    if (heard === undefined || heard === "later") {
+      this.#counts.strangers++
+      return
+    }
+    const { statement } = heard
+    const pending = this.#session.inFlight.get(statement.number)
+    if (pending === undefined) return this.#lateVote(heard)
+    if (!pending.isAnsweredBy(statement)) {
+      this.#counts.strangers++
+      return
+    }
+    pending.ballot.add(heard, nowMs)
+    if (heard.vote.part + 1 < heard.vote.parts) this.#partMs = nowMs
+    switch (pending.ballot.standing._tag) {
+      case "Waiting":
+        return
+      case "Impossible":
+        return this.#session.giveUp(pending, this.#diverged)
+      case "Decided": {
+        const outcomes = pending.ballot.decided
+        if (outcomes === undefined) pending.lacksBytes(nowMs)
+        else this.#decide(pending, outcomes, nowMs)
+      }
+    }
+  }
+
+  #refresh(nowMs: number): void {
+    if (this.#rosterNews.heard(nowMs)) this.#session.say({ _tag: "Refresh" })
+  }
+
+  /**
+   * Other voters, other votes: whatever is undecided is asked of them, and nothing that was said before adds to what they say. A
+   * liar who was removed, and another one who was not, would be two otherwise.
+   */
+  #adopt(roster: Roster, nowMs: number): void {
+    if (roster.epoch <= this.#epoch) return
+    this.#epoch = roster.epoch
+    this.#inbox.adopt(roster)
+    this.#rosterNews.confirmed()
+    this.#verdicts.adopt()
+    this.#recount(this.#quorumOf(roster.voters), nowMs)
+    this.#tick(nowMs)
+  }
+
+  /** Discards the votes on every undecided batch; the next tick requests them again. */
+  #recount(quorum: Quorum, nowMs: number): void {
+    this.#quorum = quorum
+    for (const batches of [this.#session.inFlight.values(), this.#session.undecided.all])
+      for (const pending of batches) pending.adopt(this.#quorum, nowMs)
+    // nobody can be asked again for a session: another one is opened at once
+    for (const pending of this.#session.inFlight.values())
+      if (pending.kind === "opening") this.#session.forget(pending)
+  }
+
+  /** The callers have been told: of the decision, or that there is none, in which case a retry will find the vote. */
+  #lateVote(heard: Heard): void {
+    this.#session.undecided.get(heard.statement.number)?.ballot.add(heard)
+    for (const said of this.#verdicts.late(heard)) this.#session.say(said)
+  }
+
+  #decide(pending: Pending<Call>, bytes: Buffer, nowMs: number): void {
+    const outcomes = pending.outcomesIn(bytes)
+    if (outcomes === undefined) return pending.voteAgain()
+    const { decision, statement } = pending.ballot
+    invariant(statement !== undefined, "only a decided batch is settled")
+    for (const dissent of this.#verdicts.decided(pending, decision, nowMs)) this.#session.say(dissent)
+    if (pending.kind === "opening") {
+      this.#session.opened(pending, statement.session)
+      this.#unconfirmed = undefined
+      this.#openings = 0
+    } else {
+      const answer = { outcomes, seq: statement.seq, decision }
+      this.#session.settle(pending, answer, { isOnlyCopy: pending.appends === 1 })
+    }
+    this.#dispatch(nowMs)
+  }
+
+  #tick(nowMs: number, heardMs = nowMs): void {
+    for (const pending of this.#session.inFlight.values()) {
+      if (nowMs >= pending.deadlineMs) this.#expire(pending, nowMs)
+      else if (heardMs >= pending.askAtMs || heardMs >= pending.appendAtMs)
+        this.#chase(pending, { nowMs, heardMs })
+    }
+    this.#session.expireWaiting(nowMs, () => this.#unsent())
+    this.#dispatch(nowMs)
+  }
+
+  /** Why a command was not sent before its deadline. */
+  #unsent(): LockstepError {
+    if (this.#session.isOpen)
+      return new Overloaded("Earlier commands waited for their answers until the call's deadline")
+    // an opening that was sent again for a new quorum outlasts the call
+    const opening =
+      this.#unconfirmed ??
+      this.#session.inFlight.values().find(({ kind, isOrdered }) => kind === "opening" && isOrdered)
+    return opening?.unopened() ?? new Overloaded("The log took no new entries until the call's deadline")
+  }
+
+  #expire(pending: Pending<Call>, nowMs: number): void {
+    if (pending.kind !== "opening") return this.#session.giveUp(pending, this.#tooLate)
+    this.#refresh(nowMs)
+    if (pending.isOrdered) this.#unconfirmed = pending
+    this.#session.forget(pending)
+  }
+
+  /**
+   * Sends again what the log did not confirm, and asks for the votes, or the bytes, that are missing: nothing that may be on its way here. Bytes are
+   * asked of one replica at a time.
+   */
+  #chase(pending: Pending<Call>, times: Times): void {
+    const { ballot } = pending
+    const { nowMs, heardMs } = times
+    if (pending.unconfirmed && !ballot.ordered && heardMs >= pending.appendAtMs) this.#append(pending, nowMs)
+    if (pending.kind === "opening" || !pending.isToAsk(times, this.#partMs)) return
+    if (pending.isLate) this.#refresh(nowMs)
+    const { holders, missing } = ballot
+    const isDecided = holders.length > 0
+    const asked = isDecided ? holders : missing
+    const next = asked[pending.asks % Math.max(1, asked.length)]
+    if (isDecided && next !== undefined) this.#ask(pending, next, "bytes")
+    else
+      for (const replica of missing)
+        // without votes nobody knows whether there are bytes at all; replicas of earlier releases always send them
+        this.#ask(pending, replica, pending.asks > 0 && replica === next ? "bytes" : "vote")
+    pending.asked(nowMs)
+  }
+
+  #ask({ session, number }: Pending<Call>, replica: ReplicaId, wants: Ask["wants"]): void {
+    this.#counts.asked++
+    const bytes = encodeAsk({ client: this.#options.client, session, number, wants })
+    this.#session.say({ _tag: "Ask", replica, bytes })
+  }
+
+  readonly #diverged = (pending: Pending<Call>, index: number): LockstepError =>
+    pending.error("diverged", index, this.#options.partition)
+
+  readonly #tooLate = (pending: Pending<Call>, index: number): LockstepError =>
+    pending.error("too-late", index, this.#options.partition)
+
+  #retry(number: number, call: Call, nowMs: number): void {
+    const pending = this.#session.retry(number, call, nowMs, this.#tooLate)
+    if (pending === undefined) return
+    const outcomes = pending.ballot.decided
+    if (outcomes !== undefined) return this.#decide(pending, outcomes, nowMs)
+    pending.voteAgain()
+    pending.asks = 0
+    pending.askAtMs = pending.appendAtMs = nowMs
+    this.#chase(pending, { nowMs, heardMs: nowMs })
+  }
+}

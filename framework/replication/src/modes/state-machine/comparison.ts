@@ -1,0 +1,144 @@
+import {
+  type Answer,
+  type Batch,
+  decodeOutcomes,
+  decodeStatement,
+  decodeVote,
+  invariant,
+  Malformed,
+  type Outcome,
+  splitOutcomes,
+} from "@lockstep/core"
+import type { ReplicaOptions } from "../../protocol/mode.ts"
+import { Ballot } from "./ballot.ts"
+
+/** A call that a build answers otherwise than the voters did. */
+export interface Difference {
+  readonly seq: number
+  readonly type: string
+  readonly key: string
+  readonly member: string
+  readonly voted: Outcome
+  readonly own: Outcome
+}
+
+/** What was found of one method. */
+export interface MethodFindings {
+  readonly compared: number
+  readonly differing: number
+  /** The earliest in the log. */
+  readonly first: Difference | undefined
+}
+
+/** A batch of which the votes are known, or the own answer, and not yet both. */
+interface Open {
+  readonly ballot: Ballot
+  own?: { readonly batch: Batch; readonly answer: Answer }
+  bytes: number
+}
+
+/** What open batches may take in memory, about: the oldest go uncompared. */
+const BYTES_MAX = 64 * 1024 * 1024
+const OVERHEAD_BYTES = 1024
+
+/** Holds a build's answers against those that f+1 voters gave to callers, whichever comes first. */
+export class Comparison {
+  readonly #of: Pick<ReplicaOptions, "partition" | "roster">
+  readonly #needed: number
+  readonly #open = new Map<string, Open>()
+  readonly #methods = new Map<string, MethodFindings>()
+  #bytes = 0
+
+  constructor(of: Pick<ReplicaOptions, "partition" | "roster">, needed: number) {
+    this.#of = of
+    this.#needed = needed
+  }
+
+  /** By `type.member`. */
+  get methods(): ReadonlyMap<string, MethodFindings> {
+    return this.#methods
+  }
+
+  /** An answer whose votes have come, or may come yet. */
+  executed(batch: Batch, answer: Answer, entryBytes: number): void {
+    const open = this.#grow(answer, entryBytes + answer.outcomes.length)
+    open.own = { batch, answer }
+    this.#settle(open)
+  }
+
+  /** What a replica has sent to any caller. */
+  hear(from: string, bytes: Uint8Array): void {
+    const { partition, roster } = this.#of
+    try {
+      const vote = decodeVote(bytes)
+      const statement = decodeStatement(vote.statement)
+      if (vote.replica !== from || !roster.voters.includes(vote.replica)) return
+      if (statement.partition !== partition || statement.epoch !== roster.epoch) return
+      const open = this.#grow(statement, bytes.length)
+      open.ballot.add({ vote, statement })
+      this.#settle(open)
+    } catch (cause) {
+      if (!(cause instanceof Malformed)) throw cause
+    }
+  }
+
+  #grow(of: Named, bytes: number): Open {
+    for (const name of this.#open.keys()) {
+      if (this.#bytes <= BYTES_MAX) break
+      this.#close(name)
+    }
+    const open = this.#open.get(nameOf(of)) ?? {
+      ballot: new Ballot({ needed: this.#needed, replicas: this.#of.roster.voters, count: of.count }),
+      bytes: 0,
+    }
+    this.#open.set(nameOf(of), open)
+    open.bytes += bytes + OVERHEAD_BYTES
+    this.#bytes += bytes + OVERHEAD_BYTES
+    return open
+  }
+
+  #close(name: string): void {
+    this.#bytes -= this.#open.get(name)?.bytes ?? 0
+    this.#open.delete(name)
+  }
+
+  #settle({ own, ballot: { decided } }: Open): void {
+    if (own === undefined || decided === undefined) return
+    this.#close(nameOf(own.answer))
+    this.compare(own.batch, own.answer, decided)
+  }
+
+  /** Where it is known what was decided. */
+  compare(batch: Batch, { seq, count, outcomes }: Answer, decided: Uint8Array): void {
+    const [theirs, ours] = [splitOutcomes(decided, count), splitOutcomes(outcomes, count)]
+    for (const [index, { method, key }] of batch.commands.entries()) {
+      const [name, voted, mine] = [batch.methods[method], theirs[index], ours[index]]
+      invariant(name !== undefined && voted !== undefined && mine !== undefined, "each call has an outcome")
+      const difference = voted.equals(mine)
+        ? undefined
+        : { seq, ...name, key, voted: outcomeIn(voted), own: outcomeIn(mine) }
+      this.#note(`${name.type}.${name.member}`, difference)
+    }
+  }
+
+  #note(method: string, difference: Difference | undefined): void {
+    const { compared = 0, differing = 0, first } = this.#methods.get(method) ?? {}
+    this.#methods.set(method, {
+      compared: compared + 1,
+      differing: differing + (difference === undefined ? 0 : 1),
+      first:
+        difference !== undefined && (first === undefined || difference.seq < first.seq) ? difference : first,
+    })
+  }
+}
+
+type Named = Pick<Answer, "seq" | "count">
+
+/** An entry holds one batch. */
+function nameOf({ seq, count }: Named): string {
+  return `${seq} ${count}`
+}
+
+function outcomeIn(bytes: Uint8Array): Outcome {
+  return decodeOutcomes(bytes, 1)[0] as Outcome // as many as were asked for
+}

@@ -1,0 +1,132 @@
+import {
+  ClientId,
+  decodeEnvelope,
+  Epoch,
+  GroupName,
+  type LockstepError,
+  type Outcome,
+  OutcomeUnknown,
+  Overloaded,
+  Partition,
+  ReplicaId,
+  SessionExpired,
+  SessionId,
+  sliceOf,
+} from "@lockstep/core"
+import { describe, expect, it } from "vitest"
+import { Batch } from "../../src/client/batch.ts"
+import { ClientSession } from "../../src/client/client-session.ts"
+import { CLIENT_LIMITS } from "../../src/protocol/limits.ts"
+import type { Submission } from "../../src/protocol/mode.ts"
+
+/** What the simplest mode knows of a batch: nothing more. */
+class Sent extends Batch<Submission> {
+  readonly isPrompt = true
+}
+
+const DONE: Outcome = { _tag: "Returned", value: undefined }
+const refused = (reason: "SessionExpired" | "Postponed"): Outcome => ({ _tag: "Refused", reason, detail: "" })
+const ONCE = { isOnlyCopy: true }
+
+function call(): Submission {
+  return {
+    type: "bank/Account",
+    member: "deposit",
+    key: "a",
+    args: sliceOf(Buffer.alloc(1)),
+    trace: undefined,
+  }
+}
+
+function unknown(): LockstepError {
+  const said = { needed: 1, testimonies: [], missing: [], command: undefined, detail: "" }
+  return new OutcomeUnknown(said)
+}
+
+/** A session that is open, as one is in a mode whose replicas need no opening: the client answers that itself. */
+function opened(): ClientSession<Submission, Sent> {
+  const session = new ClientSession<Submission, Sent>(
+    {
+      client: ClientId("c"),
+      group: GroupName("g"),
+      partition: Partition(0),
+      logId: "log",
+      roster: { epoch: Epoch(1), voters: [ReplicaId("r0")], standbys: [] },
+      limits: CLIENT_LIMITS,
+    },
+    (batch) => new Sent(batch),
+  )
+  session.settle(send(session, call()), { outcomes: [DONE] }, ONCE)
+  session.take()
+  return session
+}
+
+/** Submits calls, and yields the batch that they are in. */
+function send(session: ClientSession<Submission, Sent>, ...calls: ReadonlyArray<Submission>): Sent {
+  for (const each of calls) session.submit(each, 0)
+  return next(session)
+}
+
+function next(session: ClientSession<Submission, Sent>): Sent {
+  const batch = session.next(0)
+  if (batch === undefined) throw new Error("nothing is to be sent")
+  if (batch.kind !== "opening") return batch
+  session.opened(batch, SessionId(batch.number + 1))
+  return next(session)
+}
+
+function settledBelow({ payload }: Sent): number | undefined {
+  const envelope = decodeEnvelope(payload)
+  return envelope._tag === "Batch" ? envelope.settledBelow : undefined
+}
+
+describe("the session of a client", () => {
+  it("says that answers may be forgotten below all that is in flight or undecided", () => {
+    const session = opened()
+    const [first, second] = [send(session, call(), call()), send(session, call())]
+    expect([first.number, second.number]).toEqual([2, 4])
+    session.settle(second, { outcomes: [DONE] }, ONCE)
+    expect(settledBelow(send(session, call()))).toBe(first.number)
+    session.giveUp(first, unknown)
+    expect(settledBelow(send(session, call()))).toBe(first.number)
+  })
+
+  it("sends a batch anew if its session has expired, unless it may have been executed", () => {
+    const session = opened()
+    const [once, twice] = [send(session, call()), send(session, call())]
+    session.settle(twice, { outcomes: [refused("SessionExpired")] }, { isOnlyCopy: false })
+    expect(session.take()).toMatchObject([{ _tag: "Fail", error: expect.any(SessionExpired) }])
+    session.settle(once, { outcomes: [refused("SessionExpired")] }, ONCE)
+    expect(session.take()).toEqual([])
+    const again = next(session)
+    expect(again.calls).toEqual(once.calls)
+    expect(again.session).not.toBe(once.session)
+  })
+
+  it("sends again what was postponed, and settles the rest", () => {
+    const session = opened()
+    const calls = [call(), call()]
+    session.settle(send(session, ...calls), { outcomes: [DONE, refused("Postponed")] }, ONCE)
+    expect(session.take()).toMatchObject([{ _tag: "Settle", outcomes: [DONE] }])
+    expect(next(session).calls).toEqual(calls.slice(1))
+  })
+
+  it("sends what is asked for again under the same number", () => {
+    const session = opened()
+    const batch = send(session, call(), call())
+    session.giveUp(batch, unknown)
+    const again = call()
+    expect(session.retry(batch.number + 1, again, 0, unknown)).toBe(batch)
+    expect(batch.calls).toEqual([undefined, again])
+  })
+
+  it("fails what waits for a session that is refused", () => {
+    const session = opened()
+    const last = send(session, call())
+    session.settle(last, { outcomes: [refused("SessionExpired")] }, ONCE)
+    const opening = session.next(0)
+    if (opening?.kind !== "opening") throw new Error("another session is opened")
+    session.refuse(opening, () => new Overloaded("full"))
+    expect(session.take()).toMatchObject([{ _tag: "Fail", call: last.calls[0] }])
+  })
+})

@@ -1,0 +1,131 @@
+import { describe, expect, it } from "vitest"
+import { runs } from "../../../core/test/runs.ts"
+import { convergingFields } from "../../src/crdt/index.ts"
+import { Garden } from "./garden.ts"
+import { Peer } from "./group.ts"
+
+// Each of these has happened to others.
+
+type Replica = Peer<Garden>
+
+const group = (): readonly [Replica, Replica, Replica] => [replica("a"), replica("b"), replica("c")]
+const replica = (name: string, life?: string): Replica => new Peer(name, convergingFields, Garden, life)
+const put = (garden: Garden): void => garden.sets.at("x").add("y")
+const remove = (garden: Garden): void => garden.sets.remove("x")
+
+/** Everybody joins with everybody, until nothing can be new. */
+function mingle(...replicas: ReadonlyArray<Replica>): void {
+  for (const one of [...replicas, ...replicas])
+    for (const other of replicas) if (other !== one) one.join(other)
+  expect(new Set(replicas.map(({ row }) => row.toString("hex"))).size).toBe(1)
+}
+
+describe("what was removed", () => {
+  it("stays so when it reached two of three, is long forgotten, and the third one repairs them (scylladb #15243)", () => {
+    const [a, b, c] = group()
+    const made = a.run(put)
+    b.hear(made)
+    c.hear(made)
+    b.hear(a.run(remove))
+    expect([a.document.isEmpty, b.document.isEmpty, c.document.isEmpty]).toEqual([true, true, false])
+    mingle(a, b, c)
+    expect(c.document.isEmpty).toBe(true)
+  })
+
+  it("stays so when an old state, or the record that made it, comes again (scylladb #23712)", () => {
+    const [a, b, c] = group()
+    const made = a.run(put)
+    b.hear(made)
+    c.join(b)
+    b.hear(a.run(remove))
+    b.hear(made)
+    b.join(c)
+    expect(b.document.isEmpty).toBe(true)
+  })
+
+  it("can be made again: who tells of the remove later does not remove it once more (riak_kv #1094)", () => {
+    const [a, b, c] = group()
+    a.run(put)
+    a.run(remove)
+    c.join(a)
+    b.join(a)
+    b.run(put)
+    b.join(c)
+    mingle(a, b, c)
+    expect(a.actor.sets.get("x")?.values).toEqual(["y"])
+  })
+
+  it("stays so when a replica returns that was away for longer than anybody remembers", () => {
+    const [a, b, c] = group()
+    a.run((garden) => ["x", "y", "z"].forEach((key) => garden.counters.at(key).add(1)))
+    b.join(a)
+    c.join(a)
+    for (let day = 0; day < 100; day++) {
+      b.hear(a.run((garden) => garden.counters.at("x").add(1)))
+      a.hear(b.run((garden) => garden.counters.remove(day % 2 === 0 ? "x" : "y")))
+    }
+    c.run((garden) => garden.counters.at("z").add(1))
+    mingle(a, b, c)
+    expect(a.actor.counters.keys).toEqual(["x", "z"])
+    expect(a.actor.counters.at("z").value).toBe(2)
+  })
+
+  it("is gone when it was added at a time in several places, and each was removed elsewhere, in any order (riak_dt #82)", () => {
+    const add = (garden: Garden): void => garden.set.add("x")
+    const drop = (garden: Garden): void => garden.set.remove("x")
+    for (const order of [
+      [0, 1, 2],
+      [0, 2, 1],
+      [1, 0, 2],
+      [1, 2, 0],
+      [2, 0, 1],
+      [2, 1, 0],
+    ]) {
+      const [a, b, c] = group()
+      const [first, second] = [a.run(add), b.run(add)]
+      c.hear(first)
+      c.run(drop)
+      a.hear(second)
+      a.run(drop)
+      b.run(drop)
+      const all = [a, b, c]
+      const last = replica("d")
+      for (const index of order) last.join(all[index] ?? a)
+      expect(last.document.isEmpty).toBe(true)
+      mingle(a, b, c)
+    }
+  })
+})
+
+describe("what was added", () => {
+  it("counts after a crash that lost earlier additions: the replica writes under another name (scylladb #2169)", () => {
+    const [a, b] = group()
+    for (let i = 0; i < 3; i++) b.hear(a.run((garden) => garden.counter.add(1)))
+    const after = replica("a", "b")
+    b.hear(after.run((garden) => garden.counter.add(1)))
+    after.join(b)
+    expect([after.actor.counter.value, b.actor.counter.value]).toEqual([4, 4])
+  })
+
+  it("is all there after many quick additions beside a neighbour (delta_crdt_ex #45)", () => {
+    const [a, b] = group()
+    const count = runs(100_000, 5000)
+    for (let batch = 0; batch < 10; batch++) {
+      b.hear(
+        a.run((garden) => {
+          for (let i = 0; i < count / 10; i++) garden.set.add(`${batch}/${i}`)
+        }),
+      )
+      a.hear(b.run((garden) => garden.set.add(`neighbour ${batch}`)))
+    }
+    expect(b.actor.set.size).toBe(count + 10)
+    expect(b.row.equals(a.row)).toBe(true)
+  })
+
+  it("reaches a third replica through the second, while the first is away (akka-projection #1069)", () => {
+    const [a, b, c] = group()
+    b.hear(a.run(put))
+    c.join(b)
+    expect(c.actor.sets.get("x")?.values).toEqual(["y"])
+  })
+})

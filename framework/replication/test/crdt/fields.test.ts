@@ -1,0 +1,90 @@
+import { type ActorClass, Command, type ConvergingState, define, Replicated } from "@lockstep/actor"
+import type { Mode } from "@lockstep/core"
+import { describe, expect, it } from "vitest"
+import { convergingFields, lastWrittenFields, ORMap, ORSet, PNCounter } from "../../src/crdt/index.ts"
+
+function modeOf(state: ConvergingState): Mode {
+  const traits = { executes: "any", decides: "primary", reads: ["eventual"] } as const
+  return Object.assign({ kind: "multi-master", replicas: 2, traits }, { state })
+}
+
+const [crdt, lastWriteWins] = [modeOf(convergingFields), modeOf(lastWrittenFields)]
+
+/** What the framework says of a class with this field. */
+function complaint(mode: Mode, make: () => unknown): string {
+  @Replicated({ name: "Cart", version: 1, mode })
+  class Cart {
+    field = make()
+
+    @Command()
+    touch(): void {
+      this.field = undefined
+    }
+  }
+  return thrownFor(Cart)
+}
+
+function thrownFor(actorClass: ActorClass): string {
+  try {
+    define(actorClass)
+  } catch (error) {
+    return String(error)
+  }
+  return "none"
+}
+
+describe("a class whose fields converge", () => {
+  it("is refused for a field that does not, and told what to make of it", () => {
+    const told = (make: () => unknown): string => complaint(crdt, make)
+    expect(told(() => 0)).toBe(
+      "DefinitionError: Cart.field: it is a number, and what replicas write to it at a time would not converge. " +
+        "Make it a PNCounter or an LWWRegister, or choose conflicts: lastWriteWins().",
+    )
+    expect(told(() => new Map())).toMatch(/is of type Map, .* Make it an ORMap,/)
+    expect(told(() => new Set())).toMatch(/is of type Set, .* Make it an ORSet,/)
+    expect(told(() => false)).toMatch(/is a boolean, .* Make it an EWFlag,/)
+    expect(told(() => "")).toMatch(/is a string, .* Make it an LWWRegister or an MVRegister,/)
+    expect(told(() => undefined)).toMatch(/is undefined, .* Make it an LWWRegister or an MVRegister,/)
+    expect(told(() => ({ tags: new ORSet() }))).toMatch(/is a plain object, /)
+    expect(told(() => new ORSet())).toBe("none")
+  })
+
+  it("is refused for a field that begins with something, or that its instances share", () => {
+    const filled = (): unknown => {
+      const tags = new ORSet<string>()
+      tags.add("new")
+      return tags
+    }
+    const shared = new PNCounter()
+    expect(complaint(crdt, filled)).toMatch(/is not empty in a new actor, .* Fill it in a command/)
+    expect(complaint(crdt, () => shared)).toMatch(/is the same object in all instances/)
+  })
+
+  it("is refused for a map of what does not converge, or is only one value", () => {
+    const plain = (() => 0) as unknown as () => PNCounter // as JavaScript allows
+    expect(complaint(crdt, () => new ORMap(plain))).toMatch(/an ORMap holds converging values, .*PNCounter/)
+    const shared = new PNCounter()
+    const map = new ORMap(() => shared)
+    map.at("a").add(1)
+    expect(() => map.at("b")).toThrow("makes a new value for each key")
+  })
+})
+
+describe("a class of whose fields the last write counts", () => {
+  it("is refused for a field that converges in another way, or that is no data", () => {
+    expect(complaint(lastWriteWins, () => new PNCounter())).toMatch(/is of type PNCounter, .*crdt\(\)/)
+    expect(complaint(lastWriteWins, () => () => 0)).toMatch(/field is a function: only data/)
+    expect(complaint(lastWriteWins, () => new Map([["a", 1]]))).toBe("none")
+  })
+})
+
+it("refuses migrations: the earlier version may still write", () => {
+  @Replicated({ name: "Cart", version: 2, mode: crdt, migrations: { 1: (fields) => fields } })
+  class Cart {
+    @Command()
+    touch(): void {
+      void this
+    }
+  }
+  expect(thrownFor(Cart)).toMatch(/it has migrations/)
+})

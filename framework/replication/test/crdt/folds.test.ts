@@ -1,0 +1,78 @@
+import { ReplicaId } from "@lockstep/core"
+import fc from "fast-check"
+import { expect, it } from "vitest"
+import { runs } from "../../../core/test/runs.ts"
+import { type Change, encodeChanges } from "../../src/crdt/change.ts"
+import { Document, type Origin } from "../../src/crdt/document.ts"
+import { Kind } from "../../src/crdt/kind.ts"
+import { placeName } from "../../src/crdt/places.ts"
+import { textOf } from "../../src/crdt/text.ts"
+import { VersionVector, Writer } from "../../src/crdt/version.ts"
+
+interface Made extends Origin {
+  readonly operations: Uint8Array
+  readonly stable: VersionVector
+  readonly plan: Uint8Array
+}
+
+class Replica {
+  readonly document = Document.empty()
+  readonly seen = new VersionVector()
+
+  hear(made: Made): void {
+    if (this.seen.has(made.dot)) return
+    this.document.apply(made.operations, made)
+    this.document.applyFolds(made.stable, made.plan)
+    this.seen.advance(made.dot)
+  }
+}
+
+const KEY = textOf("k", "key")
+const within = (kind: Kind, change: Change): Change => ({
+  clears: false,
+  inner: [[placeName(kind, KEY), change]],
+})
+const index = fc.constantFrom(0, 1, 2)
+const step = fc.record({
+  at: index,
+  from: index,
+  does: fc.constantFrom("write", "write", "hear", "join"),
+  ms: fc.nat(5),
+  change: fc.oneof(
+    {
+      weight: 3,
+      arbitrary: fc.bigInt(-9n, 9n).map((value) => within(Kind.Counter, { clears: false, value })),
+    },
+    fc.nat(9).map((value) => within(Kind.LastWrite, { clears: true, value: textOf(value, "value") })),
+    fc.constant<Change>({ clears: true }),
+  ),
+})
+
+it("planned folds converge, as operations or as states, whatever their planners take for stable", () => {
+  const law = fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
+    const replicas = [new Replica(), new Replica(), new Replica()] as const
+    const records: Array<Made> = []
+    for (const { at, from, does, ms, change } of steps) {
+      const [me, other] = [replicas[at], replicas[from]]
+      if (does === "write") {
+        const writer = Writer(ReplicaId(`r${at}`), "a")
+        const [after, stable] = [me.seen.copy(), me.seen.meet(other.seen)]
+        const origin = {
+          dot: { writer, seq: after.last(writer) + 1 },
+          stamp: { ms, count: 0, writer },
+          after,
+        }
+        const operations = encodeChanges([[placeName(Kind.Map, KEY), change]])
+        const made = { ...origin, operations, stable, plan: me.document.planFolds(stable) }
+        records.push(made)
+        me.hear(made)
+      } else if (does === "join") {
+        me.document.merge(other.document.copy(), me.seen, other.seen)
+        me.seen.merge(other.seen)
+      } else for (const made of records) if (other.seen.has(made.dot)) me.hear(made)
+    }
+    for (const replica of replicas) for (const made of records) replica.hear(made)
+    for (const { document } of replicas) expect(document.encode()).toEqual(replicas[0].document.encode())
+  })
+  fc.assert(law, { numRuns: runs(2000) })
+})

@@ -1,0 +1,97 @@
+import { Malformed, ReplicaId } from "@lockstep/core"
+import fc from "fast-check"
+import { describe, expect, it } from "vitest"
+import { runs } from "../../../core/test/runs.ts"
+import { convergingFields, Document, VersionVector, Writer } from "../../src/crdt/index.ts"
+import { Garden } from "./garden.ts"
+import { type Made, Peer } from "./group.ts"
+
+const writer = Writer(ReplicaId("c"), "a")
+const origin = { dot: { writer, seq: 1 }, stamp: { ms: 5, count: 0, writer }, after: new VersionVector() }
+
+/** Two replicas with a little of everything, and what one of them did last. */
+function sown(): { readonly row: Buffer; readonly operations: Uint8Array } {
+  const [a, b] = [new Peer("a", convergingFields, Garden), new Peer("b", convergingFields, Garden)]
+  const sow = (by: Peer<Garden>, value: number): Made | undefined =>
+    by.run((garden) => {
+      for (const counter of [garden.counter, garden.counters.at("x")]) counter.add(value)
+      for (const each of [garden.last, garden.several, garden.lasts.at("x"), garden.deep.at("x").at("y")])
+        each.set(value)
+      for (const set of [garden.set, garden.sets.at("x")]) set.add(`element ${value}`)
+      garden.flag.enable()
+    }, value)
+  const [first, second] = [sow(a, 10), sow(b, 7)]
+  a.hear(second)
+  b.hear(first)
+  const last = a.run((garden) => {
+    garden.sets.remove("x")
+    garden.lasts.at("z").set(4)
+  }, 30)
+  return { row: a.row, operations: last?.operations ?? new Uint8Array() }
+}
+
+/** What becomes of bytes that were damaged in one place, or cut off. */
+function damaged(bytes: Uint8Array): fc.Arbitrary<Buffer> {
+  return fc.tuple(fc.nat(bytes.length - 1), fc.nat(255), fc.boolean()).map(([at, byte, cuts]) => {
+    const copy = Buffer.from(bytes)
+    copy[at] = byte
+    return cuts ? copy.subarray(0, at) : copy
+  })
+}
+
+/** Undefined where it is refused as it should be. */
+function unlessMalformed<Result>(run: () => Result): Result | undefined {
+  try {
+    return run()
+  } catch (error) {
+    if (error instanceof Malformed) return undefined
+    throw error
+  }
+}
+
+describe("the bytes of a document", () => {
+  it("are the only ones that it has: others are refused, or are another document", () => {
+    const { row } = sown()
+    const law = fc.property(damaged(row), (bytes) => {
+      const read = unlessMalformed(() => Document.decode(bytes))
+      expect(read?.encode() ?? bytes).toEqual(bytes)
+    })
+    fc.assert(law, { numRuns: runs(20_000) })
+  })
+
+  it("are no more than 20 for a register that was overwritten ten times, and none for one that was removed", () => {
+    const [a, b] = [new Peer("a", convergingFields, Garden), new Peer("b", convergingFields, Garden)]
+    const keys = Array.from({ length: 1000 }, (_, i) => `key-${i + 1000}`)
+    for (let value = 0; value <= 10; value++)
+      b.hear(a.run((garden) => keys.forEach((key) => garden.lasts.at(key).set(value)), value))
+    expect(b.row.length / keys.length).toBeLessThan(20)
+    b.run((garden) => keys.forEach((key) => garden.lasts.remove(key)))
+    expect(b.document.isEmpty).toBe(true)
+  })
+})
+
+describe("the bytes of operations", () => {
+  it("change nothing where they are malformed", () => {
+    const { row, operations } = sown()
+    const law = fc.property(damaged(operations), (bytes) => {
+      const document = Document.decode(row)
+      const lost = unlessMalformed(() => document.apply(bytes, origin))
+      expect(lost !== undefined || document.encode().equals(row)).toBe(true)
+      expect(Document.decode(document.encode()).encode()).toEqual(document.encode())
+    })
+    fc.assert(law, { numRuns: runs(20_000) })
+  })
+
+  it("are few: 10 changed keys of 10,000 take less than 170, and 1,000 less than 5,000", () => {
+    const a = new Peer("a", convergingFields, Garden)
+    const keys = Array.from({ length: 10_000 }, (_, i) => `key-${i}`)
+    a.run((garden) => keys.forEach((key) => garden.lasts.at(key).set(1)))
+    const changing = (every: number): number => {
+      const changed = keys.filter((_, i) => i % every === 0)
+      const made = a.run((garden) => changed.forEach((key, i) => garden.lasts.at(key).set(i)))
+      return made?.operations.length ?? 0
+    }
+    expect(changing(1000)).toBeLessThan(170)
+    expect(changing(10)).toBeLessThan(5000)
+  })
+})

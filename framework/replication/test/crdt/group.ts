@@ -1,0 +1,65 @@
+import type { ActorDefinition, ConvergingState } from "@lockstep/actor"
+import { ReplicaId } from "@lockstep/core"
+import { Document, HybridClock, type Lost, type Origin, VersionVector, Writer } from "../../src/crdt/index.ts"
+
+/** What one replica did to the actor. */
+export interface Made extends Origin {
+  readonly operations: Uint8Array
+}
+
+/** A replica of one actor, which is told what others did in whatever order causality allows. */
+export class Peer<Actor extends object> {
+  readonly name: Writer
+  readonly seen = new VersionVector()
+  readonly lost: Array<Lost> = []
+  document = Document.empty()
+  readonly #state: ConvergingState
+  readonly #definition: ActorDefinition
+  readonly #clock: HybridClock
+
+  constructor(name: string, state: ConvergingState, actorClass: new () => Actor, life = "a") {
+    this.name = Writer(ReplicaId(name), life)
+    this.#state = state
+    this.#definition = { actorClass } as unknown as ActorDefinition // nothing else of it is asked for
+    this.#clock = new HybridClock(this.name)
+  }
+
+  get row(): Buffer {
+    return this.document.encode()
+  }
+
+  /** The actor, as it would wake from its row after a restart. */
+  get actor(): Actor {
+    return this.#state.wake(this.#definition, this.row, this.name) as Actor // of the class that was given
+  }
+
+  /** Runs what a command does. Undefined where it changed nothing. */
+  run(command: (actor: Actor) => void, wallMs = 0): Made | undefined {
+    const actor = this.#state.wake(this.#definition, this.document.copy(), this.name) as Actor // as above
+    command(actor)
+    const operations = this.#state.changesOf(actor)
+    if (operations === undefined) return undefined
+    if (operations instanceof Error) throw operations
+    const dot = { writer: this.name, seq: this.seen.last(this.name) + 1 }
+    const made = { operations, dot, stamp: this.#clock.tick(wallMs), after: this.seen.copy() }
+    this.hear(made)
+    return made
+  }
+
+  /** Applies a record, unless it was seen. Whether all that it builds on was. */
+  hear(made: Made | undefined): boolean {
+    if (made === undefined || this.seen.has(made.dot)) return true
+    const isNext = made.dot.seq === this.seen.last(made.dot.writer) + 1
+    if (!isNext || !this.seen.covers(made.after)) return false
+    this.lost.push(...this.document.apply(made.operations, made))
+    this.seen.advance(made.dot)
+    this.#clock.hear(made.stamp)
+    return true
+  }
+
+  /** Joins the state of another replica with its own. */
+  join(other: Peer<Actor>): void {
+    this.document.merge(Document.decode(other.row), this.seen, other.seen)
+    this.seen.merge(other.seen)
+  }
+}

@@ -1,0 +1,175 @@
+import { NoQuorum, OutcomeUnknown } from "@lockstep/core"
+import { describe, expect, it } from "vitest"
+import { value } from "../../harness/call.ts"
+import { Quorums, Register, Tallies } from "./harness.ts"
+
+describe("a command", () => {
+  it("is answered when w disks have it, and not before", () => {
+    const group = new Quorums(Register)
+    const [first, , third] = group.of("a")
+    for (const name of [first, third]) group.node(name).disk.isStuck = true
+    const call = group.call("write", "a", "x")
+    expect(call.settled).toBe(0)
+    group.node(third).disk.isStuck = false
+    group.run()
+    expect(call.outcome?._tag).toBe("Returned")
+  })
+
+  it("that reached fewer says who has it, whoever else is up; a retry brings it to w", () => {
+    const group = new Quorums(Tallies, { replicas: 5, r: 1, w: 3 })
+    const [first, second, third] = group.of("a")
+    group.stop(third)
+    const call = group.ended(group.call("add", "a", "x"))
+    expect(call.error).toBeInstanceOf(OutcomeUnknown)
+    expect(call.error).toMatchObject({ holders: [first, second].toSorted(), missing: [third], needed: 3 })
+    expect(call.error?.message).toContain(`has it, ${third} was not heard`)
+    group.heal()
+    expect(value(group.ended(group.retry(call)))).toBe(1)
+    expect(group.asks("get", "a")).toBe(1)
+  })
+
+  it("goes on within a second when its only witness dies", () => {
+    const group = new Quorums(Tallies)
+    const [, second, third] = group.of("a")
+    group.stop(third)
+    group.advance(300)
+    group.asks("get", "a")
+    group.restart(third)
+    group.advance(100) // the caller has not heard of that
+    group.stop(second)
+    const call = group.call("add", "a", "x")
+    group.advance(1000)
+    expect(value(call)).toBe(1)
+  })
+
+  it("that could not read a quorum was not executed", () => {
+    const group = new Quorums(Tallies)
+    for (const name of group.of("a").slice(1)) group.stop(name)
+    group.advance(2000)
+    const { error } = group.ended(group.call("add", "a", "x"))
+    expect(error).toBeInstanceOf(NoQuorum)
+    expect(error).toMatchObject({ tookEffect: "no", missing: group.of("a").slice(1).toSorted() })
+    expect(group.seen.executions).toEqual([])
+  })
+
+  it("overwrites what was acknowledged before, at a coordinator that missed it and whose clock is behind", () => {
+    const group = new Quorums(Register)
+    const [first, second] = group.of("a")
+    group.node(first).clockAheadMs = 400
+    group.lose(["Write"], [second])
+    group.asks("write", "a", "old")
+    group.stop(first)
+    group.asks("write", "a", "new")
+    group.heal()
+    expect(group.asks("get", "a")).toBe("new")
+  })
+
+  it("is not executed by a former owner on what it alone has, where the new owners can do without it", () => {
+    const group = new Quorums(Tallies, { replicas: 4, r: 2, w: 3 })
+    const [removed] = group.of("a")
+    const voters = group.names.filter((name) => name !== removed)
+    group.lose(["Heartbeat"], [removed])
+    group.change(voters)
+    const { executed } = group.replica(removed).status
+    expect(group.asks("add", "a", "x")).toBe(1)
+    expect(group.replica(removed).status.executed).toBe(executed)
+  })
+
+  it("is not coordinated by a replica whose clock is far ahead", () => {
+    const group = new Quorums(Register)
+    const [first, second] = group.of("a")
+    group.node(first).clockAheadMs = 60_000
+    group.advance(2000)
+    group.asks("write", "a", "x")
+    expect(group.seen.executions).toEqual([expect.stringContaining(second)])
+  })
+
+  it("sends a delta of a large actor, whose counters do not grow with their increments", () => {
+    const group = new Quorums(Tallies)
+    const rowBytes = () =>
+      [...(group.replica(group.of("a")[1]).status.documents?.("Tallies") ?? [])][0]?.length ?? 0
+    for (let i = 0; i < 100; i++) group.asks("add", "a", `name${i}`)
+    const [told, before] = [group.seen.told.length, rowBytes()]
+    for (let i = 0; i < 300; i++) group.asks("add", "a", "name0")
+    expect(Math.max(...group.seen.told.slice(told).map(({ bytes }) => bytes.length))).toBeLessThan(before / 5)
+    expect(rowBytes()).toBeLessThan(1.1 * before)
+    expect([group.asks("get", "a"), group.states()]).toEqual([400, 1])
+  })
+})
+
+describe("a coordinator that dies", () => {
+  it.each([
+    { lost: "Read", runs: 1 },
+    { lost: "Write", runs: 2 },
+    { lost: "Written", runs: 1 },
+  ] as const)("before a $lost arrives fails no command, and doubles none", ({ lost, runs }) => {
+    const group = new Quorums(Tallies)
+    group.lose([lost])
+    const call = group.call("add", "a", "x")
+    const late = [...group.seen.told]
+    group.stop(group.of("a")[0])
+    group.lose([])
+    expect(value(group.ended(call))).toBe(1)
+    for (const { from, to, bytes } of late) group.tell(to, { _tag: "Peer", from, bytes })
+    group.heal()
+    expect([group.asks("get", "a"), group.states(), group.seen.executions.length]).toEqual([1, 1, runs])
+  })
+
+  it("while a witness forgets leaves the outcome unknown", () => {
+    const group = new Quorums(Tallies)
+    const [first, second, third] = group.of("a")
+    group.lose(["Write", "Written"], [first, third])
+    const call = group.call("add", "a", "x")
+    group.stop(first)
+    group.restart(second)
+    group.heal()
+    expect(call.error).toBeInstanceOf(OutcomeUnknown)
+    expect(group.asks("get", "a")).toBe(1)
+  })
+
+  it("during an asynchronous command leaves it to the caller whether that runs again", () => {
+    const group = new Quorums(Tallies)
+    const call = group.call("linger", "a")
+    group.stop(group.of("a")[0])
+    expect(group.ended(call).error?.message).toContain("may have used the outside world")
+    expect(group.seen.executions).toHaveLength(1)
+    const again = group.retry(call)
+    group.advance(200)
+    for (const end of group.lingering) end()
+    expect(value(group.ended(again))).toBe(1)
+  })
+})
+
+describe("a witness that fails before it has confirmed a command", () => {
+  it.each([
+    { lost: "Write", fate: "restart" },
+    { lost: "Written", fate: "restart" },
+    { lost: "Written", fate: "stop" },
+  ] as const)(
+    "leaves it to the coordinator, although the other is fenced ($lost lost, $fate)",
+    ({ lost, fate }) => {
+      const group = new Quorums(Tallies)
+      const [first, second, third] = group.of("a")
+      group.lose(["Write", "Written"], [lost === "Write" ? second : first, third])
+      const call = group.call("add", "a", "x")
+      group[fate](second)
+      group.advance(3500)
+      group.lose([])
+      expect(value(group.ended(call))).toBe(1)
+      group.heal()
+      expect([group.asks("get", "a"), group.states(), group.seen.executions.length]).toEqual([1, 1, 1])
+    },
+  )
+})
+
+describe("a linearizable query", () => {
+  it("is answered only when what it saw is on w disks", () => {
+    const group = new Quorums(Register)
+    group.client.reads = "linearizable"
+    group.lose(["Write"])
+    const call = group.call("get", "a")
+    expect(call.settled).toBe(0)
+    group.lose([])
+    expect(value(group.ended(call))).toBe("")
+  })
+})

@@ -1,0 +1,155 @@
+import { type ActorClass, Command, define, Query, Replicated } from "@lockstep/actor"
+import { Epoch, ReplicaId, type Roster } from "@lockstep/core"
+import {
+  crdt,
+  lastWriteWins,
+  leaderless,
+  type LeaderlessOptions,
+  ORMap,
+  PNCounter,
+  type ReplicaOptions,
+} from "@lockstep/replication"
+import { decode } from "../../../src/wire/codec.ts"
+import { Message } from "../../../src/modes/leaderless/message.ts"
+import { Ring } from "../../../src/modes/leaderless/ring.ts"
+import { type Rules, rulesOf } from "../../../src/modes/leaderless/rules.ts"
+import { actorId } from "../../../src/storage/row.ts"
+import { type Call, value } from "../../harness/call.ts"
+import { Cluster, type ClusterOptions } from "../../harness/cluster.ts"
+import type { Node } from "../../harness/node.ts"
+
+@Replicated({
+  name: "Register",
+  version: 1,
+  mode: leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() }),
+})
+export class Register {
+  text = ""
+
+  @Command()
+  write(text: string): void {
+    this.text = text
+  }
+
+  @Query()
+  get(): string {
+    return this.text
+  }
+}
+
+@Replicated({ name: "Tallies", version: 1, mode: leaderless({ n: 3, r: 2, w: 2, conflicts: crdt() }) })
+export class Tallies {
+  readonly all = new ORMap<string, PNCounter>(() => new PNCounter())
+
+  @Command()
+  add(name: string): number {
+    this.all.at(name).add(1)
+    return this.get()
+  }
+
+  /** The cluster lets it take long. */
+  @Command()
+  linger(): number {
+    return this.add("slowly")
+  }
+
+  @Command()
+  remove(name: string): void {
+    this.all.remove(name)
+  }
+
+  @Query()
+  get(): number {
+    return [...this.all].reduce((sum, [, counter]) => sum + counter.value, 0)
+  }
+}
+
+type Options = Partial<LeaderlessOptions> & ClusterOptions & { readonly replicas?: number }
+
+/** Replicas that have heard of each other, and a client that has heard of them. */
+export class Quorums extends Cluster {
+  roster: Roster = this.membership.roster
+  /** Extra options for the replica that is being started. */
+  starting: Pick<ReplicaOptions, "disk" | "acceptsDataLoss"> | undefined
+  readonly #rules: Rules
+  readonly #type: string
+
+  constructor(actorClass: ActorClass, { replicas = 3, ...options }: Options = {}) {
+    const conflicts = actorClass === Register ? lastWriteWins() : crdt()
+    const rules = rulesOf({ n: 3, r: 2, w: 2, conflicts, ...options })
+    super({ ...leaderless(rules), replicas }, { actors: [actorClass], ...options })
+    this.#rules = rules
+    this.#type = define(actorClass).type
+    this.client.reads = "eventual"
+    this.advance(300)
+    this.asks("get", "nothing")
+  }
+
+  override options(node: Node) {
+    return { ...super.options(node), ...this.starting }
+  }
+
+  /** Restarts a replica with an empty disk, and tells it so. */
+  replaceDisk(name: ReplicaId, options: Pick<ReplicaOptions, "acceptsDataLoss"> = {}): void {
+    this.node(name).lose()
+    this.starting = { disk: "lost", ...options }
+    this.restart(name)
+    this.starting = undefined
+  }
+
+  /** All such messages between replicas so far, lost ones included. */
+  sent(tag: Message["_tag"]): ReadonlyArray<Uint8Array> {
+    return this.seen.told.map(({ bytes }) => bytes).filter((bytes) => decode(Message, bytes)._tag === tag)
+  }
+
+  /** The preference list. */
+  of(key: string) {
+    const { preferred } = new Ring(this.roster.voters, this.#rules).routeOf(actorId(this.#type, key))
+    return preferred as [ReplicaId, ReplicaId, ReplicaId, ReplicaId, ReplicaId]
+  }
+
+  /** What a call returns, however long that takes. */
+  asks(member: string, key: string, ...args: ReadonlyArray<unknown>): unknown {
+    return value(this.ended(this.call(member, key, ...args)))
+  }
+
+  ended(call: Call): Call {
+    while (call.settled === 0) this.advance(50)
+    return call
+  }
+
+  /** From here on such messages are lost, and no others. */
+  lose(tags: ReadonlyArray<Message["_tag"]>, to: ReadonlyArray<ReplicaId> = this.names): void {
+    this.network.isLost = (whom, bytes) => to.includes(whom) && tags.includes(decode(Message, bytes)._tag)
+  }
+
+  /** One of the voters hears of it. */
+  change(voters: ReadonlyArray<string>): void {
+    const { epoch, voters: previous } = this.roster
+    this.roster = { epoch: Epoch(epoch + 1), voters: voters.map(ReplicaId), standbys: [], previous }
+    this.tell(ReplicaId(voters[0] ?? ""), { _tag: "Roster", roster: this.roster })
+  }
+
+  quorums(name: ReplicaId) {
+    return this.replica(name).status.quorums?.()
+  }
+
+  /** How many different states these have. */
+  states(names = this.names): number {
+    return new Set(names.map((name) => this.replica(name).status.stateDigest())).size
+  }
+
+  get copies(): number {
+    return this.names.reduce((sum, name) => sum + this.replica(name).status.actors, 0)
+  }
+
+  heal(): void {
+    this.network.cut.clear()
+    this.network.partition([])
+    this.lose([])
+    for (const name of this.names) if (this.node(name).protocol === undefined) this.restart(name)
+    this.advance(12_000)
+  }
+}
+
+export const KEYS = Array.from({ length: 100 }, (_, i) => `key${i}`)

@@ -1,0 +1,60 @@
+import { ReplicaId } from "@lockstep/core"
+import { crdt, leaderless, type ReadsOf } from "@lockstep/replication"
+import { describe, expect, expectTypeOf, it } from "vitest"
+import { rangeOf, RANGES, Ring } from "../../../src/modes/leaderless/ring.ts"
+import { rulesOf } from "../../../src/modes/leaderless/rules.ts"
+
+const conflicts = crdt()
+
+describe("the numbers of a class", () => {
+  it("are explained in words", () => {
+    const { hint, warning } = leaderless({ n: 3, r: 2, w: 2, conflicts })
+    expect(hint).toMatch(/survives the loss of 1.*overlap \(2 \+ 2 > 3\).*not atomic: use stateMachine/)
+    expect(warning).toBeUndefined()
+    expect(leaderless({ n: 3, r: 1, w: 2, conflicts }).warning).toContain("r + w = 3 is not above n = 3")
+    expect(leaderless({ n: 3, r: 2, w: 2, conflicts, sloppy: true }).hint).toContain("sloppy quorums")
+  })
+
+  it.each([{ r: 4 }, { w: 4 }, { w: 0 }, { r: 1.5 }, { n: 65 }])("are refused with %o", (wrong) => {
+    expect(() => leaderless({ n: 3, r: 2, w: 2, conflicts, ...wrong })).toThrow(
+      `${Object.keys(wrong)[0]} is `,
+    )
+  })
+
+  it("decide whether reads can be linearizable, for the compiler too", () => {
+    const offered = leaderless({ n: 3, r: 1, w: 3, conflicts })
+    const others = [
+      leaderless({ n: 3, r: 1, w: 2, conflicts }),
+      leaderless({ n: 4, r: 3, w: 2, conflicts }),
+      leaderless({ n: 3, r: 2, w: 2, conflicts, sloppy: true }),
+    ] as const
+    expectTypeOf<ReadsOf<typeof offered>>().toEqualTypeOf<"eventual" | "linearizable">()
+    expectTypeOf<ReadsOf<(typeof others)[number]>>().toEqualTypeOf<"eventual">()
+    expect(offered.traits.reads).toContain("linearizable")
+    expect(others.flatMap(({ traits }) => traits.reads)).not.toContain("linearizable")
+  })
+})
+
+function owners(replicas: number) {
+  const voters = Array.from({ length: replicas }, (_, i) => ReplicaId(`r${i}`))
+  const ring = new Ring(voters, rulesOf({ n: 3, r: 2, w: 2, conflicts }))
+  return Array.from({ length: RANGES }, (_, range) => ring.route(range).owners)
+}
+
+describe("the ring", () => {
+  it("gives each replica about its share", () => {
+    const shares = [...Map.groupBy(owners(8).flat(), String).values()].map(({ length }) => length / 96)
+    expect(shares.filter((share) => share > 0.8 && share < 1.2)).toHaveLength(8)
+  })
+
+  it("gives a range no new owner but the replica that has come", () => {
+    const before = owners(5)
+    const added = owners(6).flatMap((all, range) => all.filter((owner) => !before[range]?.includes(owner)))
+    expect(new Set(added)).toEqual(new Set(["r5"]))
+  })
+
+  it("places actors where every release does", () => {
+    const range = rangeOf("actor\0Session\0s1")
+    expect(`${range}: ${owners(5)[range]?.join()}`).toMatchInlineSnapshot(`"17: r4,r0,r1"`)
+  })
+})

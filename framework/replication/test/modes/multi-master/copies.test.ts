@@ -1,0 +1,38 @@
+import { Overloaded, ReplicaId } from "@lockstep/core"
+import { describe, expect, it } from "vitest"
+import { value } from "../../harness/call.ts"
+import { CLIENT } from "../../harness/network.ts"
+import { ask, baskets, heal, turnTo } from "./harness.ts"
+
+const [R0, R1, R2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId]
+
+describe("a command that was sent more than once", () => {
+  it("is never executed once one copy of it was refused", () => {
+    const cluster = baskets()
+    turnTo(cluster, R1)
+    ask(cluster, "add", "a", 1)
+    cluster.renewClient(cluster.client.protocol.session)
+    cluster.network.partition([[CLIENT, R2], [R0], [R1]])
+    cluster.advance(500)
+    const refused = cluster.call("add", "a", 10)
+    cluster.advance(1050) // its later copies still wait for what the caller has seen
+    expect(refused.error).toBeInstanceOf(Overloaded)
+    heal(cluster)
+    expect(ask(cluster, "get", "a")).toBe(1)
+  })
+
+  it("is answered by another replica once it is on that one's disk, so that the session has it", () => {
+    const cluster = baskets()
+    turnTo(cluster, R0)
+    cluster.network.partition([[CLIENT, R0, R1], [R2]])
+    const before = cluster.client.protocol.session
+    cluster.network.mute = R0
+    cluster.node(R1).disk.isStuck = true
+    const call = cluster.call("add", "a", 1)
+    cluster.advance(2000)
+    cluster.node(R1).disk.isStuck = false
+    cluster.advance(500)
+    expect(value(call)).toBe(1)
+    expect(cluster.client.protocol.session).not.toEqual(before)
+  })
+})

@@ -1,0 +1,147 @@
+import { Epoch, Overloaded, ReplicaId } from "@lockstep/core"
+import { describe, expect, it } from "vitest"
+import { value } from "../../harness/call.ts"
+import type { Cluster } from "../../harness/cluster.ts"
+import { ask, baskets, heal, states, turnTo } from "./harness.ts"
+
+const [R0, R1, R2, R3] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2"), ReplicaId("r3")]
+
+describe("a replica that lost its disk", () => {
+  it("is not ready, however long a voter is silent, and names it", () => {
+    const cluster = withLostDisk()
+    cluster.advance(40_000)
+    expect(cluster.replica(R0).status).toMatchObject({
+      caughtUp: false,
+      waits: expect.stringContaining("from r2."),
+    })
+    heal(cluster)
+    turnTo(cluster, R0)
+    expect(ask(cluster, "get", "a")).toBe(7)
+  })
+
+  it("serves without the silent voter's writes under the override", () => {
+    const cluster = withLostDisk({ acceptsDataLoss: true })
+    cluster.advance(4000)
+    cluster.renewClient()
+    turnTo(cluster, R0)
+    expect(ask(cluster, "get", "a")).toBe(0)
+  })
+
+  it("recovers once the silent voter is retired, and sessions go on", () => {
+    const cluster = withLostDisk()
+    changeVoters(cluster, [R0, R1])
+    cluster.advance(500)
+    expect(cluster.replica(R0).status.caughtUp).toBe(true)
+    const refused = cluster.call("get", "a")
+    cluster.advance(2000)
+    expect(refused.error).toBeInstanceOf(Overloaded)
+    expect(ask(cluster, "add", "a", 1)).toBe(1)
+  })
+})
+
+describe("callers move without an error or a delay", () => {
+  it.each([
+    { _tag: "JournalFailed", error: "ENOSPC" },
+    { _tag: "Leave" },
+    { _tag: "Roster", roster: { epoch: Epoch(2), voters: [R1, R2], standbys: [] } },
+  ] as const)("after $_tag", (input) => {
+    const cluster = baskets()
+    ask(cluster, "add", "a", 1)
+    expect(cluster.replica(R0).status.mayLeave).toBe(false) // or the shell would never say `Leave`
+    cluster.tell(R0, input)
+    expect(value(cluster.call("add", "a", 1))).toBe(2)
+    expect(cluster.seen.executions.map((execution) => execution.slice(0, 2))).toEqual([R0, R1])
+  })
+})
+
+it("says why it is not ready while its journal fails, and catches up afterwards", () => {
+  const cluster = baskets()
+  cluster.tell(R0, { _tag: "JournalFailed", error: "ENOSPC" })
+  ask(cluster, "add", "a", 1)
+  expect(cluster.replica(R0).status).toMatchObject({
+    caughtUp: false,
+    waits: expect.stringContaining("ENOSPC"),
+  })
+  cluster.tell(R0, { _tag: "JournalResumed" })
+  turnTo(cluster, R0)
+  expect(ask(cluster, "get", "a")).toBe(1)
+})
+
+it("drains a backlog that is larger than its causal buffer", () => {
+  const cluster = baskets()
+  cluster.node(R2).options = { bufferedRecordsMax: 4 }
+  cluster.start(R2)
+  cluster.network.isLost = (to) => to === R2
+  ask(cluster, "add", "a", 1)
+  cluster.network.isLost = () => false
+  for (let i = 0; i < 20; i++) cluster.call("add", "a", 1)
+  expect(states(cluster).size).toBeGreaterThan(1)
+  heal(cluster)
+  expect(states(cluster).size).toBe(1)
+})
+
+it("replaces a lost site with a new one, and compacts again", () => {
+  const cluster = baskets({ checkpointEveryBatches: 5 })
+  const voters = [R0, R1, R3]
+  const retained = (): number | undefined => cluster.replica(R0).status.spread?.().retained
+  cluster.stop(R2)
+  for (let i = 0; i < 20; i++) ask(cluster, "add", "a", 1)
+  cluster.restart(R3)
+  cluster.advance(1000, voters)
+  expect(cluster.replica(R3).status).toMatchObject({ caughtUp: true, role: "unlisted" })
+  expect(retained()).toBe(20)
+  changeVoters(cluster, voters)
+  cluster.advance(3000, voters)
+  expect(retained()).toBeLessThan(5)
+  for (const name of [R0, R1]) cluster.stop(name)
+  const call = cluster.call("add", "a", 1)
+  cluster.advance(1000, voters)
+  expect(value(call)).toBe(21)
+})
+
+it("ignores records of a superseded run, however late they arrive", () => {
+  const cluster = baskets()
+  ask(cluster, "add", "a", 1)
+  const [backup, told] = [cluster.node(R0).disk.copy(), cluster.seen.told.length]
+  cluster.network.isLost = () => true
+  cluster.call("add", "a", 10)
+  const late = cluster.seen.told.slice(told).filter(({ to }) => to === R1)
+  cluster.node(R0).disk = backup
+  cluster.restart(R0)
+  cluster.renewClient()
+  heal(cluster)
+  cluster.advance(20_000)
+  for (const { from, bytes } of late) cluster.tell(R1, { _tag: "Peer", from, bytes })
+  expect(ask(cluster, "add", "a", 100)).toBe(101)
+  expect(states(cluster).size).toBe(1)
+})
+
+it("tells every caller who retries a refused batch that it was not executed", () => {
+  const cluster = withLostDisk()
+  changeVoters(cluster, [R1])
+  const calls = [1, 2].map((amount) => cluster.client.issue("add", "a", amount))
+  cluster.advance(500)
+  cluster.network.mute = R1
+  cluster.advance(31_000)
+  cluster.network.mute = undefined
+  for (const call of calls) expect(cluster.retry(call).error).toBeInstanceOf(Overloaded)
+})
+
+/** Only r2 has a write, and is down; r0 starts on an empty disk. */
+function withLostDisk(options: { readonly acceptsDataLoss?: boolean } = {}): Cluster {
+  const cluster = baskets()
+  turnTo(cluster, R2)
+  ask(cluster, "add", "a", 7)
+  cluster.stop(R2)
+  cluster.network.partition([])
+  cluster.node(R0).lose()
+  cluster.node(R0).options = { disk: "lost", ...options }
+  cluster.start(R0)
+  return cluster
+}
+
+function changeVoters(cluster: Cluster, voters: ReadonlyArray<ReplicaId>): void {
+  const roster = { epoch: Epoch(2), voters, standbys: [] }
+  for (const name of voters) cluster.tell(name, { _tag: "Roster", roster })
+  cluster.client.step({ _tag: "Roster", roster, nowMs: cluster.nowMs })
+}

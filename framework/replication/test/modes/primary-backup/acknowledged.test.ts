@@ -1,0 +1,259 @@
+import { encodeReconfiguration, Epoch, OutcomeUnknown, ReplicaId } from "@lockstep/core"
+import { primaryBackup, type PrimaryBackupOptions } from "@lockstep/replication"
+import { describe, expect, it } from "vitest"
+import { decodeMessage, encodePlea } from "../../../src/modes/primary-backup/message.ts"
+import { decodeQuestion } from "../../../src/modes/primary-backup/request.ts"
+import { decodeSnapshot } from "../../../src/modes/primary-backup/snapshot.ts"
+import { Checkpoints } from "../../harness/checkpoints.ts"
+import { Cluster } from "../../harness/cluster.ts"
+
+const NEVER = 1_000_000
+const SYNCHRONOUS = { replication: "synchronous" } as const
+const SEMI_SYNCHRONOUS = { replication: "semi-synchronous", acknowledgements: 1 } as const
+
+function begun(options: PrimaryBackupOptions) {
+  const group = new Cluster(primaryBackup(options), { checkpointEveryBatches: NEVER })
+  group.advance(1000)
+  expect(group.term()?.inSync).toHaveLength(3)
+  const primary = group.primary ?? ReplicaId("none")
+  const [first = primary, second = primary] = group.names.filter((name) => name !== primary)
+  return { group, primary, first, second }
+}
+
+function add(group: Cluster, times: number): void {
+  for (let i = 0; i < times; i++) group.call("add", "a", 1)
+}
+
+const returned = (value: unknown) => ({ outcome: { _tag: "Returned", value } })
+const positionsOf = (group: Cluster, name: ReplicaId) =>
+  group.node(name).disk.journal.map(({ position }) => position)
+
+function hasRecords(bytes: Uint8Array): boolean {
+  const message = decodeMessage(bytes)
+  return message?._tag === "Ship" && message.records.length > 0
+}
+
+/** Until another one is the primary. */
+function succeed(group: Cluster, primary: ReplicaId): void {
+  for (let waited = 0; waited < 4000 && group.primary === primary; waited += 50) group.advance(50)
+  expect(group.primary).not.toBe(primary)
+}
+
+/** How far the newest checkpoint of this replica has read the log. */
+function logRead(group: Cluster, name: ReplicaId): number {
+  const { header } = group.node(name).disk.checkpoints.newest ?? {}
+  return header === undefined ? 0 : decodeSnapshot(header).log.seq
+}
+
+describe("an acknowledged write", () => {
+  it("is not lost with the power of a candidate that had it, and more, in memory only", () => {
+    const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
+    add(group, 2)
+    group.advance(500)
+    // on the disks of the primary and of the second
+    group.node(first).disk.isStuck = true
+    expect(group.call("add", "a", 1)).toEqual(returned(3))
+    // nobody but the first has this one, and not on its disk
+    group.network.isLost = (to, bytes) => to === second && hasRecords(bytes)
+    expect(group.call("add", "a", 1)).toEqual({})
+    group.stop(primary)
+    group.network.isLost = () => false
+    group.log.late = []
+    group.advance(2500)
+    group.stop(first)
+    for (const { disk } of group.nodes.values()) disk.isStuck = false
+    group.arrive()
+    for (const name of [first, primary]) group.start(name)
+    group.advance(8000)
+    expect([returned(3), returned(4)]).toContainEqual(group.call("get", "a"))
+  })
+
+  it.each([["dead before its offer is read"], ["dead right after that"]])(
+    "is not lost with the disk of whoever is elected, %s: the primary before holds it",
+    (when) => {
+      const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
+      group.network.isLost = (to, bytes) => to === second && hasRecords(bytes)
+      // the primary and the first hold it
+      expect(group.call("add", "a", 1)).toEqual(returned(1))
+      group.stop(primary)
+      if (when === "dead before its offer is read") {
+        group.log.late = []
+        group.advance(2500)
+        group.stop(first)
+        group.arrive()
+      } else {
+        succeed(group, primary)
+        group.stop(first)
+      }
+      expect(group.primary).toBe(first)
+      group.node(first).disk.journal = []
+      group.network.isLost = () => false
+      for (const name of [first, primary]) group.start(name)
+      group.advance(20_000)
+      expect(group.call("get", "a")).toEqual(returned(1))
+    },
+  )
+
+  it.each([["dead before its offer is read"], ["dead right after that"]])(
+    "is not lost with the disk of whoever is elected after all lost power, %s: the others hold it",
+    (when) => {
+      const { group, primary, first, second } = begun(SYNCHRONOUS)
+      expect(group.call("add", "a", 1)).toEqual(returned(1))
+      // one more, which only the first has on its disk
+      group.node(primary).disk.isStuck = true
+      group.network.isLost = (to, bytes) => to === second && hasRecords(bytes)
+      expect(group.call("add", "a", 1)).toEqual({})
+      for (const name of group.names) group.stop(name)
+      for (const { disk } of group.nodes.values()) disk.isStuck = false
+      group.network.isLost = () => false
+      expect(positionsOf(group, first)).toHaveLength(3)
+      if (when === "dead before its offer is read") group.log.late = []
+      for (const name of group.names) group.start(name)
+      group.network.cut.add("c")
+      if (group.log.late === undefined) succeed(group, primary)
+      else group.advance(1500)
+      group.stop(first)
+      group.arrive()
+      expect(group.primary).toBe(first)
+      group.node(first).disk.journal = []
+      group.start(first)
+      group.advance(20_000)
+      group.network.cut.delete("c")
+      const call = group.call("get", "a")
+      group.advance(3000)
+      expect([returned(1), returned(2)]).toContainEqual(call)
+    },
+  )
+
+  it("is on as many disks as ever, although an operator has let a replica go while the lease was over", () => {
+    const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
+    add(group, 1)
+    group.advance(300)
+    group.node(primary).disk.isStuck = true // and so it renews nothing
+    group.stop(first)
+    group.network.cut.add(second)
+    const call = group.call("add", "a", 1)
+    group.advance(2500)
+    const voters = [primary, second]
+    group.put(encodeReconfiguration({ epoch: Epoch(2), voters, standbys: [] }))
+    group.run()
+    group.node(primary).disk.isStuck = false
+    group.run()
+    // nobody else has it
+    expect(call).toEqual({})
+  })
+
+  it("is not thrown away with a journal, because the log is shorter than the checkpoint below it", () => {
+    const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
+    add(group, 2)
+    group.stop(second)
+    group.advance(1500)
+    expect(group.term()?.inSync.toSorted()).toEqual([primary, first].toSorted())
+    // a renewal that lets the log go is under way
+    group.log.late = []
+    const plea = encodePlea({ firstSeq: group.log.entries.length })
+    for (const name of [primary, first]) group.tell(name, { _tag: "Peer", from: second, bytes: plea })
+    group.advance(300)
+    const disk = new Checkpoints()
+    disk.isFull = true // it has taken no checkpoint yet
+    group.node(second).disk.checkpoints = disk
+    group.start(second)
+    group.advance(200)
+    group.arrive()
+    group.advance(50)
+    expect(logRead(group, primary)).toBeGreaterThan(0)
+    expect(group.term()?.inSync).not.toContain(second)
+  })
+})
+
+describe("a group whose only in-sync replica was removed while it was down", () => {
+  it("has all that it had once that one is back", () => {
+    const { group, primary, first, second } = begun(SYNCHRONOUS)
+    add(group, 2)
+    for (const name of [first, second]) group.stop(name)
+    group.advance(1500)
+    add(group, 1)
+    expect(group.term()?.inSync).toEqual([primary])
+    group.stop(primary)
+    group.advance(3000)
+    for (const name of [first, second]) group.start(name)
+    group.advance(3000)
+    const without = { epoch: Epoch(2), voters: [first, second], standbys: [] }
+    group.put(encodeReconfiguration(without))
+    group.advance(3000)
+    group.start(primary)
+    const again = { epoch: Epoch(3), voters: [primary, first, second], standbys: [] }
+    group.put(encodeReconfiguration(again))
+    group.advance(20_000)
+    const call = group.call("get", "a")
+    group.advance(2000)
+    expect(call).toEqual(returned(3))
+  })
+})
+
+describe("a replica that is sure that it has not executed a batch", () => {
+  it("says nothing of what an earlier primary may have done, whom nobody asks any more", () => {
+    const { group, primary, first, second } = begun(SYNCHRONOUS)
+    add(group, 2)
+    group.advance(500)
+    group.network.partition([
+      [primary, "c"],
+      [first, second, "log"],
+    ])
+    const call = group.call("add", "a", 1) // executed, and on nobody else's disk
+    const executed = group.seen.executions.length
+    succeed(group, primary)
+    const next = group.primary ?? ReplicaId("none")
+    group.network.partition([[primary], [first, second, "log", "c"]])
+    // the client's question is under way while the next primary hands over
+    group.network.isSlow = (to, bytes) => to === next && decodeQuestion(bytes)._tag === "LookUp"
+    group.advance(1000)
+    expect(group.network.slow.length).toBeGreaterThan(0)
+    group.tell(next, { _tag: "HandOver", to: next === first ? second : first })
+    group.network.isSlow = () => false
+    group.deliver()
+    group.advance(2000)
+    expect(group.seen.executions).toHaveLength(executed)
+    expect(call.error).toBeInstanceOf(OutcomeUnknown)
+  })
+
+  it("says nothing of copies that were sent to others, when one comes to it two terms late", () => {
+    const { group, primary, first, second } = begun(SYNCHRONOUS)
+    add(group, 2)
+    group.advance(500)
+    group.network.isSlow = (to, bytes) => to === primary && decodeQuestion(bytes)._tag === "Execute"
+    const call = group.call("add", "a", 1)
+    group.advance(300)
+    const [soon, late] = group.network.slow
+    expect(group.network.slow).toHaveLength(2)
+    group.network.slow = []
+    group.network.isSlow = () => false
+    group.tell(primary, { _tag: "HandOver", to: first })
+    expect(group.primary).toBe(first)
+    // one copy comes to the primary before, and so the next one executes it; all hold that, and nobody is told
+    group.network.isLost = (_, bytes) => decodeMessage(bytes)?._tag === "Ship" && !hasRecords(bytes)
+    group.network.mute = first
+    group.deliver([soon])
+    expect(group.seen.executions.at(-1)).toBe(`${first}: 3`)
+    expect([primary, second].map((name) => positionsOf(group, name)?.at(-1))).toEqual([4, 4])
+    group.stop(first)
+    group.network.isSlow = () => true
+    succeed(group, first)
+    group.network.slow = []
+    group.deliver([late])
+    const { slow } = group.network
+    for (const name of group.names) group.stop(name)
+    group.network.slow = slow
+    group.network.isSlow = () => false
+    group.deliver()
+    group.advance(30_000)
+    group.network.isLost = () => false
+    group.network.mute = undefined
+    for (const name of group.names) group.start(name)
+    group.advance(5000)
+    const got = group.call("get", "a")
+    group.advance(1000)
+    expect(got).toEqual(returned(3))
+    expect(call.error).toBeInstanceOf(OutcomeUnknown)
+  })
+})

@@ -1,0 +1,93 @@
+import { encodePeerReport, decodePeerReport, ReplicaId } from "@lockstep/core"
+import { primaryBackup, type PrimaryBackupOptions } from "@lockstep/replication"
+import { describe, expect, it } from "vitest"
+import { Cluster } from "../../harness/cluster.ts"
+
+const SYNCHRONOUS = { replication: "synchronous" } as const
+const ASYNCHRONOUS = { replication: "asynchronous" } as const
+
+function begun(options: PrimaryBackupOptions) {
+  const group = new Cluster(primaryBackup(options))
+  group.advance(1000)
+  const primary = group.primary ?? ReplicaId("none")
+  const [first = primary, second = primary] = group.names.filter((name) => name !== primary)
+  return { group, primary, first, second }
+}
+
+function restart(group: Cluster, name: ReplicaId, options: PrimaryBackupOptions): void {
+  group.stop(name)
+  group.start(name, { mode: primaryBackup(options) })
+}
+
+const haltedOf = (group: Cluster) =>
+  group.names.flatMap((name) => {
+    const { halted } = group.node(name).protocol?.status ?? {}
+    return halted === undefined ? [] : [{ name, ...halted }]
+  })
+
+describe("a replica that is started with another setting than its group", () => {
+  it.each<[string, PrimaryBackupOptions, PrimaryBackupOptions]>([
+    ["asynchronous", SYNCHRONOUS, ASYNCHRONOUS],
+    ["synchronous", ASYNCHRONOUS, SYNCHRONOUS],
+    ["of a longer lease", SYNCHRONOUS, { ...SYNCHRONOUS, timing: { leaseMs: 3000 } }],
+    [
+      "acknowledged by more",
+      { replication: "semi-synchronous" },
+      { replication: "semi-synchronous", acknowledgements: 2 },
+    ],
+  ])("halts, and says both: %s", (_, options, other) => {
+    const { group, primary, first } = begun(options)
+    restart(group, first, other)
+    group.advance(1200)
+    const [halted, ...others] = haltedOf(group)
+    expect(others).toEqual([])
+    expect(halted).toMatchObject({ name: first, reason: "other-setting" })
+    expect(halted?.detail).toContain(`started with primary-backup, ${other.replication}`)
+    expect(halted?.detail).toContain(`${primary} with primary-backup, ${options.replication}`)
+    group.advance(5000)
+    expect(group.primary).toBe(primary)
+    expect(group.call("add", "a", 1)).toEqual({ outcome: { _tag: "Returned", value: 1 } })
+  })
+
+  it("halts where all were started anew, and most with another one", () => {
+    const { group, primary, first, second } = begun(SYNCHRONOUS)
+    for (const name of group.names) group.stop(name)
+    group.start(primary)
+    group.start(first, { mode: primaryBackup(ASYNCHRONOUS) })
+    group.start(second, { mode: primaryBackup(ASYNCHRONOUS) })
+    group.advance(5000)
+    expect(haltedOf(group)).toMatchObject([{ name: primary, reason: "other-setting" }])
+    restart(group, primary, ASYNCHRONOUS)
+    group.advance(5000)
+    expect(haltedOf(group)).toEqual([])
+    expect(group.call("add", "a", 1)).toEqual({ outcome: { _tag: "Returned", value: 1 } })
+  })
+
+  it("goes on where only it minds the difference", () => {
+    const { group, first } = begun(SYNCHRONOUS)
+    restart(group, first, { ...SYNCHRONOUS, inSyncMin: 2, timing: { backupTimeoutMs: 700 } })
+    group.advance(5000)
+    expect(haltedOf(group)).toEqual([])
+    expect(group.isWhole).toBe(true)
+  })
+
+  it("believes no peer that speaks in another one's name", () => {
+    const { group, primary, first, second } = begun(SYNCHRONOUS)
+    const report = group.seen.told
+      .filter(({ from }) => from === primary)
+      .flatMap(({ bytes }) => {
+        try {
+          return [decodePeerReport(bytes)]
+        } catch {
+          return []
+        }
+      })
+      .at(-1)
+    if (report === undefined) throw new Error("the primary has told its peers nothing of itself")
+    const bytes = encodePeerReport({ ...report, setting: "another one" })
+    group.tell(first, { _tag: "Peer", from: second, bytes })
+    expect(haltedOf(group)).toEqual([])
+    group.tell(first, { _tag: "Peer", from: primary, bytes })
+    expect(haltedOf(group)).toMatchObject([{ name: first }])
+  })
+})

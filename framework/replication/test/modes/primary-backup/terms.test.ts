@@ -1,0 +1,145 @@
+import { ByteReader, ByteWriter, Epoch, genesisRoster, OPERATOR, ReplicaId } from "@lockstep/core"
+import { primaryBackup, type PrimaryBackupOptions, Terms, rulesOf } from "@lockstep/replication"
+import { describe, expect, it } from "vitest"
+import {
+  type Candidacy,
+  encodeCandidacy,
+  encodeRenewal,
+  type Life,
+  type Renewal,
+} from "../../../src/modes/primary-backup/term-entry.ts"
+
+const LEASE_MS = 1000
+const atMs = (ms: number): bigint => BigInt(ms) * 1_000_000n
+
+/** A group whose primary is the first one, and in which all are in sync and hold six positions, of which five are known to be acknowledged. */
+function group(options: PrimaryBackupOptions) {
+  const rules = rulesOf(options)
+  const names = Array.from({ length: rules.replicas }, (_, i) => ReplicaId(`r${i}`))
+  const lives = names.map((replica): Life => ({ replica, incarnation: "first" }))
+  const terms = new Terms(rules, genesisRoster(names))
+  const candidacy = (life: Life | undefined, position: number): Candidacy => {
+    const { term, number: after } = terms.current
+    if (life === undefined) throw new Error("there are not so many")
+    return { _tag: "Candidacy", candidate: life, term: term + 1, after, lastTerm: term, position }
+  }
+  for (const life of lives) if (terms.current.term === 0) terms.candidacy(candidacy(life, 0), atMs(0))
+  const [primary = lives[0]] = terms.current.inSync
+  if (primary === undefined) throw new Error("nobody is the primary")
+  const renewal: Renewal = {
+    _tag: "Renewal",
+    primary,
+    term: 1,
+    number: 1,
+    leaseMs: LEASE_MS,
+    inSync: [primary, ...lives.filter((life) => life !== primary)],
+    acknowledgements: terms.acknowledgementsFor(lives.length),
+    committed: 5,
+    horizon: 6,
+    successor: undefined,
+    logBelow: 0,
+  }
+  expect(terms.renew(renewal, atMs(10))).toBe("renewed")
+  const backups = lives.filter((life) => life !== primary)
+  /** An operator leaves only these, after the lease. */
+  const leave = (staying: ReadonlyArray<Life>): void => {
+    const roster = { epoch: Epoch(2), voters: staying.map(({ replica }) => replica), standbys: [] }
+    expect(terms.reconfigure(roster, OPERATOR, atMs(5000))).toBe("membership")
+  }
+  return { terms, primary, backups, candidacy, leave }
+}
+
+describe("an election", () => {
+  it("needs as many candidacies after an operator has let somebody go who was in sync: that one may hold what others do not", () => {
+    const { terms, primary, backups, candidacy, leave } = group({
+      replication: "semi-synchronous",
+      replicas: 4,
+      acknowledgements: 2,
+    })
+    const [slow, quick, gone] = backups
+    // the sixth was acknowledged by the quick one and by the one that is let go
+    leave([primary, ...backups.filter((life) => life !== gone)])
+    expect(terms.candidacy(candidacy(slow, 5), atMs(5000))).toBe("candidacy")
+    expect(terms.candidacy(candidacy(quick, 6), atMs(5001))).toBe("elected")
+    expect(terms.current).toMatchObject({ primary: quick, start: 6, inSync: [quick] })
+  })
+
+  it("needs one candidacy where all others have acknowledged everything, whoever was let go", () => {
+    const { terms, primary, backups, candidacy, leave } = group({ replication: "synchronous", replicas: 4 })
+    const [first, second] = backups
+    leave([primary, ...backups.slice(0, 2)])
+    expect(terms.candidacy(candidacy(second, 6), atMs(5000))).toBe("elected")
+    const { inSync } = terms.current
+    expect(new Set(inSync)).toEqual(new Set([primary, first, second]))
+  })
+})
+
+it("is the same for who begins with a checkpoint, also where his own rules have another lease", () => {
+  const { terms, backups, candidacy } = group({ replication: "synchronous" })
+  const writer = new ByteWriter()
+  terms.encode(writer)
+  const hasty = rulesOf({ replication: "synchronous", timing: { leaseMs: LEASE_MS / 4 } })
+  const restored = new Terms(hasty, terms.roster)
+  restored.restore(new ByteReader(writer.take()))
+  for (const ms of [500, 900]) {
+    const offer = candidacy(backups[0], 6)
+    expect(restored.candidacy(offer, atMs(ms))).toBe(terms.candidacy(offer, atMs(ms)))
+  }
+  expect(restored.current).toEqual(terms.current)
+})
+
+describe("what primaries say of the log that nobody needs any more", () => {
+  const [primary, backup] = ["r0", "r1"].map((name): Life => ({
+    replica: ReplicaId(name),
+    incarnation: "first",
+  }))
+
+  /** How far a log may be truncated that holds this, with so many milliseconds from one entry to the next. */
+  function below(envelopes: ReadonlyArray<Renewal | Candidacy>): number | undefined {
+    const certificates = primaryBackup({ replication: "synchronous", replicas: 2 }).certificates({
+      from: 1,
+      roster: genesisRoster([ReplicaId("r0"), ReplicaId("r1")]),
+    })
+    certificates.read(
+      envelopes.map((envelope, index) => {
+        const writer = envelope._tag === "Candidacy" ? envelope.candidate : envelope.primary
+        const payload = envelope._tag === "Candidacy" ? encodeCandidacy(envelope) : encodeRenewal(envelope)
+        return { seq: index + 1, timeNs: atMs(index * 600), source: `replica.${writer.replica}`, payload }
+      }),
+    )
+    return certificates.durable?.seq
+  }
+
+  function renewal(by: Life | undefined, about: Partial<Renewal>): Renewal {
+    if (by === undefined || primary === undefined || backup === undefined) throw new Error("there are two")
+    const inSync = about.inSync ?? [primary, backup]
+    const rest = { committed: 0, horizon: 0, successor: undefined, logBelow: 0, leaseMs: LEASE_MS }
+    const acknowledgements = inSync.length - 1
+    return { _tag: "Renewal", primary: by, term: 1, number: 1, inSync, acknowledgements, ...rest, ...about }
+  }
+
+  it("is what the last one said that took effect", () => {
+    expect(below([renewal(primary, { logBelow: 10 }), renewal(primary, { number: 2, logBelow: 20 })])).toBe(
+      20,
+    )
+  })
+
+  it("is not what one said whose successor was elected before that came: it knew nothing of whom the group counts on now", () => {
+    if (primary === undefined || backup === undefined) throw new Error("there are two")
+    const candidacy: Candidacy = {
+      _tag: "Candidacy",
+      candidate: backup,
+      term: 2,
+      after: 1,
+      lastTerm: 1,
+      position: 0,
+    }
+    const late = renewal(primary, { number: 2, logBelow: 50, inSync: [primary] })
+    const before = renewal(primary, { logBelow: 10 })
+    // the first candidacy comes within the lease
+    expect(below([before, candidacy, candidacy, late])).toBe(10)
+    expect(below([before, candidacy, candidacy, late, renewal(backup, { term: 2, logBelow: 12 })])).toBe(12)
+    // a log that begins after the election
+    expect(below([late, renewal(backup, { term: 2, logBelow: 12 })])).toBe(12)
+  })
+})

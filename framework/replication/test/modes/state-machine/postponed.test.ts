@@ -1,0 +1,40 @@
+import { decodeStatement, decodeVote } from "@lockstep/core"
+import { expect, it } from "vitest"
+import { byzantine } from "../../counter.ts"
+import { Cluster } from "../../harness/cluster.ts"
+import { LITTLE_ROOM } from "../../harness/sessions.ts"
+
+/** Everything moves, but that no vote on the command of this number arrives. */
+function runWithout(w: Cluster, number: number): void {
+  w.client.flush()
+  do {
+    while (w.network.toLog.length > 0) w.append()
+    for (const name of w.names) w.read(name)
+    while (w.network.toReplica.length > 0) w.ask()
+    while (w.network.toClient.length > 0) {
+      const [message] = w.network.toClient
+      if (message !== undefined && decodeStatement(decodeVote(message.bytes).statement).number === number)
+        w.network.toClient.shift()
+      else w.vote()
+    }
+  } while (w.network.toLog.length > 0)
+}
+
+it("others are served although a caller asks time after time for what is never decided", () => {
+  const w = new Cluster(byzantine, { limits: { deadlineMs: 1000 }, sessionLimits: LITTLE_ROOM })
+  w.client.issue("get", "warm")
+  w.run()
+  const number = 2 // behind the session and the first command
+  let stuck = w.client.issue("get", "a")
+  runWithout(w, number)
+  for (let i = 0; i < 25; i++) {
+    const other = w.client.issue("text", "a", 500_000)
+    for (let tenths = 0; tenths < 15 && other.settled === 0; tenths++) {
+      runWithout(w, number)
+      w.tick(100)
+      if (stuck.settled > 0) stuck = w.client.retry(stuck)
+    }
+    expect(other.outcome?._tag).toBe("Returned")
+  }
+  expect(stuck.outcome).toBeUndefined()
+})

@@ -1,0 +1,185 @@
+import {
+  type Build,
+  type Digest,
+  digest,
+  type Envelope,
+  Epoch,
+  genesisRoster,
+  ReplicaId,
+} from "@lockstep/core"
+import fc from "fast-check"
+import { describe, expect, it } from "vitest"
+import { StatedBuild } from "../../../src/modes/state-machine/stated-build.ts"
+
+const [r0, r1, r2] = ["r0", "r1", "r2"].map((name) => ReplicaId(name)) as [ReplicaId, ReplicaId, ReplicaId]
+const roster = genesisRoster([r0, r1, r2])
+
+function built(name: string, version = 1): Build {
+  const code = digest(Buffer.from(name))
+  return { digest: code, code, classes: new Map([["Tally", { version, fields: ["sum"] }]]), parts: new Map() }
+}
+const [A, B] = [built("A"), built("B")]
+
+/** A log that a test writes, and what it states. */
+class Told {
+  readonly stated = new StatedBuild(2, roster)
+  seq = 0
+
+  say(envelope: object): this {
+    const source = "replica" in envelope ? `replica.${String(envelope.replica)}` : "client.c"
+    this.stated.read(++this.seq, BigInt(this.seq), envelope as Envelope, source)
+    return this
+  }
+
+  runs(replica: ReplicaId, build: Build, more: object = {}): this {
+    return this.say({
+      _tag: "Runs",
+      replica,
+      build,
+      isLeaving: false,
+      knowsAll: true,
+      seen: this.seq,
+      ...more,
+    })
+  }
+
+  call(): this {
+    return this.say({ _tag: "Opening" })
+  }
+
+  /** Replicas say that they hold the checkpoint at this entry. */
+  hold(seq: number, ...replicas: ReadonlyArray<ReplicaId>): this {
+    const [chain, state] = [digest(Buffer.from("chain")), digest(Buffer.from(`state ${seq}`))]
+    for (const replica of replicas)
+      this.say({ _tag: "Attestation", replica, epoch: Epoch(1), seq, chain, state, durable: true })
+    return this
+  }
+
+  get build(): Digest | undefined {
+    return this.stated.statement?.build.digest
+  }
+}
+
+/** All run A, and answer at once. */
+function settled(): Told {
+  const log = new Told().runs(r0, A).runs(r1, A).runs(r2, A)
+  return log.hold(3, r0, r1)
+}
+
+describe("which build executes", () => {
+  it("is stated once all voters run one, and each knows that the others have said so", () => {
+    const log = new Told().runs(r0, A, { knowsAll: false }).runs(r1, A).runs(r2, A)
+    expect(log.build).toBeUndefined()
+    expect(log.runs(r0, A).stated.statement).toMatchObject({ build: A, since: 0, at: 4 })
+  })
+
+  it("is the same while too few run another one", () => {
+    const log = settled().runs(r0, B).call().hold(5, r1, r2)
+    expect(log.build).toBe(A.digest)
+  })
+
+  it("is another one as soon as f+1 run it, from the last checkpoint on that f+1 hold", () => {
+    const log = settled().call()
+    log.runs(r0, B).hold(log.seq, r1, r2)
+    const certified = log.seq - 2
+    expect(log.call().runs(r1, B).stated.statement).toMatchObject({ build: B, since: certified, at: log.seq })
+  })
+
+  it("stays while callers may know of what too few can vouch for, until an operator gives that up", () => {
+    const log = settled().call()
+    const answered = log.seq
+    log.runs(r0, B).runs(r1, B).runs(r2, B)
+    expect(log.build).toBe(A.digest)
+    expect(log.stated.unvouched).toEqual({ from: 4, to: answered })
+    expect(log.stated.forsaken).toBe(answered)
+    log.stated.read(++log.seq, BigInt(log.seq), { _tag: "Waiver", answered }, "operator")
+    expect(log.stated.statement).toMatchObject({ build: B, since: 3 })
+  })
+
+  it("is never one with an earlier version of a class", () => {
+    const later = built("later", 2)
+    const log = new Told().runs(r0, later).runs(r1, later).runs(r2, later).hold(3, r0, r1)
+    log.runs(r0, A).hold(log.seq, r1, r2).runs(r1, A).runs(r2, A)
+    expect(log.build).toBe(later.digest)
+  })
+})
+
+describe("an answer", () => {
+  it("is told at once while all run one build", () => {
+    const log = settled().call()
+    expect(log.stated.mayAnswer(log.seq)).toBe(true)
+  })
+
+  it("waits for a checkpoint that f+1 replicas hold while one runs another build, or ends", () => {
+    for (const word of [{ build: B }, { isLeaving: true }]) {
+      const log = settled().runs(r0, A, word)
+      const marked = log.seq
+      expect(log.stated.isMarked(marked)).toBe(true)
+      const call = log.call().seq
+      expect(log.stated.mayAnswer(call)).toBe(false)
+      log.hold(marked, r1, r2)
+      const next = log.seq
+      expect(log.stated.isMarked(next)).toBe(true)
+      expect(log.stated.mayAnswer(call)).toBe(false)
+      expect(log.hold(next, r1, r2).stated.mayAnswer(call)).toBe(true)
+    }
+  })
+
+  it("of what another build has made of the log counts for nothing", () => {
+    const log = settled().runs(r0, B)
+    const call = log.call().seq
+    expect(log.hold(call, r0, r1).stated.mayAnswer(call)).toBe(false)
+  })
+})
+
+describe("a replica", () => {
+  it("may end once others can vouch for all that was answered, and have read that it goes", () => {
+    const log = settled().call()
+    expect(log.stated.mayLeave(r0)).toBe(false)
+    log.runs(r0, A, { isLeaving: true })
+    expect(log.stated.mayLeave(r0)).toBe(false)
+    expect(log.hold(log.seq, r1, r2).stated.mayLeave(r0)).toBe(true)
+  })
+
+  it("is believed by its later life, whatever of the earlier one comes late", () => {
+    const log = settled().runs(r0, B)
+    log.runs(r0, A, { isLeaving: true, seen: 1 })
+    expect(log.stated.wordOf(r0)).toMatchObject({ build: B, isLeaving: false })
+  })
+})
+
+const step = fc.oneof(
+  fc.record({ kind: fc.constant("call" as const) }),
+  fc.record({
+    kind: fc.constant("runs" as const),
+    replica: fc.constantFrom(r0, r1, r2),
+    build: fc.constantFrom(A, B),
+    isLeaving: fc.boolean(),
+  }),
+  fc.record({
+    kind: fc.constant("hold" as const),
+    replica: fc.constantFrom(r0, r1, r2),
+    back: fc.integer({ min: 0, max: 6 }),
+  }),
+)
+
+it("whoever begins with a checkpoint comes to the same as who has read everything", () => {
+  fc.assert(
+    fc.property(fc.array(step, { minLength: 1, maxLength: 60 }), fc.nat(60), (steps, cut) => {
+      const log = settled()
+      const late = new Told()
+      for (const [i, next] of steps.entries()) {
+        if (i === cut % steps.length) {
+          late.stated.restore(log.stated.encode() ?? Buffer.alloc(0), roster)
+          late.seq = log.seq
+        }
+        for (const each of i >= cut % steps.length ? [log, late] : [log]) {
+          if (next.kind === "call") each.call()
+          else if (next.kind === "runs") each.runs(next.replica, next.build, { isLeaving: next.isLeaving })
+          else each.hold(Math.max(1, each.seq - next.back), next.replica)
+        }
+      }
+      expect(late.stated.encode()).toEqual(log.stated.encode())
+    }),
+  )
+})

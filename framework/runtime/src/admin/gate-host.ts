@@ -1,0 +1,101 @@
+import { type ActorClass, defineAll } from "@lockstep/actor"
+import { type Build, invariant, type Partition, ReplicaId } from "@lockstep/core"
+import { type Connection, type GroupDescriptor, openTail, type Tail } from "@lockstep/nats"
+import { Gate, type GateInput, type GateStatus } from "@lockstep/replication"
+import { cautionOf } from "../group/hosting.ts"
+import { voter } from "../transport/subjects.ts"
+import { admitTelemetry } from "../telemetry/traces/in-commands.ts"
+import { Transfers } from "../transport/transfers.ts"
+
+/** Classes, and the build that a replica in production makes of them with this engine. */
+export interface Candidate {
+  readonly actors: ReadonlyArray<ActorClass>
+  readonly build: Build
+}
+
+/** `name`: as `build` of a host. Rejects with DefinitionError. */
+export async function candidateOf(actors: ReadonlyArray<ActorClass>, name?: string): Promise<Candidate> {
+  const { describeBuild } = await import("../build/build.ts") // it takes time that callers need not
+  return { actors, build: describeBuild(defineAll(actors), { determinism: "guarded", name }) }
+}
+
+/** Under this name an operator may fetch checkpoints. */
+const GATE = ReplicaId("gate")
+const TICK_MS = 250
+
+/** The shell around the gate of one partition. It needs an operator's permissions, and holds all actors in memory. */
+export class GateHost implements Disposable {
+  readonly #gate: Gate
+  readonly #tail: Tail
+  readonly #transfers: Transfers
+  readonly #stops: ReadonlyArray<() => void>
+  #failure: { readonly cause: unknown } | undefined
+
+  /** `from`: an entry at or before the last certified checkpoint. `stated`: the voters' build, in place of their votes. */
+  constructor(
+    connection: Connection,
+    { actors, build }: Candidate,
+    of: {
+      readonly group: GroupDescriptor
+      readonly partition: Partition
+      readonly from: number
+      readonly stated: Candidate | undefined
+    },
+  ) {
+    admitTelemetry()
+    const { partition, from, stated } = of
+    const { group, rosters, logIds } = of.group
+    const [roster, logId] = [rosters[partition], logIds[partition]]
+    invariant(roster !== undefined && logId !== undefined, "a gate is of one of the group's partitions")
+    const place = { group, partition, replica: GATE }
+    const { quorum: votes, holders } = cautionOf(actors, of.group)
+    const callers = of.group.authority === undefined ? "anonymous" : "named"
+    this.#gate = new Gate(
+      { ...place, roster, logId, build, callers, definitions: defineAll(actors), determinism: "guarded" },
+      { votes, holders, from, stated: stated && defineAll(stated.actors) },
+    )
+    this.#transfers = new Transfers(connection, place, undefined, (peer, answer) =>
+      this.#step({ _tag: "Answer", from: peer, answer }),
+    )
+    const timer = setInterval(() => this.#step({ _tag: "Tick" }), TICK_MS)
+    const allVotes = of.group.authority === undefined ? `vote.${group}.*.*` : `answer.${group}.*.*.*`
+    const hear = (subject: string, bytes: Uint8Array): void =>
+      this.#step({ _tag: "Vote", from: voter(subject), bytes })
+    this.#stops = [
+      () => clearInterval(timer),
+      ...(stated === undefined ? [connection.subscribe(allVotes, hear)] : []),
+    ]
+    this.#tail = openTail(
+      connection,
+      { group, partition, from: () => this.#gate.status.from },
+      {
+        onFound: (log) => this.#step({ _tag: "Attached", log }),
+        onEntries: (entries) => this.#step({ _tag: "Entries", entries }),
+        onAway: () => undefined, // it is tried again, and whoever waits has a deadline
+      },
+    )
+  }
+
+  /** Throws what has stopped the gate, such as WrongBuild. */
+  status(): GateStatus {
+    if (this.#failure !== undefined) throw this.#failure.cause
+    return this.#gate.status
+  }
+
+  [Symbol.dispose](): void {
+    for (const stop of this.#stops) stop()
+    this.#transfers.close()
+    this.#tail.close()
+  }
+
+  #step(input: GateInput): void {
+    if (this.#failure !== undefined) return
+    try {
+      for (const output of this.#gate.step(input))
+        if (output._tag === "Request") this.#transfers.ask(output.to, output.request)
+        else this.#tail.reattach()
+    } catch (cause) {
+      this.#failure = { cause }
+    }
+  }
+}

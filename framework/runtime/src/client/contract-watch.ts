@@ -1,0 +1,155 @@
+import { ClientId, type GroupName, type Partition, type ReplicaId, type Roster } from "@lockstep/core"
+import { type Asker, type Connection, type GroupDescriptor, openAsker } from "@lockstep/nats"
+import {
+  type Contract,
+  encodeContract,
+  type ModeContract,
+  type ReplicationMode,
+  StatedContracts,
+} from "@lockstep/replication"
+import { contractSubject, voter, voteSubject, votesSubject } from "../transport/subjects.ts"
+
+/** How long `connect()` waits for contracts, and the retry delay while they are unsettled. */
+const SETTLE_MS = 250
+/** A client in use requests the contracts again this often, to notice an upgrade. */
+const REFRESH_MS = 2000
+
+/** Requests the replicas' contracts for one client, and keeps them current while it makes calls. */
+export class ContractWatch {
+  readonly stated: StatedContracts
+  readonly #group: GroupName
+  readonly #request: Buffer
+  readonly #asker: Asker
+  readonly #onChange: () => void
+  readonly #stops: ReadonlyArray<() => void>
+  readonly #settled = Promise.withResolvers<void>()
+  /** By partition. */
+  readonly #rosters: Array<Roster>
+  /** Every replica that was ever asked; a request's token is the index. */
+  readonly #asked: Array<ReplicaId> = []
+  /** Those among them that have not sent this client anything yet. */
+  readonly #silent = new Map<string, ReplicaId>()
+  /** Cached by `clientKey`, until anything changes. */
+  readonly #agreed = new Map<string, AgreedMode>()
+  #requestedMs = 0
+  #isSettled = false
+
+  constructor(connection: Connection, group: GroupDescriptor, client: ClientId, onChange: () => void) {
+    this.stated = new StatedContracts(group.replicas.length)
+    this.#group = group.group
+    this.#rosters = [...group.rosters]
+    this.#request = Buffer.from(client)
+    this.#onChange = onChange
+    this.#asker = openAsker(connection, (token) => {
+      const replica = this.#asked[token]
+      if (replica !== undefined) this.stated.markAbsent(replica)
+      this.#changed()
+    })
+    this.#stops = [
+      () => this.#asker.close(),
+      connection.subscribe(votesSubject(group.group, client), (subject, bytes) => {
+        const replica = this.#asked.find((name) => name === voter(subject))
+        if (replica === undefined) return
+        this.received(replica)
+        this.stated.state(replica, bytes)
+        this.#changed()
+      }),
+      connection.onReconnect(() => this.#requestAll()),
+    ]
+  }
+
+  /** Resolves when the contracts are settled, or soon: calls need not wait for them. */
+  async start(): Promise<void> {
+    this.#requestAll()
+    const timer = setTimeout(this.#settled.resolve, SETTLE_MS)
+    await this.#settled.promise
+    clearTimeout(timer)
+  }
+
+  /** The group's mode, if it is certain enough to refuse a caller with this one. */
+  agreedMode(own: ReplicationMode): AgreedMode {
+    if (!this.#agreed.has(own.clientKey))
+      this.#agreed.set(own.clientKey, this.stated.agreedMode(own, this.#voters))
+    return this.#agreed.get(own.clientKey)
+  }
+
+  /** Requests the contracts again if that is due. */
+  refresh(nowMs: number): void {
+    if (nowMs >= this.#requestedMs + (this.#isSettled ? REFRESH_MS : SETTLE_MS)) this.#requestAll()
+  }
+
+  /** Call before sending to a replica. Messages keep their order, so a contract precedes the group's first reply. */
+  sending(replica: ReplicaId): void {
+    if (this.#silent.size === this.#asked.length) this.#requestFrom(replica)
+  }
+
+  /** Call before handling any message from a replica. */
+  received(from: string): void {
+    const replica = this.#silent.get(from)
+    if (replica === undefined) return
+    this.#silent.delete(from)
+    if (!this.stated.markRunning(replica)) return
+    this.#requestAll()
+    this.#changed()
+  }
+
+  follow(partition: Partition, roster: Roster): void {
+    if (roster.epoch <= (this.#rosters[partition]?.epoch ?? 0)) return
+    this.#rosters[partition] = roster
+    this.#requestAll()
+    this.#changed()
+  }
+
+  close(): void {
+    for (const stop of this.#stops) stop()
+  }
+
+  get #voters(): ReadonlyArray<ReplicaId> {
+    return [...new Set(this.#rosters.flatMap(({ voters }) => voters))]
+  }
+
+  #requestAll(): void {
+    this.#requestedMs = performance.now()
+    for (const replica of this.#voters) this.#requestFrom(replica)
+  }
+
+  #requestFrom(replica: ReplicaId): void {
+    if (!this.#asked.includes(replica)) {
+      this.#asked.push(replica)
+      this.#silent.set(replica, replica)
+    }
+    this.#asker.ask(contractSubject(this.#group, replica), this.#request, this.#asked.indexOf(replica))
+  }
+
+  #changed(): void {
+    this.#agreed.clear()
+    this.#isSettled = this.stated.isSettled(this.#voters)
+    if (this.#isSettled) this.#settled.resolve()
+    this.#onChange()
+  }
+}
+
+/** Undefined while too few replicas have stated it. */
+export type AgreedMode = Pick<ModeContract, "kind" | "reads"> | undefined
+
+/** A replica answers requests for its contract as long as it is connected. */
+export function stateContract(
+  connection: Connection,
+  { group, replica }: { readonly group: GroupName; readonly replica: ReplicaId },
+  contract: Contract,
+): void {
+  const bytes = encodeContract(contract)
+  connection.subscribe(contractSubject(group, replica), (_, request) => {
+    const client = clientIn(request)
+    if (client !== undefined && !connection.isCongested)
+      connection.publish(voteSubject(group, replica, client), bytes)
+  })
+}
+
+function clientIn(request: Uint8Array): ClientId | undefined {
+  try {
+    return ClientId(Buffer.from(request).toString())
+  } catch {
+    return undefined // any caller may publish anything here
+  }
+}

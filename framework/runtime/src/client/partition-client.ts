@@ -1,0 +1,332 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import type { ClientId, Partition, ReplicaId, Signer } from "@lockstep/core"
+import {
+  type Appender,
+  type AppendResult,
+  type Asker,
+  type Connection,
+  LogUnavailable,
+  openAppender,
+  openAsker,
+  readRoster,
+} from "@lockstep/nats"
+import type {
+  ClientCounts,
+  ClientInput,
+  ClientOptions,
+  ClientOutput,
+  Dissent,
+  ReplicationMode,
+} from "@lockstep/replication"
+import { ROOT_CONTEXT } from "@opentelemetry/api"
+import type { ContractWatch } from "./contract-watch.ts"
+import { modeNotHosted } from "../group/hosting.ts"
+import { tell } from "../group/listener.ts"
+import { remember } from "./retry.ts"
+import { askSubject, noticeSubject, voter, votesSubject } from "../transport/subjects.ts"
+import { Calls } from "../telemetry/traces/calls.ts"
+import { NoQuorums } from "../telemetry/traces/unsampled/no-quorums.ts"
+import { ClientMetrics } from "../telemetry/metrics/client-metrics.ts"
+import { registeredTracer } from "../telemetry/traces/in-commands.ts"
+import { isJoining, surroundings } from "../telemetry/traces/joining.ts"
+import { isTold } from "../telemetry/traces/unsampled/notice.ts"
+import { type Request, type Turn, Waiting } from "./waiting.ts"
+
+/** How often the protocol is told the time while anything waits, milliseconds. */
+const TICK_MS = 20
+/** How often replicas are asked how far they are, while somebody waits for that. */
+const COMPARE_MS = 50
+
+/** The shell around one client protocol: the commands of one client to one partition, of classes that share a mode. */
+export class PartitionClient {
+  readonly #protocol
+  readonly #options: ClientOptions
+  readonly #connection: Connection
+  readonly #mode: ReplicationMode
+  readonly #contracts: ContractWatch
+  /** The group's kind of mode, while it is known to differ from this client's. */
+  #otherKind: string | undefined
+  /** In a signed group. */
+  readonly #signer: Signer | undefined
+  readonly #onDissent: (dissent: Dissent) => void
+  /** Each is opened when the protocol uses it first: not every mode sends entries to the log, or asks replicas. */
+  #appender: Appender | undefined
+  #asker: Asker | undefined
+  readonly #calls: Calls
+  readonly #noQuorums: NoQuorums
+  /** Where anybody measures. */
+  readonly #metrics: ClientMetrics | undefined
+  readonly #stops: Array<() => void>
+  /** Calls of this turn. */
+  #gathered: Array<Waiting> = []
+  /** The one in which they are gathered. */
+  #turn: Turn = { startMs: 0, overlooked: undefined, isTraced: false }
+  /** When the last input came. */
+  #nowMs = 0
+  #timer: NodeJS.Timeout | undefined
+  #refreshing = false
+  #isClosed = false
+
+  constructor(partitionClient: {
+    readonly mode: ReplicationMode
+    readonly options: ClientOptions
+    readonly connection: Connection
+    readonly contracts: ContractWatch
+    readonly signer: Signer | undefined
+    readonly onDissent: (dissent: Dissent) => void
+    readonly baggage: ReadonlyArray<string>
+    readonly traceKeys: boolean
+  }) {
+    const { group, partition, client } = partitionClient.options
+    this.#options = partitionClient.options
+    this.#noQuorums = new NoQuorums({ mode: partitionClient.mode, group, partition })
+    this.#calls = new Calls({
+      mode: partitionClient.mode,
+      group,
+      partition,
+      client,
+      replicas: partitionClient.options.roster.voters.length,
+      baggage: partitionClient.baggage,
+      traceKeys: partitionClient.traceKeys,
+      notify: (notice) => partitionClient.connection.publish(noticeSubject(group, partition), notice),
+    })
+    const { voters } = partitionClient.options.roster
+    this.#metrics = ClientMetrics.of({
+      group,
+      partition,
+      voters,
+      counts: () => this.counts,
+      margin: () => this.#protocol.margin?.(performance.now()),
+    })
+    this.#connection = partitionClient.connection
+    this.#mode = partitionClient.mode
+    if (!this.#mode.uses.includes("log")) this.#connection.preferGivenServer()
+    this.#contracts = partitionClient.contracts
+    this.#signer = partitionClient.signer
+    this.#onDissent = partitionClient.onDissent
+    this.#protocol = partitionClient.mode.client<Waiting>(partitionClient.options)
+    this.#stops = [
+      () => this.#metrics?.close(),
+      () => this.#appender?.close(),
+      () => this.#asker?.close(),
+      partitionClient.connection.subscribe(votesSubject(group, client), (subject, bytes) => {
+        const from = voter(subject)
+        this.#contracts.received(from)
+        if (isTold(bytes)) return this.#calls.told(from, bytes)
+        const { server } = this.#connection
+        return this.#step({ _tag: "Vote", from, bytes, server, nowMs: performance.now() })
+      }),
+      partitionClient.connection.onReconnect(() =>
+        this.#step({ _tag: "Reconnected", nowMs: performance.now() }),
+      ),
+    ]
+    this.checkMode()
+  }
+
+  get client(): ClientId {
+    return this.#options.client
+  }
+
+  get partition(): Partition {
+    return this.#options.partition
+  }
+
+  get counts(): ClientCounts {
+    return this.#protocol.counts
+  }
+
+  /** What the caller was told, for another client that goes on for it. */
+  get session(): Uint8Array | undefined {
+    return this.#protocol.session
+  }
+
+  /** Waits until all replicas have what the caller was told by now. Resolves with those that do not say so in time. */
+  async converged(deadlineMs: number): Promise<ReadonlyArray<ReplicaId>> {
+    const { session } = this.#protocol
+    if (session === undefined) return []
+    for (const untilMs = performance.now() + deadlineMs; ; await sleep(COMPARE_MS)) {
+      const behind = this.#protocol.behind?.(session) ?? []
+      const nowMs = performance.now()
+      if (behind.length === 0 || nowMs >= untilMs || this.#isClosed) return behind
+      this.#step({ _tag: "Compare", nowMs })
+    }
+  }
+
+  /** Sends one call. Calls of one turn of the event loop share a message, and a time. */
+  invoke(...request: Request): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const place = this.#gathered.length
+      if (place === 0) {
+        const isTraced = registeredTracer() !== undefined
+        this.#turn = { startMs: performance.now(), overlooked: undefined, isTraced }
+        queueMicrotask(() => {
+          this.#submit()
+          this.#contracts.refresh(this.#nowMs)
+          this.#step({ _tag: this.#otherKind === undefined ? "Flush" : "Close", nowMs: performance.now() })
+        })
+      }
+      const turn = this.#turn
+      const made = { parent: turn.isTraced || isJoining() ? surroundings() : ROOT_CONTEXT, turn, place }
+      this.#gathered.push(new Waiting(request, { resolve, reject }, made))
+    })
+  }
+
+  /** Fails all calls while the group has another kind of mode: its replicas cannot read this client's requests. */
+  checkMode(): void {
+    const kind = this.#contracts.agreedMode(this.#mode)?.kind
+    this.#otherKind = kind === this.#mode.kind ? undefined : kind
+    if (this.#otherKind !== undefined) this.#step({ _tag: "Close", nowMs: performance.now() })
+  }
+
+  /** Hands what was gathered to the protocol. */
+  #submit(): void {
+    const gathered = this.#gathered
+    this.#gathered = []
+    this.#calls.begin(gathered, this.#turn)
+    this.#step({ _tag: "Submit", calls: gathered, nowMs: this.#turn.startMs })
+  }
+
+  /** Waits again for a call that ended undecided. */
+  retry(number: number, request: Request): Promise<unknown> {
+    // its first attempt was traced and measured, and has ended
+    const made = { parent: ROOT_CONTEXT, turn: undefined, place: 0 }
+    return new Promise((resolve, reject) =>
+      this.#step({
+        _tag: "Retry",
+        number,
+        call: new Waiting(request, { resolve, reject }, made),
+        nowMs: performance.now(),
+      }),
+    )
+  }
+
+  /** Nothing that it is asked for would ever be answered. */
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#submit()
+    this.#step({ _tag: "Close", nowMs: performance.now() })
+    clearTimeout(this.#timer)
+    this.#calls.close()
+    for (const stop of this.#stops) stop()
+  }
+
+  /** Tells the callers of all that was decided together. */
+  #settle(settled: ClientOutput<Waiting> & { readonly _tag: "Settle" }): void {
+    const [metrics, nowMs] = [this.#metrics, this.#nowMs]
+    this.#calls.settled(settled, nowMs)
+    const { outcomes, decision } = settled
+    for (let index = 0; index < outcomes.length; index++) {
+      const [waiting, outcome] = [settled.calls[index], outcomes[index]]
+      if (waiting === undefined || outcome === undefined) continue
+      const { callee, sinceMs } = waiting
+      if (metrics !== undefined && sinceMs !== undefined)
+        metrics.settled(callee, { outcome, decision, sinceMs, nowMs })
+      waiting.settle(outcome)
+    }
+  }
+
+  #fail(failed: ClientOutput<Waiting> & { readonly _tag: "Fail" }): void {
+    const { call: waiting, error } = failed
+    this.#noQuorums.failed(error, this.#calls.failed(failed, this.#nowMs))
+    if (this.#metrics !== undefined && waiting.sinceMs !== undefined)
+      this.#metrics.failed(waiting.callee, error, this.#nowMs - waiting.sinceMs)
+    remember(error, this, waiting.request)
+    const [{ group }, kind] = [this.#options, this.#otherKind]
+    waiting.reject(kind === undefined ? error : modeNotHosted(waiting.callee.definition, { group, kind }))
+  }
+
+  #step(input: ClientInput<Waiting>): void {
+    if (input._tag !== "Appended") this.#nowMs = input.nowMs
+    for (const output of this.#protocol.step(input)) this.#carryOut(output)
+    this.#calls.tell()
+    this.#noQuorums.tell()
+    if (this.#protocol.busy) this.#timer ??= setTimeout(() => this.#tick(), TICK_MS)
+  }
+
+  #openAppender(): Appender {
+    const { group, partition, client } = this.#options
+    const log = { group, partition, writer: { client }, signer: this.#signer }
+    return openAppender(this.#connection, log, (token, result) => this.#appended(token, result))
+  }
+
+  #openAsker(): Asker {
+    return openAsker(this.#connection, (token) =>
+      this.#step({ _tag: "Unheard", token, nowMs: performance.now() }),
+    )
+  }
+
+  #appended(token: number, result: AppendResult): void {
+    const nowMs = performance.now()
+    if (result._tag === "Appended") this.#metrics?.appended(token, nowMs)
+    this.#step(appendInput(token, result, nowMs))
+  }
+
+  #tick(): void {
+    this.#timer = undefined
+    this.#step({ _tag: "Tick", nowMs: performance.now(), heardMs: this.#connection.heardMs })
+    this.#contracts.refresh(this.#nowMs)
+  }
+
+  /** Looks whether others vote by now. Where that cannot be read, the protocol asks again. */
+  async #refresh(): Promise<void> {
+    if (this.#refreshing) return
+    this.#refreshing = true
+    try {
+      const roster = await readRoster(this.#connection, this.#options)
+      this.#contracts.follow(this.partition, roster)
+      this.#step({ _tag: "Roster", roster, nowMs: performance.now() })
+    } catch (cause) {
+      if (!(cause instanceof LogUnavailable)) throw cause
+    } finally {
+      this.#refreshing = false
+    }
+  }
+
+  #carryOut(output: ClientOutput<Waiting>): void {
+    switch (output._tag) {
+      case "Append":
+        this.#calls.sent(output.calls, this.#nowMs)
+        if (output.calls.length > 0) this.#metrics?.appending(output.token, this.#nowMs)
+        return (this.#appender ??= this.#openAppender()).append(output.bytes, output.token)
+      case "Ask": {
+        this.#contracts.sending(output.replica)
+        const subject = askSubject(this.#options.group, this.#options.partition, output.replica)
+        if (output.calls !== undefined) this.#calls.sent(output.calls, this.#nowMs)
+        const bytes = this.#signer?.question(output.replica, output.bytes) ?? output.bytes
+        if (output.token === undefined) return this.#connection.publish(subject, bytes)
+        return (this.#asker ??= this.#openAsker()).ask(subject, bytes, output.token)
+      }
+      case "Settle":
+        return this.#settle(output)
+      case "Fail":
+        return this.#fail(output)
+      case "Refresh":
+        return void this.#refresh()
+      case "Late":
+        return this.#calls.late(output)
+      case "Dissent":
+        this.#calls.heard(output)
+        return tell(this.#onDissent, dissentOf(output))
+    }
+  }
+}
+
+/** What the user is told. */
+function dissentOf({ replica, seq, expected, actual }: Dissent): Dissent {
+  return { replica, seq, expected, actual }
+}
+
+function appendInput(token: number, result: AppendResult, nowMs: number): ClientInput<Waiting> {
+  switch (result._tag) {
+    case "Appended":
+      return { _tag: "Appended", token, seq: result.seq }
+    case "Refused":
+      return { _tag: "AppendRefused", token, detail: result.detail, nowMs }
+    case "Unknown":
+      return { _tag: "AppendUnknown", token, nowMs, detail: result.detail }
+  }
+}

@@ -1,0 +1,18 @@
+import { ReplicaId } from "@lockstep/core"
+import { Document, HybridClock, VersionVector, Writer } from "@lockstep/replication/crdt"
+
+/** Makes the rows of actors whose fields merge, where nobody else writes: each command has seen all before it. */
+export class SoleWriter {
+  readonly name = Writer(ReplicaId("r0"), "memory")
+  readonly #seen = new VersionVector()
+  readonly #clock = new HybridClock(this.name)
+
+  /** The row after these operations. */
+  apply(row: Uint8Array | undefined, operations: Uint8Array, wallMs: number): Uint8Array {
+    const document = row === undefined ? Document.empty() : Document.decode(row)
+    const dot = { writer: this.name, seq: this.#seen.last(this.name) + 1 }
+    document.apply(operations, { dot, stamp: this.#clock.tick(Math.floor(wallMs)), after: this.#seen })
+    this.#seen.advance(dot)
+    return document.encode()
+  }
+}

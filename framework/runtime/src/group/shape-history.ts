@@ -1,0 +1,130 @@
+import { existsSync, mkdirSync, readFileSync } from "node:fs"
+import { dirname, join } from "node:path"
+import type { ReplicaStatus } from "@lockstep/replication"
+import { areShapes, checkShapes, type ClassShape, mergingStateOf, shapeOf } from "./class-shape.ts"
+import type { StartedReplica } from "../host/replica-parts.ts"
+import { replaceNow } from "../storage/synced.ts"
+
+type Replica = Pick<StartedReplica, "connection" | "group" | "replica" | "definitions" | "options">
+type History = ReadonlyArray<ClassShape>
+
+const FORMAT = 1
+/** How long a starting replica waits for a peer that is connected but does not answer. */
+const PEER_TIMEOUT_MS = 1000
+
+/** The shapes that a replica's classes have had, oldest first. A replica without the file asks its peers. */
+export class ShapeHistory {
+  readonly #replica: Replica
+  readonly #shapes: History
+
+  private constructor(replica: Replica, shapes: History) {
+    this.#replica = replica
+    this.#shapes = shapes
+  }
+
+  /** Rejects with WrongBuild if the replica's classes would misread the group's actors. Writes nothing. */
+  static async check(replica: Replica): Promise<ShapeHistory> {
+    const definitions = [...replica.definitions.values()]
+    const stored = read(replica)
+    const histories = stored === undefined ? await askPeers(replica) : [stored]
+    for (const history of histories) checkShapes(definitions, history)
+    return new ShapeHistory(replica, histories.flat())
+  }
+
+  /**
+   * Adds the running classes, stores the history and serves it to peers, once the partitions are open.
+   * A class without history is first compared with its stored actors, which may throw WrongBuild.
+   */
+  commit(partitions: ReadonlyArray<ReplicaStatus>): void {
+    if (partitions.some(({ lostLog }) => lostLog !== undefined)) return // its folder must stay as it is
+    const { connection, group, replica, definitions } = this.#replica
+    for (const [type, definition] of definitions)
+      if (!this.#shapes.some((shape) => shape.type === type))
+        mergingStateOf(definition)?.checkStored?.(definition, documentsOf(type, partitions))
+    const shapes = withoutRepeats([...this.#shapes, ...Array.from(definitions.values(), shapeOf)])
+    const text = `${JSON.stringify({ format: FORMAT, logId: group.logIds[0], shapes })}\n`
+    const file = fileOf(this.#replica)
+    if (file !== undefined && !(existsSync(file) && readFileSync(file, "utf8") === text)) {
+      mkdirSync(dirname(file), { recursive: true })
+      replaceNow(file, text)
+    }
+    if (!trustsPeers(this.#replica)) return
+    const bytes = Buffer.from(text)
+    connection.subscribe(requestSubject(group.group, replica, "*"), (subject) => {
+      if (bytes.length <= (connection.nats.info?.max_payload ?? 0) && !connection.nats.isDraining())
+        connection.offer(replySubject(group.group, senderOf(subject), replica), bytes)
+    })
+  }
+}
+
+function* documentsOf(type: string, partitions: ReadonlyArray<ReplicaStatus>): Iterable<Uint8Array> {
+  for (const { documents } of partitions) yield* documents?.(type) ?? []
+}
+
+/** Keeps the last occurrence of each shape. */
+function withoutRepeats(history: History): History {
+  const newestFirst = new Map(history.toReversed().map((shape) => [JSON.stringify(shape), shape]))
+  return [...newestFirst.values()].toReversed()
+}
+
+function read(replica: Replica): History | undefined {
+  const file = fileOf(replica)
+  if (file === undefined || !existsSync(file)) return undefined
+  return decode(readFileSync(file), replica)
+}
+
+async function askPeers(asking: Replica): Promise<ReadonlyArray<History>> {
+  const { connection, group, replica } = asking
+  const pending = new Set<string>(group.rosters.flatMap(({ voters }) => voters))
+  pending.delete(replica)
+  if (pending.size === 0 || !trustsPeers(asking)) return []
+  const histories: Array<History> = []
+  const { promise, resolve } = Promise.withResolvers<void>()
+  const unsubscribe = connection.subscribe(replySubject(group.group, replica, "*"), (subject, bytes) => {
+    if (pending.delete(senderOf(subject))) histories.push(decode(bytes, asking) ?? [])
+    if (pending.size === 0) resolve()
+  })
+  // given a reply subject, the server answers at once, with an empty message, for a peer that is not running
+  for (const peer of pending)
+    connection.nats.publish(requestSubject(group.group, peer, replica), undefined, {
+      reply: replySubject(group.group, replica, peer),
+    })
+  const timer = setTimeout(resolve, PEER_TIMEOUT_MS)
+  await promise
+  clearTimeout(timer)
+  unsubscribe()
+  return histories
+}
+
+/** Undefined for a history that is damaged, or belongs to an earlier group of the same name. */
+function decode(bytes: Uint8Array, { group }: Replica): History | undefined {
+  try {
+    const { format, logId, shapes }: Record<string, unknown> = JSON.parse(Buffer.from(bytes).toString())
+    return format === FORMAT && logId === group.logIds[0] && areShapes(shapes) ? shapes : undefined
+  } catch {
+    return undefined
+  }
+}
+
+/** Where replicas vote, a faulty one must not be able to keep another from starting. */
+function trustsPeers({ definitions }: Replica): boolean {
+  return [...definitions.values()].every(({ mode }) => mode.traits.decides !== "votes")
+}
+
+function fileOf({ options: { dataDir }, group, replica }: Replica): string | undefined {
+  return dataDir === undefined ? undefined : join(dataDir, `${group.group}-${replica}.shapes`)
+}
+
+// Both subjects have the form of checkpoint transfers, which every release's server permissions allow.
+
+function requestSubject(group: string, to: string, from: string): string {
+  return `transfer.${group}.ask-shapes.${to}.${from}`
+}
+
+function replySubject(group: string, to: string, from: string): string {
+  return `transfer.${group}.shapes.${to}.${from}`
+}
+
+function senderOf(subject: string): string {
+  return subject.slice(subject.lastIndexOf(".") + 1)
+}

@@ -1,0 +1,331 @@
+import { invariant, type ReplicaId, type Roster, splitVote, type Verifier } from "@lockstep/core"
+import { type Connection, logIdentityOf, signerOf, verifierOf } from "@lockstep/nats"
+import type {
+  HaltReport,
+  ReplicaInput,
+  ReplicaOutput,
+  ReplicaProtocol,
+  ReplicaStatus,
+  ReplicationMode,
+} from "@lockstep/replication"
+import { departure } from "./departure.ts"
+import type { DiskMarker } from "../storage/disk-marker.ts"
+import { eventOf, type HostEvent } from "./events.ts"
+import { FollowedLog } from "./followed-log.ts"
+import { hostable } from "../group/hosting.ts"
+import { tell } from "../group/listener.ts"
+import { hearHandOvers, hearNotices } from "../transport/notices.ts"
+import { later } from "./pace.ts"
+import { PeerLine } from "../transport/peer-line.ts"
+import { ReplicaParts, type StartedReplica } from "./replica-parts.ts"
+import { askSubject, voteSubject } from "../transport/subjects.ts"
+import { Executions } from "../telemetry/traces/executions.ts"
+import type { Place } from "../telemetry/place.ts"
+import type { ReplicaTimes } from "../telemetry/metrics/replica-times.ts"
+import { Replications } from "../telemetry/traces/replications.ts"
+
+/**
+ * The shell around one replica protocol: it tells the protocol what comes, one thing after the other, and has its outputs carried out by the parts that the
+ * mode uses.
+ */
+export class ReplicaHost {
+  #protocol: ReplicaProtocol
+  readonly #parts: ReplicaParts
+  readonly #log: FollowedLog | undefined
+  readonly #peers: PeerLine
+  readonly #connection: Connection
+  readonly #place: Place
+  readonly #onEvent: (event: HostEvent) => void
+  /** Where anybody measures. */
+  readonly #times: ReplicaTimes | undefined
+  readonly #stops: ReadonlyArray<() => void>
+  /** What came while the protocol was at work, and for which protocol, where it is the business of one only. */
+  readonly #inputs: Array<{ readonly input: ReplicaInput; readonly by: ReplicaProtocol | undefined }> = []
+  readonly #disk: DiskMarker | undefined
+  /** Why the journal cannot be written at present. */
+  #journalError: string | undefined
+  #isAtWork = false
+  #caughtUp = false
+  #failed = false
+  #closing: Promise<void> | undefined
+
+  constructor(started: StartedReplica) {
+    const { connection, group, replica, partition, definitions, options, build, times } = started
+    const place = { group: group.group, partition, replica }
+    this.#connection = connection
+    this.#place = place
+    this.#times = times
+    this.#disk = started.disk
+    const [actorClass] = options.actors
+    invariant(actorClass !== undefined, "a host has at least one actor class")
+    const mode = hostable(actorClass, group)
+    const replications = new Replications(place, mode.traits)
+    const onEvent = (this.#onEvent = (event) => {
+      replications.event(event)
+      tell(options.onEvent, event)
+    })
+    const onInput = (input: ReplicaInput): void => this.#step(input)
+    const { traceKeys = false, truncateMarginEntries } = options
+    const executed = { mode, definitions, build: build.digest, traceKeys, ...place }
+    const observer = new Executions(executed, replications)
+    this.#parts = new ReplicaParts(started, { mode, observer, replications }, { onInput, onEvent })
+    const { protocol, isRestored } = this.#parts.begin()
+    this.#protocol = protocol
+    const { applied: seq, actors } = protocol.status
+    if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
+    this.#reportLoss()
+    const identity = logIdentityOf(group, partition)
+    if (mode.uses.includes("log"))
+      this.#log = new FollowedLog(
+        connection,
+        place,
+        { truncateMarginEntries, ahead: started.ahead, signer: signerOf(connection.key, identity) },
+        {
+          from: () => this.#protocol.status.from,
+          onInput,
+          onAttached: () => this.#tellCaughtUp(),
+          onEvent,
+        },
+      )
+    if (this.#parts.isOrphaned) this.#log?.leave()
+    this.#peers = new PeerLine(connection, place, mode.traits, (from, bytes) =>
+      this.#step({ _tag: "Peer", from, bytes }),
+    )
+    this.#stops = this.#listen(mode, observer, verifierOf(identity))
+    this.#tellCaughtUp() // where there is no log to read first
+  }
+
+  /** To the time, and to callers and operators. Returns what ends that, and all else that is heard. */
+  #listen(
+    { traits, tickMs }: ReplicationMode,
+    observer: Executions,
+    verifier: Verifier | undefined,
+  ): ReadonlyArray<() => void> {
+    const [connection, place] = [this.#connection, this.#place]
+    const timer = setInterval(() => {
+      this.#step({ _tag: "Tick" })
+      this.#parts.knownLogs?.note(this)
+    }, tickMs)
+    const asked = askSubject(place.group, place.partition, place.replica)
+    return [
+      () => this.#log?.leave(),
+      () => clearInterval(timer),
+      () => this.#parts.checkpoints?.leave(),
+      () => this.#peers.close(),
+      connection.subscribe(asked, (_, bytes) => {
+        // where all execute, it is for a vote once more: whoever still needs it asks again
+        if (traits.executes !== "all" || !connection.isCongested)
+          this.#step({
+            _tag: "Message",
+            bytes: verifier?.question(place.replica, bytes) ?? bytes,
+            server: connection.server,
+          })
+      }),
+      ...(traits.decides === "votes" ? [hearNotices(connection, place, observer)] : []),
+      ...(traits.decides === "primary" ? [hearHandOvers(connection, place, this)] : []),
+    ]
+  }
+
+  get status(): ReplicaStatus {
+    const { status } = this.#protocol
+    if (this.#journalError !== undefined) {
+      const waits = `its disk refuses writes (${this.#journalError}). Make room or repair it: the replica resumes by itself`
+      return { ...status, caughtUp: false, waits }
+    }
+    if (this.#disk?.isLost === true && !status.caughtUp)
+      return { ...status, waits: `${(status.waits ?? LOST).replace(/\.$/, "")}. ${this.#disk.advice}` }
+    // one that hears nothing of the log cannot know whether it has caught up
+    return status.caughtUp && this.#log?.isReading === false ? { ...status, caughtUp: false } : status
+  }
+
+  /** Entries of the log that are still to come, as its server said last. */
+  get pending(): number {
+    return this.#log?.pending ?? 0
+  }
+
+  /** Bytes of the files that hold its checkpoints, where it keeps any. */
+  get keptBytes(): number | undefined {
+    return this.#parts.checkpoints?.bytes
+  }
+
+  get live(): boolean {
+    return !this.#failed && this.#protocol.status.halted === undefined
+  }
+
+  /** An operator asks the primary, if this is it, to make another replica the primary. */
+  handOver(to: ReplicaId): void {
+    this.#step({ _tag: "HandOver", to })
+  }
+
+  /** What stands beside the log, for a replica that does not read that. */
+  follow(roster: Roster): void {
+    this.#step({ _tag: "Roster", roster })
+  }
+
+  /** Others go on without it first, where they can. Resolves when all that it wrote is on the disk. */
+  close(drainMs: number): Promise<void> {
+    return (this.#closing ??= this.#close(drainMs))
+  }
+
+  async #close(drainMs: number): Promise<void> {
+    await departure({
+      drainMs,
+      // where the log is away, nobody can be told
+      status: () => (this.#failed || this.#log?.isAway === true ? {} : this.status),
+      leave: () => this.#step({ _tag: "Leave" }),
+    })
+    for (const stop of this.#stops) stop()
+    this.#parts.knownLogs?.left(this.status)
+    await this.#parts.close()
+    this.#log?.close()
+  }
+
+  /** One input after the other: what comes of an output before all outputs are carried out waits for them. */
+  #step(input: ReplicaInput, by?: ReplicaProtocol): void {
+    this.#inputs.push({ input, by })
+    if (this.#isAtWork) return
+    this.#isAtWork = true
+    try {
+      for (let next = this.#inputs.shift(); next !== undefined; next = this.#inputs.shift())
+        if (next.by === undefined || next.by === this.#protocol) this.#take(next.input)
+    } finally {
+      this.#isAtWork = false
+    }
+  }
+
+  /** A broken invariant stops this partition: a replica that does not know what it did must not vote. */
+  #take(input: ReplicaInput): void {
+    if (this.#failed) return
+    try {
+      if (input._tag === "Journaled") this.#disk?.journaled()
+      else if (input._tag === "JournalFailed") this.#journalError = input.error
+      else if (input._tag === "JournalResumed") this.#journalError = undefined
+      const nowMs = performance.now()
+      this.#times?.turn(nowMs)
+      const now = { monotonicMs: nowMs, wallMs: Date.now() }
+      for (const output of this.#protocol.step(input, now)) this.#carryOut(output)
+      if (input._tag === "Entries" && this.#caughtUp) this.#times?.applied(input.entries, nowMs)
+    } catch (cause) {
+      this.#failed = true
+      this.#onEvent({ event: "failed", partition: this.#place.partition, error: String(cause) })
+      this.#log?.leave()
+      return
+    }
+    this.#tellCaughtUp()
+  }
+
+  /** Once in the life of a protocol. */
+  #tellCaughtUp(): void {
+    if (this.#caughtUp || !this.status.caughtUp) return
+    this.#caughtUp = true
+    const { applied, executed } = this.#protocol.status
+    this.#onEvent({ event: "caught-up", partition: this.#place.partition, seq: applied, executed })
+  }
+
+  #carryOut(output: ReplicaOutput): void {
+    const { group, partition, replica } = this.#place
+    switch (output._tag) {
+      case "Send":
+        for (const part of splitVote(output.bytes, this.#connection.payloadBytesMax))
+          this.#connection.offer(voteSubject(group, replica, output.to), part)
+        return
+      case "Tell":
+        return this.#peers.tell(output.bytes, output.to)
+      case "Continue":
+        return later(() => this.#step({ _tag: "Continue" }))
+      case "Execute": {
+        const protocol = this.#protocol
+        return used(this.#parts.executor).run(output.execution, (executed) =>
+          this.#step({ _tag: "Executed", executed }, protocol),
+        )
+      }
+      case "Journal":
+        return used(this.#parts.journal).write(output)
+      case "Trim":
+        used(this.#parts.journal).trim(output.below)
+        return this.#parts.checkpoints?.release(output.below)
+      case "Recovered": {
+        const { acceptsDataLoss } = used(this.#disk)
+        used(this.#disk).recovered()
+        return this.#onEvent({ event: "recovered", partition, acceptsDataLoss })
+      }
+      case "Persist":
+        return used(this.#parts.checkpoints).keep(output.changes)
+      case "Request":
+        return used(this.#parts.checkpoints).ask(output.to, output.request)
+      case "Stage":
+        return used(this.#parts.checkpoints).stage(output.bucket)
+      case "Install":
+        return this.#install(output)
+      case "Attest":
+        return used(this.#log).attest(output.bytes)
+      case "Waive":
+        return used(this.#log).waive(output.bytes)
+      case "Truncatable":
+        // with a journal, checkpoints are at its positions, and not at the log's
+        if (this.#parts.journal === undefined) this.#parts.checkpoints?.release(output.below)
+        return used(this.#log).truncatable(output.below)
+      case "Reattach":
+        return used(this.#log).reattach(output.complaint)
+      case "Report":
+        return this.#onEvent(eventOf(output.event, partition))
+      case "Trusted":
+        this.#parts.checkpoints?.putOn("passed")
+        return this.#onEvent({ event: "trusted", partition })
+      case "Rejoin":
+        return this.#rejoin(output.report)
+      case "Halt":
+        this.#parts.knownLogs?.left(this.status)
+        this.#onEvent({ event: "halted", partition, ...output.report })
+        return this.#log?.leave()
+    }
+  }
+
+  /** Begins anew with a checkpoint of the others. */
+  #install({ checkpoint, takesOverAt }: ReplicaOutput & { readonly _tag: "Install" }): void {
+    const { probation } = this.#protocol.status
+    const trial = probation === undefined ? {} : { probation }
+    // first: what is in it does not follow upon the new checkpoint, and whoever needs one can do without it
+    this.#parts.journal?.reset()
+    const { isWhole, begun } = used(this.#parts.checkpoints).install(checkpoint, (restore) =>
+      this.#parts.make({ restore, ...trial, ...(takesOverAt !== undefined && { takesOverAt }) }),
+    )
+    this.#protocol = begun ?? this.#parts.make(trial)
+    const { applied: seq, actors } = this.#protocol.status
+    if (isWhole) this.#onEvent({ event: "installed", partition: this.#place.partition, seq, actors })
+    this.#log?.reattach()
+  }
+
+  /** What is known here is put aside as evidence, and forgotten. */
+  #rejoin(report: HaltReport): void {
+    // first: one that ends before it is done must not begin with nothing, and a vote
+    this.#disk?.lose()
+    this.#parts.checkpoints?.putOn("open")
+    this.#parts.journal?.reset()
+    const evidence = this.#parts.checkpoints?.putAside(report.applied)
+    const { partition } = this.#place
+    this.#onEvent({ event: "rejoining", partition, ...report, ...(evidence && { evidence }) })
+    this.#parts.knownLogs?.disproved()
+    // without a log to read them in again, it would go back to the roster that its process began with
+    const { roster } = this.#protocol.status
+    this.#protocol = this.#parts.make({ probation: "open", ...(this.#log === undefined && { roster }) })
+    this.#caughtUp = false
+    this.#log?.beginAnew()
+    this.#reportLoss()
+    if (this.#journalError !== undefined) this.#step({ _tag: "JournalFailed", error: this.#journalError })
+  }
+
+  #reportLoss(): void {
+    if (this.#disk?.isLost !== true) return
+    const detail = `${LOST}. ${this.#disk.advice}`
+    this.#onEvent({ event: "disk-lost", partition: this.#place.partition, detail })
+  }
+}
+
+const LOST = "its disk is new or damaged, and may lack acknowledged writes"
+
+/** The part that an output is for. */
+function used<Part>(part: Part | undefined): Part {
+  invariant(part !== undefined, "a mode says in `uses` what its replicas work with")
+  return part
+}

@@ -1,0 +1,66 @@
+import { type GroupName, Malformed, type Partition, ReplicaId } from "@lockstep/core"
+import type { Connection } from "@lockstep/nats"
+import type { TransferAnswer, TransferRequest } from "@lockstep/replication"
+import type { Keeper } from "../storage/keeper.ts"
+import { Parcels } from "./parcels.ts"
+import { transferrer, transferSubject } from "./subjects.ts"
+import { decodeTransfer, encodeTransfer, type TransferMessage } from "./transfer.ts"
+
+/** Bounds a reassembled message, because a peer may be faulty. The largest is a manifest. */
+const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
+
+/** Peers that fetch a replica's checkpoint, and those that it asks for theirs. (A replica's own shard is one of those that it asks for.) */
+export class Transfers {
+  readonly #connection: Connection
+  readonly #of: { readonly group: GroupName; readonly partition: Partition; readonly replica: ReplicaId }
+  readonly #keeper: Keeper | undefined
+  readonly #onAnswer: (from: ReplicaId, answer: TransferAnswer) => void
+  readonly #parcels = new Parcels(MESSAGE_BYTES_MAX)
+  readonly #stop: () => void
+
+  constructor(
+    connection: Connection,
+    of: { readonly group: GroupName; readonly partition: Partition; readonly replica: ReplicaId },
+    keeper: Keeper | undefined,
+    onAnswer: (from: ReplicaId, answer: TransferAnswer) => void,
+  ) {
+    this.#connection = connection
+    this.#of = of
+    this.#keeper = keeper
+    this.#onAnswer = onAnswer
+    const subject = transferSubject(of.group, of.partition, of.replica, "*")
+    this.#stop = connection.subscribe(subject, (from, bytes) => this.#receive(transferrer(from), bytes))
+  }
+
+  ask(to: ReplicaId, request: TransferRequest): void {
+    this.#tell(to, { _tag: "Asks", request })
+  }
+
+  close(): void {
+    this.#stop()
+  }
+
+  #receive(from: string, part: Uint8Array): void {
+    const bytes = this.#parcels.unpack(from, part)
+    if (bytes === undefined) return
+    try {
+      const other = ReplicaId(from)
+      const message = decodeTransfer(bytes)
+      if (message._tag === "Answers") this.#onAnswer(other, message.answer)
+      else if (!this.#connection.isCongested)
+        for (const answer of this.#keeper?.read(other, message.request) ?? [])
+          this.#tell(other, { _tag: "Answers", answer })
+    } catch (cause) {
+      // a name that is none is one in the subject, where anybody may write anything
+      if (!(cause instanceof Malformed || cause instanceof TypeError)) throw cause
+    }
+  }
+
+  #tell(to: ReplicaId, message: TransferMessage): void {
+    const { group, partition, replica } = this.#of
+    const subject = transferSubject(group, partition, to, replica)
+    // Earlier releases do not reassemble on this subject, so only what the server would refuse is split.
+    for (const part of this.#parcels.pack(encodeTransfer(message), this.#connection.payloadBytesMax))
+      this.#connection.publish(subject, part)
+  }
+}

@@ -1,0 +1,192 @@
+import { once } from "node:events"
+import {
+  connect,
+  createGroup,
+  type CreateGroupOptions,
+  GroupMismatch,
+  host,
+  type HostEvent,
+  LogUnavailable,
+  stateMachine,
+  UnsafeSetting,
+} from "lockstep"
+import { type Server, startServer } from "lockstep/develop"
+import { openConnection } from "@lockstep/nats"
+import { jetstreamManager } from "@nats-io/jetstream"
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest"
+import { tallyOf } from "../tally.ts"
+import { rejection } from "../rejection.ts"
+
+vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
+
+const Single = tallyOf(stateMachine({ faults: 0, faultModel: "crash" }))
+const log = { copies: 1, maxBytes: 64 * 1024 ** 2, maxEntryBytes: 1024 ** 2 } as const
+let server: Server
+beforeAll(async () => {
+  server = await startServer()
+})
+afterAll(() => server.stop())
+
+function create(group: string, options: Partial<CreateGroupOptions> = {}) {
+  return createGroup({
+    servers: server.url,
+    group,
+    replicas: ["r0", "r1", "r2"],
+    partitions: 2,
+    log,
+    environment: "development",
+    ...options,
+  })
+}
+
+describe("a group", () => {
+  it("is made once, is found when it is wanted again, and can be connected to", async () => {
+    const [one, two] = await Promise.all([create("made"), create("made")])
+    expect(one).toMatchObject({ group: "made", replicas: ["r0", "r1", "r2"], partitions: 2 })
+    expect(two).toEqual(one)
+    await using client = await connect({ servers: server.url, group: "made" })
+    expect(client.group).toEqual(one)
+  })
+
+  it("is given more room and longer entries when it is wanted again with them, and nothing is taken from it", async () => {
+    const small = { ...log, maxBytes: 1024 ** 2, maxEntryBytes: 16 * 1024 }
+    const before = await create("grown", { log: small })
+    const after = await create("grown", { log })
+    expect(after).toEqual({ ...before, entryBytesMax: log.maxEntryBytes })
+    await using connection = await openConnection({ servers: server.url, name: "an operator" })
+    const { streams } = await jetstreamManager(connection.nats)
+    const sizes = async () =>
+      (await streams.list().next())
+        .filter(({ config }) => config.name.startsWith("LOG_grown_"))
+        .map(({ config }) => [config.max_bytes, config.max_msg_size])
+    const grown = [log.maxBytes, log.maxEntryBytes]
+    expect(await sizes()).toEqual([grown, grown])
+    const warned = once(process, "warning")
+    const { differences } = await create("grown", { log: { ...log, maxBytes: 1024 ** 2 } })
+    expect(differences).toEqual(
+      [0, 1].map((partition) =>
+        expect.stringMatching(`^LOG_grown_${partition} has log.maxBytes 67108864, and 1048576`),
+      ),
+    )
+    expect(await warned).toMatchObject([{ message: expect.stringContaining("LOG_grown_1 has log.maxBytes") }])
+    expect(await sizes()).toEqual([grown, grown])
+  })
+
+  it("keeps the checkpoints that it was made with, and says so to operators and replicas that want others", async () => {
+    await create("steady", { partitions: 1 })
+    const { differences } = await create("steady", { partitions: 1, checkpointEveryBatches: 500 })
+    expect(differences).toEqual([
+      expect.stringMatching(/checkpointEveryBatches 10000, and 500 was asked for/),
+    ])
+    const events: Array<HostEvent> = []
+    await using _ = await host({
+      servers: server.url,
+      group: "steady",
+      replica: "r0",
+      actors: [Single],
+      create: { replicas: ["r0", "r1", "r2"], checkpointEveryBatches: 500, log: { maxBytes: 1024 ** 3 } },
+      onEvent: (event) => void events.push(event),
+    })
+    const told = events.flatMap((event) => (event.event === "group-differs" ? [event.detail] : []))
+    expect(told).toEqual([
+      expect.stringMatching(/log\.maxBytes 67108864, and 1073741824 was asked for: say so to createGroup/),
+      expect.stringMatching(/checkpointEveryBatches 10000, and 500/),
+    ])
+  })
+
+  it("is one of those that two operators make at once, and has nothing of the other", async () => {
+    const replicas = ["r0", "r1", "r2", "r3", "r4"]
+    for (const group of ["raced-1", "raced-2", "raced-3"]) {
+      const made = await Promise.allSettled([create(group), create(group, { replicas, partitions: 4 })])
+      const [won] = made.flatMap((each) => (each.status === "fulfilled" ? [each.value] : []))
+      expect(made.filter(({ status }) => status === "rejected").length).toBe(1)
+      expect(new Set(won?.rosters.map(({ voters }) => voters.length))).toEqual(
+        new Set([won?.replicas.length]),
+      )
+      await using connection = await openConnection({ servers: server.url, name: "an operator" })
+      const { streams } = await jetstreamManager(connection.nats)
+      const names = await streams.names().next()
+      expect(names.filter((name) => name.startsWith(`LOG_${group}_`)).length).toBe(won?.partitions)
+    }
+  })
+
+  it("that exists is not changed into another one", async () => {
+    const made = await create("kept")
+    const other = await rejection(create("kept", { replicas: ["r0", "r1"] }))
+    expect(other).toBeInstanceOf(GroupMismatch)
+    expect(other.message).toMatch(/"kept" exists with replicas r0,r1,r2, and r0,r1 was asked for/)
+    expect(await create("kept")).toEqual(made)
+  })
+
+  it("is one of production, unless it is said otherwise: one copy of the log is refused", async () => {
+    const error = await rejection(create("safe", { environment: undefined as never }))
+    expect(error).toBeInstanceOf(UnsafeSetting)
+    expect(error.message).toMatch(/num_replicas is 1 and must be 3 or 5/)
+  })
+
+  it.each([
+    ["without replicas", { replicas: [] }, /each have a name of their own, and these are none$/],
+    ["with a name twice", { replicas: ["r0", "r1", "r0"] }, /a name of their own, and these are r0, r1, r0$/],
+    ["with a name that is none", { replicas: ["r0", "r.1"] }, /replica id "r\.1" must be 1 to 64 letters/],
+    [
+      "with entries of no bytes",
+      { log: { ...log, maxEntryBytes: 0 } },
+      /log\.maxEntryBytes must be a whole number from/,
+    ],
+    ["with a size in words", { log: { ...log, maxBytes: "1GB" as never } }, /log\.maxBytes .* not "1GB"$/],
+    [
+      "with replicas in one text",
+      { replicas: "r0,r1" as never },
+      /the names of replicas are a list, not "r0,r1"/,
+    ],
+    ["with a number in a text", { partitions: "2" as never }, /a whole number from 1 to 256, not "2"/],
+    [
+      "in an environment that there is not",
+      { environment: "prod" as never },
+      /num_replicas is 1 and must be 3/,
+    ],
+    ["of half a partition", { partitions: 0.5 }, /partitions must be a whole number from 1 to 256/],
+  ])("is refused %s, and not made", async (_, options, complaint) => {
+    const error = await rejection(create("wrong", options))
+    expect(error.message).toMatch(complaint)
+    await expect(connect({ servers: server.url, group: "wrong" })).rejects.toThrow(/no group "wrong"/)
+  })
+
+  it("whose creation was cut off says what to do, and is completed by saying it again", async () => {
+    await create("cut")
+    await using connection = await openConnection({ servers: server.url, name: "an operator" })
+    const { streams } = await jetstreamManager(connection.nats)
+    await streams.delete("LOG_cut_1")
+    const error = await rejection(connect({ servers: server.url, group: "cut" }))
+    expect(error.message).toMatch(
+      /the log of partition 1 missing.* where createGroup was cut off, say it again/,
+    )
+    expect(await create("cut")).toMatchObject({ partitions: 2 })
+  })
+
+  it("takes calls when an operator has lifted the bound of its entries", async () => {
+    const group = "lifted"
+    const replicas = ["r0"]
+    const options = { servers: server.url, group, actors: [Single] }
+    await using _ = await host({ ...options, replica: "r0", create: { replicas } })
+    await using connection = await openConnection({ servers: server.url, name: "an operator" })
+    const { streams } = await jetstreamManager(connection.nats)
+    await streams.update("LOG_lifted_0", { max_msg_size: -1 })
+    await using client = await connect(options)
+    expect(await client.actor(Single, "a").add(1)).toBe(1)
+  })
+
+  it("takes many calls at once where its server takes less in a message than its log in an entry", async () => {
+    await using small = await startServer({ config: "max_payload: 64KB" })
+    const options = { servers: small.url, actors: [Single] }
+    await using _ = await host({ ...options, replica: "r0", create: { replicas: ["r0"] } })
+    await using client = await connect(options)
+    const keys = Array.from({ length: 1000 }, (_each, i) => `${i}`.padStart(200, "x"))
+    const sums = await Promise.all(keys.map((key) => client.actor(Single, key).add(1)))
+    expect(new Set(sums)).toEqual(new Set([1]))
+  })
+
+  it("is refused where no server runs, quickly", async () => {
+    await expect(create("g", { servers: "nats://127.0.0.1:1" })).rejects.toBeInstanceOf(LogUnavailable)
+  })
+})

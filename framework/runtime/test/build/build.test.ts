@@ -1,0 +1,76 @@
+import { spawnSync } from "node:child_process"
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { join } from "node:path"
+import { afterAll, describe, expect, it } from "vitest"
+
+const root = new URL("../../../../", import.meta.url).pathname
+mkdirSync(join(root, ".cache"), { recursive: true })
+const folder = mkdtempSync(join(root, ".cache/build-"))
+afterAll(() => rmSync(folder, { recursive: true }))
+
+const FILES = {
+  "actors.mjs": `import { Command, Replicated, stateMachine } from "lockstep"
+import { rate } from "./rules/rate.mjs"
+export class Account { cents = 0; deposit(cents) { return (this.cents += cents * rate) } }
+Command()(Account.prototype, "deposit", Object.getOwnPropertyDescriptor(Account.prototype, "deposit"))
+Replicated({ name: "bank/Account", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })(Account)`,
+  "rules/rate.mjs": `import fees from "./fees.json" with { type: "json" }\nexport const rate = fees.rate`,
+  "rules/fees.json": `{ "rate": 1 }`,
+}
+
+/** The build of a service with these files in place of some of the others, in a folder and a process of its own. */
+function built(name: string, files: Partial<typeof FILES> = {}) {
+  for (const [file, text] of Object.entries({ ...FILES, ...files })) {
+    mkdirSync(join(folder, name, file, ".."), { recursive: true })
+    writeFileSync(join(folder, name, file), text)
+  }
+  const program = `
+    import { defineAll } from "@lockstep/actor"
+    import { describeBuild } from "${root}framework/runtime/src/build/build.ts"
+    const { Account } = await import("${join(folder, name, "actors.mjs")}")
+    const { digest, parts, classes } = describeBuild(defineAll([Account]), { determinism: "guarded" })
+    console.log(JSON.stringify({ digest, parts: Object.fromEntries(parts), classes: Object.fromEntries(classes) }))`
+  writeFileSync(join(folder, name, "program.mts"), program)
+  const { stdout, stderr } = spawnSync(
+    process.execPath,
+    [
+      "--conditions=@lockstep/source",
+      "--import",
+      join(root, "infra/scripts/ts-hooks.mjs"),
+      join(folder, name, "program.mts"),
+    ],
+    { encoding: "utf8", cwd: root },
+  )
+  expect(stderr).toBe("")
+  return JSON.parse(stdout) as { digest: string; parts: Record<string, string>; classes: object }
+}
+
+describe("what a replica executes with", () => {
+  const first = built("first")
+
+  it("is the same in another folder", () => {
+    expect(built("second").digest).toBe(first.digest)
+  })
+
+  it("is another thing where a method, a module that it imports, or data has changed, and says which", () => {
+    const changed = [
+      built("method", { "actors.mjs": FILES["actors.mjs"].replace("cents * rate", "rate * cents") }),
+      built("module", { "rules/rate.mjs": `${FILES["rules/rate.mjs"]} * 2` }),
+      built("data", { "rules/fees.json": `{ "rate": 2 }` }),
+    ]
+    expect(new Set([first, ...changed].map(({ digest }) => digest)).size).toBe(4)
+    const names = changed.map(({ parts }) =>
+      Object.keys(parts).filter((name) => parts[name] !== first.parts[name]),
+    )
+    expect(names).toEqual([
+      ["bank/Account.deposit", "module actors.mjs"],
+      ["module rate.mjs"],
+      ["module fees.json"],
+    ])
+  })
+
+  it("names the engine, and the fields of each class", () => {
+    expect(first.parts).toMatchObject({ Node: process.versions.node, determinism: "guarded" })
+    expect(first.classes).toEqual({ "bank/Account": { version: 1, fields: ["cents"] } })
+  })
+})

@@ -1,0 +1,15 @@
+import { connect } from "lockstep"
+import { develop } from "lockstep/develop"
+import { expect, it } from "vitest"
+import { Counter } from "../actors.ts"
+
+it("a limit that is undefined is as it is by default, and one that is no number is refused", async () => {
+  await using group = await develop([Counter])
+  const connected = (limits: object) => connect({ servers: group.servers, limits })
+  await using client = await connected({ deadlineMs: undefined, windowMax: undefined })
+  expect(await client.actor(Counter, "c").add(1)).toBe(1)
+  await expect(connected({ deadlineMs: Number.NaN })).rejects.toThrow(
+    "limits.deadlineMs is NaN, and must be a number from 1",
+  )
+  await expect(connected({ windowMax: 0 })).rejects.toThrow(TypeError)
+})

@@ -1,0 +1,44 @@
+import { closeSync, globSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { dirname, join } from "node:path"
+import { openConnection, startCluster, streamState } from "@lockstep/nats"
+import { createGroup } from "lockstep"
+import { expect, it, onTestFinished, vi } from "vitest"
+import type { HostEvent } from "../../src/host/events.ts"
+import { LogWatch } from "../../src/host/log-watch.ts"
+
+it("whoever watches a log names a server that only follows, and has lost entries since the first look", async () => {
+  const folder = mkdtempSync(join(tmpdir(), "lockstep-copies-"))
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
+  vi.stubEnv("TMPDIR", folder)
+  await using cluster = await startCluster()
+  vi.unstubAllEnvs()
+  const log = { copies: 3, maxBytes: 64 * 1024 ** 2, maxEntryBytes: 256 * 1024 } as const
+  const options = { servers: cluster.urls, replicas: ["r0"], environment: "development", log } as const
+  const group = await createGroup(options)
+  await using connection = await openConnection({ servers: cluster.urls, name: "watch" })
+  // several files of entries: what is lost is to lie between others
+  const entry = Buffer.alloc(200_000, "x")
+  for (let i = 0; i < 60; i++)
+    await connection.nats.request("cmd.main.0.client.c", entry, { timeout: 10_000 })
+  const events: Array<HostEvent> = []
+  const watch = new LogWatch(connection, group, (event) => events.push(event))
+  onTestFinished(() => watch.close())
+  const missing = () => watch.logs[0]?.copies.map((copy) => copy.missing)
+  await expect.poll(missing, { timeout: 60_000 }).toEqual([0, 0, 0])
+
+  const [, follower = ""] = (await streamState(connection, "LOG_main_0")).hosts
+  const server = cluster.servers[Number(follower.slice(1))]
+  await server?.kill("SIGTERM")
+  const isFollower = (config: string) => readFileSync(config, "utf8").includes(`server_name: ${follower}\n`)
+  const config = globSync(join(folder, "*/server.conf")).find(isFollower) ?? ""
+  const [block = ""] = globSync(join(dirname(config), "store/**/LOG_main_0/msgs/1.blk"))
+  const file = openSync(block, "r+")
+  writeSync(file, "?", 900_000)
+  closeSync(file)
+  rmSync(join(dirname(block), "index.db"), { force: true })
+  await server?.restart()
+
+  await expect.poll(() => events, { timeout: 90_000 }).not.toEqual([])
+  expect(events).toMatchObject([{ event: "log-damaged", partition: 0, server: follower, isLeader: false }])
+})

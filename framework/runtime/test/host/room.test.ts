@@ -1,0 +1,24 @@
+import { describe, expect, it } from "vitest"
+import { actorBytesFor } from "../../src/host/room.ts"
+
+const MiB = 1024 ** 2
+const GiB = 1024 ** 3
+
+describe("actors that stay in memory", () => {
+  it.each<readonly [what: string, partitions: number, heap: number, container: number, expected: number]>([
+    ["a large heap", 1, 4 * GiB, 0, 256 * MiB],
+    ["a large heap and no limit, as Linux says it", 1, 4 * GiB, 2 ** 64, 256 * MiB],
+    ["a small heap", 1, 352 * MiB, 0, 44 * MiB],
+    ["a container that is smaller than the heap", 1, 4 * GiB, 512 * MiB, 64 * MiB],
+    ["many partitions", 16, 4 * GiB, 0, 32 * MiB],
+  ])(
+    "have an eighth of what there is, and no more than 256 MiB: %s",
+    (_, partitions, heap, container, expected) => {
+      expect(actorBytesFor(partitions, { heapBytes: heap, containerBytes: container })).toBe(expected)
+    },
+  )
+
+  it("have some room here", () => {
+    expect(actorBytesFor(1)).toBeGreaterThan(MiB)
+  })
+})

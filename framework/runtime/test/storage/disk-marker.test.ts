@@ -1,0 +1,149 @@
+import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { GroupName, Partition, ReplicaId } from "@lockstep/core"
+import {
+  type Connection,
+  openConnection,
+  type Server,
+  startServer,
+  streamInfo,
+  truncateLog,
+} from "@lockstep/nats"
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest"
+import { createGroup } from "../../src/admin/create.ts"
+import { DiskMarker } from "../../src/storage/disk-marker.ts"
+import { Journal } from "../../src/storage/journal.ts"
+
+let server: Server
+let connection: Connection
+let groups = 0
+beforeAll(async () => {
+  server = await startServer()
+  connection = await openConnection({ servers: server.url, name: "test" })
+})
+afterAll(async () => {
+  await connection.close()
+  await server.stop()
+})
+
+/** A replica of a new group, which opens its marker and journal as a host does. */
+async function replica() {
+  const dataDir = mkdtempSync(join(tmpdir(), "lockstep-marker-"))
+  const wipe = (): void => rmSync(dataDir, { recursive: true, force: true })
+  onTestFinished(wipe)
+  const place = {
+    group: GroupName(`g${groups++}`),
+    partition: Partition(0),
+    replica: ReplicaId("r0"),
+    logId: "log",
+  }
+  await createGroup({
+    servers: server.url,
+    group: place.group,
+    replicas: ["r0"],
+    log: { copies: 1, maxBytes: 2 ** 24, maxEntryBytes: 2 ** 17 },
+    environment: "development",
+  })
+  let starts = 0
+  const start = async (
+    options: { acceptedLosses?: Array<string>; dataDir?: undefined; writesAt?: number } = {},
+  ) => {
+    const marker = await DiskMarker.open(connection, {
+      ...place,
+      dataDir,
+      lossId: `d${++starts}`,
+      acceptedLosses: [],
+      mustCopy: false,
+      ...options,
+    })
+    const journal = new Journal(dataDir, place, {
+      onJournaled: () => marker.journaled(),
+      onDamaged: () => marker.lose(),
+      onFailed: (error) => expect.fail(error),
+      onCut: () => undefined,
+    })
+    const begun = marker.begin({ journalFirst: journal.first, hasCheckpoint: false })
+    const records = [Buffer.from("first"), Buffer.from("other")]
+    if (options.writesAt !== undefined) journal.write({ write: 1, from: options.writesAt, records })
+    await journal.close()
+    return { marker, ...begun }
+  }
+  const file = (ending: string): string =>
+    join(dataDir, String(readdirSync(dataDir).find((name) => name.endsWith(ending))))
+  return { place, start, wipe, file }
+}
+
+it("tells a first start from a restart and from a lost disk, which stays lost until it has recovered", async () => {
+  const { start, wipe } = await replica()
+  expect([(await start()).disk, (await start()).disk]).toEqual(["first-start", "intact"])
+  wipe()
+  expect((await start({ writesAt: 1 })).disk).toBe("lost")
+  const { disk, marker } = await start()
+  marker.recovered()
+  expect([disk, (await start()).disk]).toEqual(["lost", "intact"])
+})
+
+it("counts every restart without a folder as a loss", async () => {
+  const { start } = await replica()
+  expect((await start({ dataDir: undefined })).disk).toBe("first-start")
+  expect((await start({ dataDir: undefined })).disk).toBe("lost")
+})
+
+it("applies an override to the loss that it names, and to no later one", async () => {
+  const { start, wipe } = await replica()
+  await start()
+  wipe()
+  expect((await start()).marker.advice).toContain("LOCKSTEP_ACCEPT_DATA_LOSS=d2")
+  expect(await start({ acceptedLosses: ["d2"] })).toMatchObject({ disk: "lost", acceptsDataLoss: true })
+  wipe()
+  expect(await start({ acceptedLosses: ["d2"] })).toMatchObject({ disk: "lost", acceptsDataLoss: false })
+})
+
+it("takes no purged log as proof of a first start", async () => {
+  const { place, start, wipe } = await replica()
+  await start()
+  wipe()
+  await truncateLog(connection, place, 2)
+  expect((await start()).disk).toBe("lost")
+})
+
+it("counts an empty folder as lost in a group of an earlier release, and an unmarked journal as intact", async () => {
+  const { place, start, file } = await replica()
+  const stream = `LOG_${place.group}_0`
+  const { config } = (await streamInfo(connection, stream)) ?? {}
+  const metadata = { ...config?.metadata, "lockstep.starts": undefined }
+  await connection.nats.request(`$JS.API.STREAM.UPDATE.${stream}`, JSON.stringify({ ...config, metadata }))
+  expect((await start({ writesAt: 1 })).disk).toBe("lost")
+  rmSync(file("lost-d1"))
+  expect((await start()).disk).toBe("intact")
+})
+
+/** Each frame has 19 bytes, with the length at 4. */
+const flip = (fromEnd: number) => (bytes: Buffer) => bytes.with(-fromEnd, 0x7f)
+
+it.each([
+  ["an unfinished write", "intact", (bytes: Buffer) => bytes.subarray(0, -2)],
+  ["a damaged record", "lost", flip(1)],
+  ["a damaged length of the last record", "lost", flip(14)],
+  ["a damaged length of an earlier record", "lost", flip(33)],
+  ["an emptied journal", "lost", () => ""],
+])("counts %s as %s, also at the next start", async (_name, disk, change) => {
+  const { start, file } = await replica()
+  await start({ writesAt: 1 })
+  writeFileSync(file(".journal"), change(readFileSync(file(".journal"))))
+  expect([(await start()).disk, (await start()).disk]).toEqual([disk, disk])
+})
+
+it("counts a trimmed journal without its checkpoint as lost", async () => {
+  const { start } = await replica()
+  await start({ writesAt: 100 })
+  expect((await start()).disk).toBe("lost")
+})
+
+it("lets an operator mark a restored folder as lost", async () => {
+  const { start, file } = await replica()
+  await start({ writesAt: 1 })
+  renameSync(file(".intact"), file(".intact").replace(/intact$/, "lost"))
+  expect((await start()).marker.advice).toContain("LOCKSTEP_ACCEPT_DATA_LOSS=d2")
+})

@@ -1,0 +1,55 @@
+import { digest, GroupName, Partition, ReplicaId } from "@lockstep/core"
+import type { ReplicaStatus } from "@lockstep/replication"
+import { mkdtempSync, rmSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { afterEach, beforeEach, describe, expect, it } from "vitest"
+import { KnownLogs, missing } from "../../src/storage/known-logs.ts"
+import { CheckpointStore } from "../../src/storage/store.ts"
+
+let folder = ""
+beforeEach(() => {
+  folder = mkdtempSync(join(tmpdir(), "lockstep-logs-"))
+})
+afterEach(() => rmSync(folder, { recursive: true, force: true }))
+
+const place = { group: GroupName("g"), replica: ReplicaId("r0"), partition: Partition(0) }
+const logs = (logId: string): KnownLogs => new KnownLogs(folder, { ...place, logId })
+const at = (applied: number, executed = applied): ReplicaStatus =>
+  ({ applied, chain: digest(`${applied}`), actors: 0, sessions: 0, executed }) as ReplicaStatus // what is read of it
+
+describe("a replica misses the log that it has executed", () => {
+  it("in the place of another, until that one is given up", () => {
+    logs("a").note({ status: at(7) })
+    expect(logs("a").lost([])).toBeUndefined()
+    expect(logs("b").lost([])).toMatchObject({ logId: "a", seq: 7, checkpoint: undefined })
+    expect(logs("b").lost(["a"])).toBeUndefined()
+    logs("b").note({ status: at(3) })
+    // a second loss is another one
+    expect(logs("c").lost(["a"])).toMatchObject({ logId: "b", seq: 3 })
+    expect(logs("a").lost([])).toBeUndefined()
+  })
+
+  it("only where it has executed something", () => {
+    logs("a").left(at(2, 0))
+    expect(logs("b").lost([])).toBeUndefined()
+  })
+
+  it("as far as it had got, whatever a later life has seen of it again", () => {
+    logs("a").left(at(9))
+    logs("a").left(at(4))
+    expect(logs("a").begin()).toEqual({ before: { seq: 9, chain: digest("9") } })
+    logs("a").disproved()
+    expect(logs("a").begin()).toEqual({})
+  })
+
+  it("where an earlier release has left nothing but a checkpoint, which is named", () => {
+    const store = new CheckpointStore(folder, { ...place, logId: "a" })
+    const state = digest("")
+    store.write({ seq: 12, header: Buffer.from("header"), state, rows: new Map(), buckets: new Map() })
+    store.close()
+    const lost = logs("b").lost([])
+    expect(lost).toEqual({ logId: "a", seq: 12, checkpoint: 12 })
+    expect(lost && missing(lost, place)).toMatch(/log of g\/0 .* checkpoint at its entry 12.*FORGET_LOGS=a\)/)
+  })
+})

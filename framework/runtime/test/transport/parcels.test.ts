@@ -1,0 +1,48 @@
+import fc from "fast-check"
+import { describe, expect, it } from "vitest"
+import { Parcels } from "../../src/transport/parcels.ts"
+import { runs } from "../../../core/test/runs.ts"
+
+const PART = 512 * 1024
+
+describe("what one replica tells another", () => {
+  it("arrives whole, however large it is", () => {
+    const sizes = fc.oneof(fc.nat(100), fc.nat(4 * PART), fc.constantFrom(PART, PART + 1, 2 * PART))
+    const law = fc.property(fc.array(sizes, { minLength: 1, maxLength: 4 }), (lengths) => {
+      const [from, to] = [new Parcels(), new Parcels()]
+      for (const [i, length] of lengths.entries()) {
+        const bytes = Buffer.alloc(length, i + 1)
+        const arrived = [...from.pack(bytes)].map((part) => {
+          expect(part.length).toBeLessThan(1024 * 1024)
+          return to.unpack("a", part)
+        })
+        expect(Buffer.from(arrived.pop() ?? []).equals(bytes)).toBe(true)
+        expect(arrived.every((whole) => whole === undefined)).toBe(true)
+      }
+    })
+    fc.assert(law, { numRuns: runs(50) })
+  })
+
+  it("does not arrive where a part is lost, and what follows does", () => {
+    const parcels = new Parcels()
+    const [first, , ...others] = [...parcels.pack(Buffer.alloc(3 * PART, 1))]
+    for (const part of [first, ...others]) expect(part && parcels.unpack("a", part)).toBeUndefined()
+    const next = Buffer.alloc(2 * PART, 2)
+    const whole = [...parcels.pack(next)].map((part) => parcels.unpack("a", part)).at(-1)
+    expect(whole && next.equals(whole)).toBe(true)
+  })
+
+  it("is put together for each sender apart", () => {
+    const parcels = new Parcels()
+    const [a, b] = [Buffer.alloc(PART + 5, 1), Buffer.alloc(PART + 7, 2)]
+    const [a1, a2] = [...parcels.pack(a)]
+    const [b1, b2] = [...parcels.pack(b)]
+    const arrived = [
+      ["a", a1],
+      ["b", b1],
+      ["a", a2],
+      ["b", b2],
+    ].flatMap(([from, part]) => parcels.unpack(String(from), part as Uint8Array) ?? [])
+    expect(arrived.map((bytes) => bytes.length)).toEqual([a.length, b.length])
+  })
+})

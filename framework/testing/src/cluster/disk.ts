@@ -1,0 +1,241 @@
+import { bucketDigest, BUCKETS, type Digest } from "@lockstep/core"
+import {
+  type Checkpoint,
+  type CheckpointChanges,
+  type DiskState,
+  type Library,
+  type Probation,
+  placeOf,
+  type Shelf,
+  Stage,
+  type StagedCheckpoint,
+  together,
+} from "@lockstep/replication"
+import { DiskJournal } from "./disk-journal.ts"
+import type { Random } from "../simulator/random.ts"
+import type { Schedule } from "../simulator/schedule.ts"
+
+/** A checkpoint on a disk. */
+interface Kept {
+  readonly seq: number
+  readonly header: Uint8Array
+  readonly rows: Map<string, Uint8Array>
+  readonly buckets: ReadonlyMap<number, Digest>
+}
+
+/**
+ * One replica's disk: a write is there whole or not at all, and after a crash what was not yet synced is one or the other.
+ * Besides, it rots, and somebody may put an old copy back.
+ */
+export class SimulatedDisk implements Shelf, Library {
+  readonly #schedule: Schedule
+  readonly #random: Random
+  readonly #name: string
+  /** From the oldest that a peer may ask for to the newest. */
+  #kept: ReadonlyArray<Kept> = []
+  #pending: Array<CheckpointChanges> = []
+  /** What did not fit. */
+  #overdue: CheckpointChanges | undefined
+  #copy: ReadonlyArray<Kept> = []
+  #stage = new Stage()
+  #syncedAtMs = 0
+  #floor = 0
+  /** When peers read of which checkpoint last. */
+  readonly #readAtMs = new Map<number, number>()
+  readonly journal: DiskJournal
+  /** What the next start is told. As in production, a restored copy or a shortened journal passes for intact. */
+  state: DiskState = "first-start"
+  #copiedState: DiskState = "lost"
+  isFull = false
+  /** How much longer a sync takes. */
+  slowMs = 0
+  /** Whether the replica was wrong before, and has passed its probation. */
+  probation: Probation | undefined
+
+  constructor(options: {
+    readonly schedule: Schedule
+    readonly random: Random
+    readonly name: string
+    /** Of its own, so that where there is no journal nothing else is drawn. */
+    readonly journalRandom: Random
+  }) {
+    const { schedule, name } = options
+    this.#schedule = schedule
+    this.#random = options.random
+    this.#name = name
+    this.journal = new DiskJournal({
+      schedule,
+      random: options.journalRandom,
+      name,
+      isFull: () => this.isFull,
+      slowMs: () => this.slowMs,
+    })
+  }
+
+  /** What is there after a start. */
+  load(): Checkpoint | undefined {
+    return this.#newest && { header: this.#newest.header, rows: this.rows() }
+  }
+
+  rows(): Iterable<readonly [string, Uint8Array]> {
+    return [...(this.#newest?.rows ?? [])]
+  }
+
+  read(id: string): Uint8Array | undefined {
+    return this.#newest?.rows.get(id)
+  }
+
+  /** The oldest checkpoint that a peer has read lately. */
+  get fetched(): number | undefined {
+    const lately = [...this.#readAtMs].filter(([, atMs]) => this.#schedule.nowMs - atMs < LATELY_MS)
+    return lately.length === 0 ? undefined : Math.min(...lately.map(([seq]) => seq))
+  }
+
+  manifest(seq: number): ReturnType<Library["manifest"]> {
+    this.#readAtMs.set(seq, this.#schedule.nowMs)
+    const kept = this.#kept.find((checkpoint) => checkpoint.seq === seq)
+    if (kept === undefined) return undefined
+    const buckets = [...EMPTY_BUCKETS]
+    for (const [index, digest] of kept.buckets) buckets[index] = digest
+    return { header: kept.header, buckets }
+  }
+
+  bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array> {
+    this.#readAtMs.set(seq, this.#schedule.nowMs)
+    const kept = this.#kept.find((checkpoint) => checkpoint.seq === seq)
+    return new Map([...(kept?.rows ?? [])].filter(([id]) => placeOf(id) === index))
+  }
+
+  write(next: CheckpointChanges, done: () => void): void {
+    const changes = together(this.#overdue, next)
+    this.#overdue = this.isFull ? changes : undefined
+    if (this.isFull) return
+    this.#pending.push(changes)
+    // writes reach the disk in their order
+    const freeAtMs = Math.max(this.#syncedAtMs, this.#schedule.nowMs)
+    this.#syncedAtMs = freeAtMs + 0.2 + this.#random.exponential(3) + this.slowMs
+    this.#schedule.after(this.#syncedAtMs - this.#schedule.nowMs, `${this.#name} syncs`, () => {
+      if (!this.#pending.includes(changes)) return // the process died meanwhile
+      this.#pending = this.#pending.filter((other) => other !== changes)
+      this.#apply(changes)
+      done()
+    })
+  }
+
+  /** Nobody begins to ask for checkpoints below this position. */
+  release(below: number): void {
+    this.#floor = below
+  }
+
+  /** A bucket of a peer's checkpoint. */
+  get stage(): Stage {
+    return this.#stage
+  }
+
+  /** The digests of buckets that need not be fetched, as they are when somebody asks: staged ones, and those of the newest checkpoint. */
+  get held(): Iterable<Digest> {
+    return { [Symbol.iterator]: () => this.#held().values() }
+  }
+
+  #held(): ReadonlySet<Digest> {
+    return new Set([...this.#stage.digests(), ...(this.#newest?.buckets.values() ?? [])])
+  }
+
+  /** A whole checkpoint in place of what is there. Where not all of it is here any more, the one before stays. */
+  install(checkpoint: StagedCheckpoint): void {
+    const { seq, header, buckets } = checkpoint
+    this.journal.empty() // what is in it does not follow upon this one
+    const held = this.#held()
+    if ([...buckets.values()].some((digest) => !held.has(digest))) return
+    const own = this.#newest
+    const staying = [...(own?.rows ?? [])].filter(([id]) => {
+      const index = placeOf(id)
+      return own?.buckets.get(index) === buckets.get(index)
+    })
+    const rows = new Map([...staying, ...this.#stage.take(checkpoint)])
+    this.#kept = [{ seq, header, buckets, rows }]
+    this.#pending = []
+    this.#overdue = undefined
+  }
+
+  /** The process dies: what it had not synced is there, or it is not. */
+  crash(): void {
+    for (const changes of this.#pending) {
+      if (!this.#random.chance(0.5)) break // writes are in order
+      this.#apply(changes)
+    }
+    this.#pending = []
+    this.#overdue = undefined
+    this.journal.crash()
+  }
+
+  /** Everything is gone. */
+  wipe(): void {
+    this.forgetCheckpoints()
+    this.journal.empty()
+  }
+
+  /** Checkpoints are gone, with what is known of the replica's trial. */
+  forgetCheckpoints(): void {
+    this.state = "lost"
+    this.#kept = []
+    this.probation = undefined
+    this.#pending = []
+    this.#overdue = undefined
+    this.#stage = new Stage()
+  }
+
+  /** One bit of one row is another, or one of a record. */
+  rot(): void {
+    this.journal.rot()
+    const rows = [...(this.#newest?.rows ?? [])]
+    if (rows.length === 0) return
+    const [id, bytes] = this.#random.pick(rows)
+    const rotten = Buffer.from(bytes)
+    const at = this.#random.integer(0, Math.max(0, rotten.length - 1))
+    rotten[at] = (rotten[at] ?? 0) ^ (1 << this.#random.integer(0, 7))
+    this.#newest?.rows.set(id, rotten)
+  }
+
+  /** Somebody makes a copy of the disk. */
+  backUp(): void {
+    this.#copy = this.#kept.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
+    this.#copiedState = this.state
+    this.journal.backUp()
+  }
+
+  /** Somebody puts the copy back, while the replica is down. */
+  rollBack(): void {
+    this.#kept = this.#copy.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
+    this.state = this.#copiedState
+    this.journal.rollBack()
+  }
+
+  /** All records up to here are on it, one by one or in a checkpoint. */
+  get lastPosition(): number {
+    return Math.max(this.#newest?.seq ?? 0, this.journal.last)
+  }
+
+  get #newest(): Kept | undefined {
+    return this.#kept.at(-1)
+  }
+
+  #apply({ seq, header, rows, buckets }: CheckpointChanges): void {
+    const before = this.#kept.filter((checkpoint) => checkpoint.seq < seq)
+    const base = this.#kept.findLast((checkpoint) => checkpoint.seq <= seq)
+    const kept = new Map(base?.rows)
+    for (const [id, bytes] of rows) {
+      if (bytes === undefined) kept.delete(id)
+      else kept.set(id, bytes)
+    }
+    const digests = new Map([...(base?.buckets ?? []), ...buckets])
+    const after = this.#kept.filter((checkpoint) => checkpoint.seq > seq)
+    const all = [...before, { seq, header, rows: kept, buckets: digests }, ...after]
+    const oldest = all.findLastIndex((checkpoint) => checkpoint.seq <= this.#floor)
+    this.#kept = all.slice(Math.max(0, oldest))
+  }
+}
+
+const LATELY_MS = 1000
+const EMPTY_BUCKET = bucketDigest(new Map())
+const EMPTY_BUCKETS: ReadonlyArray<Digest> = Array.from({ length: BUCKETS }, () => EMPTY_BUCKET)

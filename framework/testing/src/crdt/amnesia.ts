@@ -1,0 +1,45 @@
+import type { VersionVector } from "@lockstep/replication/crdt"
+import { type Deed, FIELDS } from "./deeds.ts"
+
+type Deeds = ReadonlyArray<Deed>
+
+/** More doubts about one actor are not tried: the world fails then. */
+const DOUBTS_MAX = 12
+const ASSIGNMENTS = new Set<string>(["latest", ...FIELDS])
+
+/**
+ * How else these deeds may count, where a replica whose disk went back in time wrote without having seen what others had folded: its removal leaves a sum of which it
+ * saw only a part, and its assignment wins against those whose times are gone. Nothing, where no such deed is among them.
+ */
+export function* readingsOf(deeds: Deeds, folded: VersionVector): Generator<Deeds> {
+  const doubts = new Map<string, (deeds: Deeds) => Deeds>()
+  for (const late of deeds.filter(({ isAfterLoss }) => isAfterLoss))
+    for (const missed of deeds) {
+      if (
+        !folded.has(missed.dot) ||
+        missed === late ||
+        late.saw.has(missed.deed) ||
+        missed.saw.has(late.deed)
+      )
+        continue
+      if (late.act === "forget" && missed.act === "tally" && missed.of === late.of)
+        doubts.set(`${late.deed} ${missed.dot.writer}`, (all) => sparing(all, late, missed.dot.writer))
+      else if (ASSIGNMENTS.has(late.act) && missed.act === late.act && missed.stamp.ms >= late.stamp.ms)
+        doubts.set(missed.deed, (all) =>
+          all.map((one) => (one.deed === missed.deed ? { ...one, stamp: { ...one.stamp, ms: 0 } } : one)),
+        )
+    }
+  const tried = [...doubts.values()].slice(0, DOUBTS_MAX)
+  for (let chosen = 1; chosen < 2 ** tried.length; chosen++)
+    yield tried.reduce((all, doubt, i) => ((chosen >> i) % 2 === 1 ? doubt(all) : all), deeds)
+}
+
+/** As if the removal had seen nothing of this writer. */
+function sparing(deeds: Deeds, removal: Deed, writer: string): Deeds {
+  const spared = new Set(deeds.filter(({ dot }) => dot.writer === writer).map(({ deed }) => deed))
+  return deeds.map((one) =>
+    one.deed === removal.deed
+      ? { ...one, saw: new Set([...one.saw].filter((name) => !spared.has(name))) }
+      : one,
+  )
+}

@@ -1,0 +1,87 @@
+import type { Fault } from "../faults/faults.ts"
+import type { Happen } from "../simulator/mode.ts"
+import { Random } from "../simulator/random.ts"
+import type { World } from "../simulator/world.ts"
+import type { MultiMasterScenario } from "./scenario.ts"
+
+/** When worlds begin, by a clock that is right. */
+const SINCE_1970_MS = 1_000_000_000_000
+
+const STOPPED_MS_MAX = 5000
+
+/** The clocks of replicas that read no log, and the faults that strike whole sites. */
+export class Sites {
+  readonly #world: World<MultiMasterScenario>
+  readonly #errorsMsMax: ReadonlyArray<number>
+  /** Without a fault, any two clocks are within `clockErrorMs`. */
+  readonly #skewsMs: Array<number> = []
+  /** Of clocks that are wrong, by replica. */
+  readonly #clockErrorsMs = new Map<number, number>()
+
+  /** Each clock fault draws its bound from `errorsMsMax`. */
+  constructor(world: World<MultiMasterScenario>, errorsMsMax: ReadonlyArray<number> = [15_000]) {
+    this.#world = world
+    this.#errorsMsMax = errorsMsMax
+  }
+
+  drawClockRate(random: Random): number {
+    return random.pick([0.8, 1, 1, 1.25])
+  }
+
+  wallMs(replica: number): number {
+    const { scenario, schedule } = this.#world
+    const skewMs = (this.#skewsMs[replica] ??=
+      new Random(`clock ${scenario.seed}/${replica}`).real() * scenario.setting.conflicts.clockErrorMs)
+    return SINCE_1970_MS + schedule.nowMs + skewMs + (this.#clockErrorsMs.get(replica) ?? 0)
+  }
+
+  strike(fault: Fault, happen: Happen): void {
+    const { replicas } = this.#world
+    switch (fault.kind) {
+      case "split":
+        return happen(fault, (end) => this.#split(fault, end))
+      case "clock":
+        return happen(fault, (end) => {
+          const errorMsMax = new Random(`error ${fault.atMs}`).pick(this.#errorsMsMax)
+          this.#clockErrorsMs.set(fault.target, (fault.amount - 0.5) * 2 * errorMsMax)
+          end(() => void this.#clockErrorsMs.delete(fault.target))
+        })
+      case "power-failure":
+        return happen(fault, (end) => {
+          for (const replica of replicas) replica.crash()
+          end(() => {
+            for (const replica of replicas) replica.start()
+          })
+        })
+      case "stop":
+        // it may end after all others are healed, and is to be back before the world ends
+        return happen({ ...fault, durationMs: Math.min(fault.durationMs, STOPPED_MS_MAX) })
+      default:
+        happen(fault)
+    }
+  }
+
+  /** Each replica and each client is on one of two or three sides. */
+  #split({ amount, atMs }: Fault, end: (undo: () => void) => void): void {
+    const { replicas, clients, network } = this.#world
+    const random = new Random(`sides ${atMs}`)
+    const sides = amount < 0.7 ? 2 : 3
+    const names = [...replicas.map(({ replica }) => replica), ...clients.map((_, i) => `c${i}`)]
+    const all = names.map((name) => ({ name, side: random.integer(1, sides) }))
+    const ways = all.flatMap((from) =>
+      all.filter(({ side }) => side !== from.side).map((to) => [from.name, to.name] as const),
+    )
+    for (const [from, to] of ways) network.cut(from, to)
+    end(() => {
+      for (const [from, to] of ways) network.mend(from, to)
+    })
+  }
+
+  heal(): void {
+    this.#clockErrorsMs.clear()
+    for (const disk of this.#world.disks) {
+      disk.isFull = false
+      disk.slowMs = 0
+    }
+  }
+}

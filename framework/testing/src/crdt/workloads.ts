@@ -1,0 +1,206 @@
+import { type ActorClass, type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
+import {
+  type Conflicts,
+  crdt,
+  EWFlag,
+  lastWriteWins,
+  LWWRegister,
+  multiMaster,
+  MVRegister,
+  ORMap,
+  ORSet,
+  PNCounter,
+} from "@lockstep/replication"
+import type { Random } from "../simulator/random.ts"
+import type { Workload } from "../workloads/workload.ts"
+import { type Account, byName, FIELDS, latestModel, mergedModel, type Model, type View } from "./deeds.ts"
+
+type OnError = "keep" | "rollback"
+
+/** With this amount a command throws. It returns no account, so any trace of it contradicts the model. */
+const FAILING = 1000
+
+/** One field of each type. */
+function mergedClass(onError: OnError): ActorClass {
+  @Replicated({ name: "simulation/Merged", version: 1, mode: multiMaster({ conflicts: crdt() }), onError })
+  class Merged {
+    deeds = new ORSet<string>()
+    count = new PNCounter()
+    things = new ORSet<string>()
+    tallies = new ORMap<string, PNCounter>(() => new PNCounter())
+    title = new MVRegister<string>()
+    latest = new LWWRegister<string>()
+    flag = new EWFlag()
+
+    @Command()
+    act(name: string, act: string, of: string, amount: number, context: ActorContext): Account {
+      const saw = [...this.deeds]
+      const deed = nameOf(name, context)
+      this.deeds.add(deed)
+      change(this, { act, of, amount })
+      if (amount === FAILING) throw new RangeError("the command fails after its changes")
+      return { deed, name, key: context.key, act, of, amount, saw }
+    }
+
+    @Query()
+    look(): View {
+      const { count, things, tallies, title, latest, flag } = this
+      return {
+        saw: [...this.deeds],
+        value: {
+          count: count.value,
+          things: things.values.toSorted(),
+          tallies: [...tallies].map(([name, { value }]) => [name, value] as const).toSorted(byName),
+          title: title.values.toSorted(),
+          latest: latest.value ?? null,
+          flag: flag.value,
+        },
+      }
+    }
+  }
+  return Merged
+}
+
+interface MergedFields {
+  readonly count: PNCounter
+  readonly things: ORSet<string>
+  readonly tallies: ORMap<string, PNCounter>
+  readonly title: MVRegister<string>
+  readonly latest: LWWRegister<string>
+  readonly flag: EWFlag
+}
+
+function change(actor: MergedFields, { act, of, amount }: Pick<Account, "act" | "of" | "amount">): void {
+  switch (act) {
+    case "count":
+      actor.count.add(amount)
+      break
+    case "add":
+      actor.things.add(of)
+      break
+    case "remove":
+      actor.things.remove(of)
+      break
+    case "tally":
+      actor.tallies.at(of).add(amount)
+      break
+    case "forget":
+      actor.tallies.remove(of)
+      break
+    case "title":
+      actor.title.set(of)
+      break
+    case "latest":
+      actor.latest.set(of)
+      break
+    case "enable":
+      actor.flag.enable()
+      break
+    case "disable":
+      actor.flag.disable()
+  }
+}
+
+/** Plain fields. Each command adds one of its own, so that what was done can be told from what is left of it. */
+function latestClass(onError: OnError): ActorClass {
+  @Replicated({
+    name: "simulation/Latest",
+    version: 1,
+    mode: multiMaster({ conflicts: lastWriteWins() }),
+    onError,
+  })
+  class Latest {
+    red: string | null = null
+    green: string | null = null
+    blue: string | null = null
+
+    @Command()
+    act(name: string, act: string, of: string, amount: number, context: ActorContext): Account {
+      const saw = deedsOf(this)
+      const deed = nameOf(name, context)
+      Object.assign(this, { [deed]: true, [act]: of })
+      if (amount === FAILING) throw new RangeError("the command fails after its changes")
+      return { deed, name, key: context.key, act, of, amount, saw }
+    }
+
+    @Query()
+    look(): View {
+      return { saw: deedsOf(this), value: FIELDS.map((field) => this[field]) }
+    }
+  }
+  return Latest
+}
+
+function deedsOf(actor: object): ReadonlyArray<string> {
+  return Object.keys(actor).filter((name) => name.includes("."))
+}
+
+/** No two executions have the same, also not of one call. */
+function nameOf(name: string, context: ActorContext): string {
+  return `${name}.${Math.floor(context.random() * 1e9).toString(36)}`
+}
+
+const KEYS = ["a", "b"]
+const THINGS = ["ink", "oak", "rye"]
+/** Acts that meet others on the same thing; what is assigned is told from all else. */
+const ON_THINGS: ReadonlySet<string> = new Set(["add", "remove", "tally", "forget"])
+const ACTS = [
+  "count",
+  "add",
+  "add",
+  "remove",
+  "tally",
+  "tally",
+  "forget",
+  "title",
+  "latest",
+  "enable",
+  "disable",
+]
+
+/** A class, the commands to call on it, and its model. */
+export interface Variant {
+  readonly name: string
+  readonly kind: Conflicts["kind"]
+  readonly classOf: (onError: OnError) => ActorClass
+  readonly acts: ReadonlyArray<string>
+  readonly model: Model
+}
+
+function workload(of: Variant, onError: OnError): Workload & Variant {
+  return {
+    ...of,
+    name: onError === "keep" ? of.name : `${of.name}-rollback`,
+    actorClass: of.classOf(onError),
+    determinism: "guarded",
+    checkHistory: undefined,
+    unmodelled: new Set(),
+    invariants: new Map(),
+    next(random: Random) {
+      const key = random.pick(KEYS)
+      if (random.chance(0.25)) return { member: "look", key, args: [] }
+      const act = random.pick(of.acts)
+      const name = random.bits().toString(36)
+      const amount = onError === "rollback" && random.chance(0.2) ? FAILING : random.integer(1, 9)
+      const args = [name, act, ON_THINGS.has(act) ? random.pick(THINGS) : name, amount]
+      return { member: "act", key, args }
+    },
+  }
+}
+
+const MERGED: Variant = { name: "merged", kind: "crdt", classOf: mergedClass, acts: ACTS, model: mergedModel }
+const LATEST: Variant = {
+  name: "latest",
+  kind: "last-write-wins",
+  classOf: latestClass,
+  acts: FIELDS,
+  model: latestModel,
+}
+
+/** Each class with its model, with and without rollback. */
+export const MULTI_MASTER_WORKLOADS = {
+  crdt: workload(MERGED, "keep"),
+  "last-write-wins": workload(LATEST, "keep"),
+  "crdt-rollback": workload(MERGED, "rollback"),
+  "last-write-wins-rollback": workload(LATEST, "rollback"),
+} as const

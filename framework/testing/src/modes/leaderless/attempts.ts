@@ -1,0 +1,56 @@
+import { decodeEnvelope, digest, type ReplicaId } from "@lockstep/core"
+import { decode, Question } from "@lockstep/replication/leaderless"
+import type { CallRecord } from "../../cluster/caller.ts"
+import type { World } from "../../simulator/world.ts"
+
+type Session = readonly [replica: ReplicaId, name: string]
+
+/** Whom callers have relied on for each call, and whether those still run. */
+export class Attempts {
+  /** Calls whose coordinator has failed, and a witness too if they had any. */
+  readonly stranded = new Set<string>()
+  readonly #world: World
+  readonly #asked: Array<readonly [ReplicaId, Uint8Array]> = []
+  /** How the names of its sessions begin in this life, by replica. */
+  readonly #runs = new Map<ReplicaId, string>()
+
+  constructor(world: World) {
+    this.#world = world
+  }
+
+  begins(replica: ReplicaId, incarnation: string): void {
+    this.#runs.set(replica, digest(incarnation).slice(0, 8))
+  }
+
+  asks(replica: ReplicaId, bytes: Uint8Array): void {
+    this.#asked.push([replica, bytes])
+  }
+
+  /** A call has ended undecided. It is hopeless if it is stranded for good; while faults go on, callers retry anyway. */
+  undecided({ id, caller }: CallRecord): "hopeless" | "open" {
+    for (const [coordinator, bytes] of this.#asked.toReversed()) {
+      const question = decode(Question, bytes)
+      if (question._tag !== "Execute") continue
+      const { envelope, session, witnesses } = question
+      const batch = decodeEnvelope(envelope)
+      if (batch._tag !== "Batch" || !batch.traces.includes(id)) continue
+      const lostBoth = (isLost: (session: Session) => boolean): boolean =>
+        isLost([coordinator, session]) && (witnesses.length === 0 || witnesses.some(isLost))
+      if (lostBoth((at) => this.#hasEnded(at) || this.#isOutOfService(at, caller))) this.stranded.add(id)
+      return this.#world.healedAtMs > 0 && lostBoth(this.#hasEnded) ? "hopeless" : "open"
+    }
+    return "open"
+  }
+
+  #isOutOfService([name]: Session, caller: string): boolean {
+    const { replicas, disks, network } = this.#world
+    const [client = ""] = caller.split(".")
+    const index = replicas.findIndex(({ replica }) => replica === name)
+    const isCut = network.isCut(client, name) || network.isCut(name, client)
+    return isCut || replicas[index]?.isUp !== true || disks[index]?.isFull === true
+  }
+
+  readonly #hasEnded = ([name, session]: Session): boolean =>
+    !session.startsWith(this.#runs.get(name) ?? "") ||
+    this.#world.replicas.some(({ replica, isRetired }) => replica === name && isRetired)
+}

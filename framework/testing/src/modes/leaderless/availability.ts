@@ -1,0 +1,166 @@
+import type { CallRecord } from "../../cluster/caller.ts"
+import { type Fault, OTHER_FAULTS } from "../../faults/faults.ts"
+import type { Findings } from "../../checkers/findings.ts"
+import type { World } from "../../simulator/world.ts"
+import type { LeaderlessScenario } from "./scenario.ts"
+
+/** Callers and replicas adapt to a fault, or to its end, within this time and ten round trips. */
+const SETTLE_MS = 2500
+const SAMPLE_MS = 250
+/** An execution that takes longer delays other calls. */
+const SLOW_EXECUTION_MS = 100
+const SLOWING: ReadonlySet<string> = new Set(["slow", "disk-slow"])
+
+/** The reasons for which the mode's page lets a call fail. */
+const CAUSES = [
+  "too few owners",
+  "failover",
+  "slow or half-connected replica",
+  "lost messages",
+  "slow command",
+  "full buffer",
+  "outcome stays unknown",
+] as const
+
+type Cause = (typeof CAUSES)[number]
+
+interface Period {
+  readonly cause: Cause
+  readonly fromMs: number
+  readonly untilMs: number
+  /** Default: all clients. */
+  readonly client?: string | undefined
+}
+
+/** What the checker needs to know of the current roster. */
+interface Placement {
+  readonly epoch: () => number
+  readonly ownersOf: (key: string) => ReadonlyArray<string>
+}
+
+/** Checks that every error is explained by a fault. A replica that is down explains none while a quorum is up. */
+export class AvailabilityChecker {
+  readonly #world: World<LeaderlessScenario>
+  readonly #placement: Placement
+  readonly #periods: Array<Period> = []
+  #running = ""
+
+  constructor(world: World<LeaderlessScenario>, placement: Placement) {
+    this.#world = world
+    this.#placement = placement
+  }
+
+  start(): void {
+    this.#world.network.onMishap = (_from, _to, delayMs) => this.#note("lost messages", delayMs)
+    this.#sample()
+  }
+
+  struck({ kind, durationMs }: Fault): void {
+    if (kind !== "client-isolated" && OTHER_FAULTS.some((other) => other === kind)) return // no call needs the log
+    const endMs = Math.min(this.#world.schedule.nowMs + durationMs, this.#world.scenario.durationMs)
+    this.#note("failover")
+    this.#periods.push({ cause: "failover", fromMs: endMs, untilMs: endMs })
+    if (SLOWING.has(kind)) this.#note("slow or half-connected replica", durationMs)
+    // a clock that is behind makes the others seem ahead
+    if (kind.startsWith("clock")) this.#note("too few owners", durationMs)
+  }
+
+  executed(fromMs: number): void {
+    const untilMs = this.#world.schedule.nowMs
+    if (untilMs - fromMs > SLOW_EXECUTION_MS) this.#periods.push({ cause: "slow command", fromMs, untilMs })
+  }
+
+  /** `stranded`: the calls that have lost their coordinator and a witness. */
+  judge(findings: Findings, stranded: ReadonlySet<string>): void {
+    const unexplained: Array<string> = []
+    for (const cause of CAUSES) findings.excuse(`error: ${cause}`, 0)
+    for (const record of this.#world.records)
+      for (const [index, { message }] of record.errors.entries()) {
+        const atMs = record.failedAtMs[index] ?? 0
+        const cause = this.#faultBefore(record, atMs) ?? this.#limitOf(record, index, stranded)
+        if (cause === undefined) unexplained.push(`${record.id} at ${Math.round(atMs)} ms: ${message}`)
+        else findings.excuse(`error: ${cause}`)
+      }
+    findings.found("every error is explained by a fault", unexplained)
+  }
+
+  #faultBefore({ caller }: CallRecord, atMs: number): Cause | undefined {
+    const { deadlineMs, network } = this.#world.scenario
+    const sinceMs = atMs - deadlineMs - SETTLE_MS - 20 * (network.delayMeanMs + (network.latencyMs ?? 0))
+    const periods = this.#periods.filter(
+      ({ fromMs, untilMs, client }) =>
+        fromMs <= atMs && sinceMs <= untilMs && (client === undefined || caller.startsWith(`${client}.`)),
+    )
+    return CAUSES.find((wanted) => periods.some(({ cause }) => cause === wanted))
+  }
+
+  #limitOf(record: CallRecord, index: number, stranded: ReadonlySet<string>): Cause | undefined {
+    const { records, scenario } = this.#world
+    if (index > 0 && stranded.has(record.id)) return "outcome stays unknown"
+    const { limits } = scenario.setting
+    const isTight = limits.jobsMax < scenario.clients * scenario.callersPerClient
+    if (isTight && record.errors[index]?.message.includes("too much") === true) return "full buffer"
+    // retries that cannot succeed fill the client's window
+    const sinceMs = (record.failedAtMs[index] ?? 0) - scenario.deadlineMs
+    const blocking = records.filter(
+      (other) =>
+        other.client === record.client &&
+        other.failedAtMs
+          .slice(1)
+          .some((atMs) => atMs > sinceMs && atMs < sinceMs + 2 * scenario.deadlineMs) &&
+        stranded.has(other.id),
+    )
+    return blocking.length > 0 ? "outcome stays unknown" : undefined
+  }
+
+  #sample(): void {
+    const { schedule, replicas, disks, clients, records, isOver } = this.#world
+    if (isOver) return
+    const up = replicas.filter(({ isUp }) => isUp).map(({ replica }): string => replica)
+    const sound = replicas.flatMap(({ replica, isUp }, i) =>
+      isUp && disks[i]?.state !== "lost" && disks[i]?.isFull === false ? replica : [],
+    )
+    const running = `${this.#placement.epoch()} ${up.join()} ${sound.join()}`
+    if (running !== this.#running || this.#isMoving()) this.#note("failover")
+    this.#running = running
+    const routes = Array.from(new Set(records.map(({ call }) => call.key)), this.#placement.ownersOf)
+    for (const client of clients.map((_, i) => `c${i}`)) {
+      // calls for one actor hold up the client's others
+      const causes = new Set(routes.map((owners) => this.#obstacle(client, { owners, up, sound })))
+      for (const cause of causes) if (cause !== undefined) this.#note(cause, SAMPLE_MS, client)
+    }
+    schedule.after(SAMPLE_MS, "a look at who can serve", () => this.#sample())
+  }
+
+  #isMoving(): boolean {
+    const epoch = this.#placement.epoch()
+    if (epoch === this.#world.genesis.epoch) return false
+    return this.#world.replicas.some(({ isUp, protocol }) => {
+      const status = isUp ? protocol?.status : undefined
+      return status !== undefined && (status.roster.epoch !== epoch || status.quorums?.().isFilled !== true)
+    })
+  }
+
+  #obstacle(
+    client: string,
+    { owners, up, sound }: Readonly<Record<"owners" | "up" | "sound", ReadonlyArray<string>>>,
+  ): Cause | undefined {
+    const { network, scenario } = this.#world
+    const { r, w, sloppy } = scenario.setting
+    const isLinked = (a: string, b: string): boolean =>
+      a === b || !(network.isCut(a, b) || network.isCut(b, a))
+    const reached = up.filter((name) => (sloppy || owners.includes(name)) && isLinked(client, name))
+    if (reached.filter((name) => owners.includes(name) && sound.includes(name)).length < Math.max(r, w))
+      return "too few owners"
+    const isWhole = reached.every(
+      (a) =>
+        reached.every((b) => isLinked(a, b)) && up.every((b) => network.isCut(a, b) === network.isCut(b, a)),
+    )
+    return isWhole ? undefined : "slow or half-connected replica"
+  }
+
+  #note(cause: Cause, durationMs = 0, client?: string): void {
+    const { nowMs } = this.#world.schedule
+    this.#periods.push({ cause, fromMs: nowMs, untilMs: nowMs + durationMs, client })
+  }
+}

@@ -1,0 +1,148 @@
+import { LIMITS, type Limits } from "@lockstep/replication/leaderless"
+import { type Fault, OTHER_FAULTS } from "../../faults/faults.ts"
+import { drawMultiMaster } from "../../crdt/draw.ts"
+import { drawWideAreaRates } from "../../cluster/network.ts"
+import { Random } from "../../simulator/random.ts"
+import { MEMBERSHIP_CHANGES, type MembershipChange, type ScenarioLimits } from "../../simulator/scenario.ts"
+import type { LeaderlessScenario, Quorums } from "./scenario.ts"
+import { LEADERLESS_WORKLOADS } from "./workloads.ts"
+
+/** In dense worlds calls meet. Few last so long that a silent replica counts as gone: they cost ten times as much. */
+const DURATIONS_MS_MAX = { dense: 3000, usual: 12_000, long: 110_000 }
+
+/** Draws a run of the leaderless mode: the callers and faults of a multi-master world, in less time, with quorums and an operator. */
+export function drawLeaderless(seed: number, limits: ScenarioLimits): LeaderlessScenario {
+  const random = new Random(`leaderless ${seed}`)
+  const world = drawMultiMaster(seed, limits)
+  const quorums = drawQuorums(random, limits.rules)
+  const replicas = quorums.n + random.pick(quorums.n < 5 ? [0, 0, 1, 2] : [0, 1])
+  const durationMs = Math.min(
+    world.durationMs,
+    DURATIONS_MS_MAX[random.chance(0.1) ? "long" : random.pick(["dense", "usual", "usual"] as const)],
+  )
+  const changes = random.chance(0.5) ? drawChanges(random, durationMs) : []
+  const spares = changes.length > 0 ? random.integer(1, 2) : 0
+  const targets = random.shuffle(Array.from({ length: replicas + spares }, (_, i) => i))
+  const share = random.pick([0.2, 1, 1])
+  const moments = [random.real() * durationMs, ...changes.map(({ atMs }) => atMs)]
+  const pace = durationMs / world.durationMs
+  const fitted = (fault: Fault): Fault => ({
+    ...fault,
+    atMs: fault.atMs * pace,
+    durationMs: fault.durationMs * pace,
+    target: OTHER_FAULTS.some((kind) => kind === fault.kind)
+      ? fault.target
+      : (targets[fault.target % targets.length] ?? 0),
+  })
+  const network = drawWideAreaRates(random)
+  const scenario: LeaderlessScenario = {
+    ...world,
+    network,
+    mode: "leaderless",
+    setting: { ...world.setting, ...quorums, replicas, limits: random.pick([LIMITS, drawLimits(random)]) },
+    faults: targets.length,
+    workload: limits.workload ?? LEADERLESS_WORKLOADS[world.setting.conflicts.kind].name,
+    durationMs,
+    events: [
+      ...world.events.map(fitted).filter(() => random.chance(share)),
+      ...(random.chance(0.5)
+        ? [{ kind: "client-links", atMs: 0, durationMs, target: 0, amount: random.real() }]
+        : []),
+      ...moments.flatMap((atMs) => drawAmbush(random, atMs, targets)),
+    ]
+      .filter(({ atMs }) => atMs < durationMs)
+      .toSorted((a, b) => a.atMs - b.atMs),
+    deadlineMs: random.pick([1000, world.deadlineMs, world.deadlineMs]) + 40 * (network.latencyMs ?? 0),
+    spares,
+    sparesFromMs: random.pick([0, 0, random.real() * durationMs]),
+    changes,
+  }
+  if (random.chance(0.1)) return withOneOutage(random, scenario)
+  return limits.rules === undefined && random.chance(0.06) ? withPartialWrites(random, scenario) : scenario
+}
+
+/** A split leaves writes on too few owners, while each side answers queries. */
+function withPartialWrites(random: Random, scenario: LeaderlessScenario): LeaderlessScenario {
+  const { setting, network } = scenario
+  const durationMs = DURATIONS_MS_MAX.usual
+  return {
+    ...scenario,
+    setting: { ...setting, n: setting.replicas, r: 1, w: setting.replicas, sloppy: false },
+    network: { ...network, latencyMs: 0 },
+    clients: 5,
+    durationMs,
+    deadlineMs: 1000,
+    events: [{ kind: "split", atMs: random.real() * 1000, durationMs, target: 0, amount: 0 }],
+    changes: [],
+  }
+}
+
+/** One replica is out of service throughout, and nothing else goes wrong: hardly any error has an excuse. */
+function withOneOutage(random: Random, scenario: LeaderlessScenario): LeaderlessScenario {
+  const { setting, network } = scenario
+  const durationMs = DURATIONS_MS_MAX.usual
+  const kind = random.pick(["crash", "pause", "isolate", "disk-lost", "disk-full"])
+  return {
+    ...scenario,
+    setting: { ...setting, lingering: 0 },
+    network: { ...network, loss: 0, straggling: 0, latencyMs: 0 },
+    durationMs,
+    deadlineMs: 2000,
+    events: [{ kind, atMs: 1000, durationMs, target: random.integer(0, setting.replicas - 1), amount: 0 }],
+    changes: [],
+  }
+}
+
+function drawLimits(random: Random): Limits {
+  return {
+    jobsMax: random.pick([2, 8]),
+    syncsMax: random.pick([4, 16]),
+    hintsMax: random.pick([1, 3]),
+    rowsMax: random.pick([1, 2]),
+  }
+}
+
+/** What a class states is not drawn. Majorities are likeliest; any numbers are possible. */
+function drawQuorums(random: Random, rules: ScenarioLimits["rules"]): Quorums {
+  if (rules !== undefined)
+    return {
+      n: Number(rules["n"]),
+      r: Number(rules["r"]),
+      w: Number(rules["w"]),
+      sloppy: rules["sloppy"] === true,
+    }
+  const n = random.pick([1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 5])
+  const size = (): number => (random.chance(0.5) ? Math.floor(n / 2) + 1 : random.integer(1, n))
+  return { n, r: size(), w: size(), sloppy: random.chance(0.2) }
+}
+
+/** Around a moment, such as that of a change: some owners have missed writes or do not hear the news, and then a disk is lost. */
+function drawAmbush(random: Random, atMs: number, targets: ReadonlyArray<number>): ReadonlyArray<Fault> {
+  const fault = (kind: string, fromMs: number, untilMs: number): Fault => {
+    const sinceMs = Math.max(0, atMs + fromMs)
+    return {
+      kind,
+      atMs: sinceMs,
+      durationMs: untilMs - fromMs,
+      target: random.pick(targets),
+      amount: random.real(),
+    }
+  }
+  const cut = fault(
+    random.pick(["links", "links", "aside", "split", "crash"]),
+    -random.pick([0, 2000]),
+    random.pick([20, 1000, 4000]),
+  )
+  const loss = fault(random.pick(["disk-lost", "crash"]), 1, random.pick([2, 100]))
+  return random.pick([[], [cut], [cut], [cut, loss]])
+}
+
+function drawChanges(random: Random, durationMs: number): ReadonlyArray<MembershipChange> {
+  return Array.from({ length: random.integer(1, 5) }, () => ({
+    kind: random.pick([...MEMBERSHIP_CHANGES, "replace"] as const),
+    atMs: random.real() * durationMs,
+    target: undefined,
+    copiedAfterMs: random.pick([0, 50, 1000, 5000]),
+    isContested: false,
+  })).toSorted((a, b) => a.atMs - b.atMs)
+}

@@ -1,0 +1,18 @@
+import type { Fault } from "../../faults/faults.ts"
+import { Random } from "../../simulator/random.ts"
+import type { World } from "../../simulator/world.ts"
+
+/** Some replicas do not hear some others (`links`), or some clients (`client-links`), who then choose different coordinators. Yields what mends that. */
+export function cutLinks({ replicas, clients, network }: World, { kind, atMs, amount }: Fault): () => void {
+  const random = new Random(`${kind} ${atMs} ${amount}`)
+  const names = replicas.map(({ replica }): string => replica)
+  const [senders, share] =
+    kind === "links" ? [names, 0.1 + amount / 3] : [clients.map((_, i) => `c${i}`), 0.4]
+  const links = senders
+    .flatMap((from) => names.map((to) => [from, to] as const))
+    .filter(() => random.chance(share))
+  for (const link of links) network.cut(...link)
+  return () => {
+    for (const link of links) network.mend(...link)
+  }
+}

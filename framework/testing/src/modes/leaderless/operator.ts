@@ -1,0 +1,127 @@
+import { Epoch, type ReplicaId, type Roster } from "@lockstep/core"
+import type { ReplicaStatus } from "@lockstep/replication"
+import { Ring } from "@lockstep/replication/leaderless"
+import { Random } from "../../simulator/random.ts"
+import type { SimulatedReplica } from "../../cluster/replica.ts"
+import type { MembershipChange } from "../../simulator/scenario.ts"
+import type { World } from "../../simulator/world.ts"
+import type { LeaderlessScenario } from "./scenario.ts"
+
+/** How often it looks again at what it waits for, milliseconds. */
+const AGAIN_MS = 200
+/** Replicas get this long to recover without its help. */
+const PATIENCE_MS = 15_000
+
+/** Changes the roster as soon as that is allowed, and stops the replicas that it has removed. Each hears of a change at a time of its own. */
+export class Operator {
+  roster: Roster
+  ring: Ring
+  readonly #world: World<LeaderlessScenario>
+  readonly #random: Random
+  readonly #rosters: Array<Roster>
+
+  constructor(world: World<LeaderlessScenario>) {
+    this.#world = world
+    this.#random = new Random(`rosters ${world.scenario.seed}`)
+    this.roster = world.genesis
+    this.ring = new Ring(world.genesis.voters, world.scenario.setting)
+    this.#rosters = [world.genesis]
+  }
+
+  /** What a process is told that starts, or asks: now and then any earlier one. */
+  get copy(): Roster {
+    return this.#random.chance(0.3) ? this.#random.pick(this.#rosters) : this.roster
+  }
+
+  change(change: MembershipChange): void {
+    const { schedule, scenario, replicas } = this.#world
+    if (schedule.nowMs >= scenario.durationMs) return
+    if (!this.#mayChange()) return schedule.after(AGAIN_MS, "the operator waits", () => this.change(change))
+    const { epoch, voters: previous } = this.roster
+    const voters = this.#wanted(change)
+    if (voters === undefined) return
+    const roster = (this.roster = { epoch: Epoch(epoch + 1), voters, standbys: [], previous })
+    this.ring = new Ring(voters, scenario.setting)
+    this.#rosters.push(roster)
+    this.#world.count("membership changed")
+    for (const replica of replicas) {
+      if (replica.isRetired && voters.includes(replica.replica)) {
+        replica.isRetired = false
+        replica.start()
+      }
+      schedule.after(this.#random.real() * change.copiedAfterMs, "a roster arrives", () =>
+        this.#attend(replica, roster),
+      )
+    }
+  }
+
+  /** All voters are filled in this epoch, but for n − w that are silent. */
+  #mayChange(): boolean {
+    const { replicas, scenario } = this.#world
+    const { epoch, voters } = this.roster
+    const heard = replicas
+      .filter(({ replica }) => voters.includes(replica))
+      .flatMap((voter) => this.#ask(voter) ?? [])
+    return (
+      voters.length - heard.length <= scenario.setting.n - scenario.setting.w &&
+      heard.every(
+        ({ roster, caughtUp, quorums }) =>
+          caughtUp && roster.epoch === epoch && quorums?.().isFilled === true,
+      )
+    )
+  }
+
+  #wanted({ kind }: MembershipChange): ReadonlyArray<ReplicaId> | undefined {
+    const { replicas, scenario } = this.#world
+    const { voters } = this.roster
+    const staying = kind === "add" ? voters : this.#random.shuffle(voters).slice(1)
+    if (kind === "remove") return staying.length < scenario.setting.n ? undefined : staying
+    const others = replicas.filter(({ replica }) => !voters.includes(replica))
+    return others.length === 0 ? undefined : [...staying, this.#random.pick(others).replica]
+  }
+
+  /** Tells a replica of the roster whenever it follows another; stops one that was removed, once nobody needs it. */
+  #attend(replica: SimulatedReplica, roster: Roster): void {
+    if (roster !== this.roster) return
+    const status = this.#ask(replica)
+    const isRemoved =
+      !roster.voters.includes(replica.replica) &&
+      this.#rosters.some(({ voters }) => voters.includes(replica.replica))
+    if (status !== undefined && status.roster.epoch < roster.epoch)
+      replica.request({ _tag: "Roster", roster })
+    else if (
+      isRemoved &&
+      status?.quorums?.().foreign === 0 &&
+      this.#mayChange() &&
+      !this.#isAwaited(replica)
+    ) {
+      replica.isRetired = true
+      replica.crash()
+      this.#world.count("replica retired")
+    } else if (replica.isRetired && this.#isAwaited(replica)) {
+      replica.isRetired = false
+      replica.start()
+      this.#world.count("retired replica needed again")
+    }
+    this.#world.schedule.after(
+      isRemoved && !replica.isRetired ? AGAIN_MS : 5 * AGAIN_MS,
+      "the operator looks",
+      () => this.#attend(replica, roster),
+    )
+  }
+
+  /** Long after the last fault, a replica still says that it waits for this one. */
+  #isAwaited({ replica }: SimulatedReplica): boolean {
+    const { replicas, schedule, scenario } = this.#world
+    if (schedule.nowMs < scenario.durationMs + PATIENCE_MS) return false
+    return replicas.some((other) => this.#ask(other)?.waits?.includes(replica) === true)
+  }
+
+  /** Undefined where it is silent. */
+  #ask({ replica, isUp, protocol }: SimulatedReplica): ReplicaStatus | undefined {
+    const { network } = this.#world
+    return isUp && !network.isCut(replica, "log") && !network.isCut("log", replica)
+      ? protocol?.status
+      : undefined
+  }
+}

@@ -1,0 +1,26 @@
+import { decode, Header, JournalRecord, Row } from "@lockstep/replication/leaderless"
+import type { SimulatedDisk } from "../../cluster/disk.ts"
+
+/** The actors on a disk, by their ids. */
+export function rowsOn(disk: SimulatedDisk | undefined): ReadonlyMap<string, Uint8Array> {
+  const checkpoint = disk?.load()
+  const rows = new Map(Array.from(checkpoint?.rows ?? [], ([id, bytes]) => [id, new Row(bytes)]))
+  const position = checkpoint === undefined ? 0 : decode(Header, checkpoint.header).position
+  for (const bytes of disk?.journal.records() ?? []) {
+    const record = decode(JournalRecord, bytes)
+    if (record._tag === "Standing" || record.position <= position) continue
+    if (record._tag === "Rows")
+      for (const [id, row] of record.rows) rows.set(id, row === undefined ? Row.NONE : new Row(row))
+    else
+      for (const [id, update] of record.updates) {
+        const row = rows.get(id) ?? Row.NONE
+        rows.set(id, row.joined(update) ?? row)
+      }
+  }
+  return new Map([...rows].flatMap(([id, row]) => (row === Row.NONE ? [] : [[id, row.bytes]])))
+}
+
+/** All of these as one text, in which the name of each of their deeds stands. */
+export function textOn(disk: SimulatedDisk | undefined): string {
+  return Buffer.concat([...rowsOn(disk).values()]).toString("latin1")
+}

@@ -1,0 +1,115 @@
+import {
+  type LockstepError,
+  NoQuorum,
+  OutcomeUnknown,
+  Overloaded,
+  type ReplicaId,
+  SESSION_LIMITS,
+  SessionExpired,
+} from "@lockstep/core"
+import { decodeMultiMasterQuestion } from "@lockstep/replication"
+import type { Findings } from "../../checkers/findings.ts"
+import { forgets } from "../../simulator/session-limits.ts"
+import type { World } from "../../simulator/world.ts"
+import type { MultiMasterScenario } from "../../crdt/scenario.ts"
+
+/** How long the effects of a fault may outlast it: the longest retry delay, by the slowest clock. */
+const AFTERMATH_MS = 2500
+/** A replica that was behind may have to fetch a checkpoint. */
+const CATCH_UP_MS = 5000
+
+interface Period {
+  readonly fromMs: number
+  untilMs: number
+}
+
+/** Checks that every error is explained by a fault. A cut between replicas alone explains no unanswered call. */
+export class Availability {
+  readonly #world: World<MultiMasterScenario>
+  /** When a replica, a link between a client and a replica, or replication (`PEERS`) was impaired. */
+  readonly #outages = new Map<string, Array<Period>>()
+  /** Batches sent, by client id. */
+  readonly #requests = new Map<string, Array<{ readonly replica: ReplicaId; readonly atMs: number }>>()
+
+  constructor(world: World<MultiMasterScenario>) {
+    this.#world = world
+    world.network.onMishap = (from, to, delayMs) => this.#add(linkOf(from, to), delayMs)
+  }
+
+  /** The replica cannot serve promptly, from now on for this long. */
+  impaired(replica: ReplicaId, durationMs: number): void {
+    this.#add(replica, durationMs)
+    this.#add(PEERS, durationMs)
+  }
+
+  /** Notes which links are cut now. */
+  sampleLinks(durationMs: number): void {
+    const { network, replicas, clients } = this.#world
+    const names = [...replicas.map(({ replica }) => replica), ...clients.map((_, i) => `c${i}`)]
+    for (const { replica } of replicas)
+      for (const other of names)
+        if (network.isCut(replica, other) || network.isCut(other, replica))
+          this.#add(linkOf(replica, other), durationMs)
+  }
+
+  asked(replica: ReplicaId, bytes: Uint8Array): void {
+    const { _tag, client } = decodeMultiMasterQuestion(bytes)
+    if (_tag !== "Execute") return
+    const requests = this.#requests.get(client) ?? []
+    requests.push({ replica, atMs: this.#world.schedule.nowMs })
+    this.#requests.set(client, requests)
+  }
+
+  /** `lossAtMs`: when a disk first lost a record, which a client may have seen. */
+  judge(findings: Findings, lossAtMs: number): void {
+    const unexplained: Array<string> = []
+    for (const { id, client, calledAtMs, errors, failedAtMs } of this.#world.records)
+      for (const [i, error] of errors.entries()) {
+        const period = { fromMs: calledAtMs, untilMs: failedAtMs[i] ?? calledAtMs }
+        const limit = this.#explain(error, client, period, lossAtMs)
+        if (limit !== undefined) findings.excuse(limit)
+        else unexplained.push(`${id} at ${Math.round(period.untilMs)} ms: ${error.name}: ${error.message}`)
+      }
+    findings.found("every error is explained by a fault", unexplained)
+  }
+
+  #explain(error: LockstepError, client: string, period: Period, lossAtMs: number): string | undefined {
+    const { replicas, scenario } = this.#world
+    if (error instanceof SessionExpired) return forgets(scenario.sessionLimits) ? TABLE_FULL : undefined
+    const requests = (this.#requests.get(client) ?? []).filter(({ atMs }) => atMs <= period.untilMs)
+    if (error instanceof Overloaded) {
+      if (!error.message.includes("lacks something that this client has seen")) return undefined
+      const hasMoved = requests.some(({ replica }) => replica !== requests[0]?.replica)
+      const mayLag = lossAtMs <= period.untilMs || (hasMoved && this.#wasOut(PEERS, period, CATCH_UP_MS))
+      return mayLag ? "error: the replica is behind the session" : undefined
+    }
+    if (!(error instanceof NoQuorum || error instanceof OutcomeUnknown)) return undefined
+    const wasOut = ({ replica }: { readonly replica: ReplicaId }): boolean =>
+      this.#wasOut(replica, period) || this.#wasOut(linkOf(client.split("-")[0] ?? client, replica), period)
+    if (requests.some((request) => request.atMs >= period.fromMs - AFTERMATH_MS && wasOut(request)))
+      return "error: the caller's replica failed"
+    if (replicas.every(wasOut)) return "error: no replica within reach"
+    return scenario.sessionLimits.answerBytesMax < SESSION_LIMITS.answerBytesMax ? TABLE_FULL : undefined
+  }
+
+  #wasOut(what: string, { fromMs, untilMs }: Period, aftermathMs = AFTERMATH_MS): boolean {
+    const outages = this.#outages.get(what) ?? []
+    return outages.some((outage) => outage.fromMs <= untilMs && outage.untilMs + aftermathMs >= fromMs)
+  }
+
+  #add(what: string, durationMs: number): void {
+    const { nowMs } = this.#world.schedule
+    const outages = this.#outages.get(what) ?? []
+    const last = outages.at(-1)
+    if (last !== undefined && last.untilMs >= nowMs) last.untilMs = Math.max(last.untilMs, nowMs + durationMs)
+    else outages.push({ fromMs: nowMs, untilMs: nowMs + durationMs })
+    this.#outages.set(what, outages)
+  }
+}
+
+const TABLE_FULL = "error: the session table is full"
+const PEERS = "peers"
+
+function linkOf(a: string, b: string): string {
+  return a.startsWith("c") ? `${a} ${b}` : b.startsWith("c") ? `${b} ${a}` : PEERS
+}

@@ -1,0 +1,214 @@
+import { define } from "@lockstep/actor"
+import { encode, encodeShared, Overloaded } from "@lockstep/core"
+import { compareStamps } from "@lockstep/replication"
+import type { CallRecord } from "../../cluster/caller.ts"
+import { brokenInvariants, countCalls, finalCalls, Findings, refused } from "../../checkers/findings.ts"
+import type { Judgement } from "../../checkers/judgement.ts"
+import { checkTail } from "../../checkers/tail.ts"
+import { readingsOf } from "../../crdt/amnesia.ts"
+import type { Archive } from "./archive.ts"
+import { type Deed, isAccount, isView, type Model, type View } from "../../crdt/deeds.ts"
+import type { MultiMasterRun } from "./run.ts"
+import { MULTI_MASTER_WORKLOADS } from "../../crdt/workloads.ts"
+
+/** How long one replica may take to say in the end what there is, virtual milliseconds. */
+const LAST_LOOK_MS = 30_000
+
+/** Judges a run of the multi-master mode. */
+export function judgeMultiMaster(run: MultiMasterRun): Judgement {
+  const { world } = run
+  const { records, workload } = world
+  const findings = new Findings()
+  findings.found("no invariant of the framework is broken", brokenInvariants(world))
+  run.invariants.judge(findings)
+  findings.found("every command may be replicated", refused(records))
+  findings.found("nobody halts", halted(run, findings))
+  findings.found("everybody is served after the last fault", checkTail(finalCalls(world)))
+  findings.excuse("in doubt at a retired site", records.filter((record) => run.isStranded(record)).length)
+  run.availability.judge(findings, run.archive.lossAtMs)
+  if (world.scenario.setting.acceptsDataLoss) findings.excuse("accepted data loss", run.unrecovered.length)
+  else findings.found("a replica that lost its disk recovers before it is ready", run.unrecovered)
+  findings.found("a wrong clock moves no other, and is forgotten once corrected", run.postdated)
+  const last = lastLook(run)
+  findings.found("every replica can be asked in the end", last.silent)
+  findings.found("replicas that are connected come to one state", different(run))
+  const known = Object.values(MULTI_MASTER_WORKLOADS).find(({ name }) => name === workload.name)
+  if (known !== undefined) judgeDeeds(run, { model: known.model, last: last.views }, findings)
+  return {
+    failures: findings.failures,
+    excused: findings.excused,
+    ...countCalls(records),
+    checked: {
+      order: known === undefined ? 0 : records.length,
+      linearizability: 0, // nothing is, here
+      convergence: run.archive.deeds.size,
+      tail: world.callers.length,
+    },
+    primaries: {},
+    outOfSteps: 0,
+  }
+}
+
+function halted({ world }: MultiMasterRun, findings: Findings): ReadonlyArray<string> {
+  return world.replicas.flatMap(({ replica, halts }, index) => {
+    const mayRot = world.scenario.events.some(
+      ({ kind, target }) => kind === "disk-rotten" && target === index,
+    )
+    const unexplained = halts.filter(({ reason }) => reason !== "store-damaged" || !mayRot)
+    findings.excuse("damaged disk", halts.length - unexplained.length)
+    return unexplained.map(({ reason, detail }) => `${replica}: ${reason}: ${detail}`)
+  })
+}
+
+/** The digest covers the bytes of every actor, so the class needs no query. */
+function different({ operator }: MultiMasterRun): ReadonlyArray<string> {
+  const digests = operator.voters.map(({ protocol }) => protocol?.status.stateDigest())
+  if (new Set(digests).size <= 1) return []
+  return [operator.voters.map(({ replica }, i) => `${replica} has ${digests[i]}`).join(", ")]
+}
+
+/** What actors were at any time, and what they are in the end, against what was done to them. */
+function judgeDeeds(
+  run: MultiMasterRun,
+  { model, last }: { readonly model: Model; readonly last: ReadonlyMap<string, View> },
+  findings: Findings,
+): void {
+  const { archive, world } = run
+  const { records } = world
+  const views = records.flatMap(({ id, call, output }) => {
+    const view = returned(output)
+    return isView(view) ? [{ who: `${id} (${call.key})`, view }] : []
+  })
+  for (const [key, view] of last) views.push({ who: `the last look at ${key}`, view })
+  findings.found(
+    "an actor is what its commands have made of it",
+    views.flatMap(({ who, view }) =>
+      wrongView(view, archive, model, findings).map((detail) => `${who}: ${detail}`),
+    ),
+  )
+  findings.found("what was acknowledged is kept", forgotten(run, last, findings))
+  findings.found("no command is applied twice", doubled(run, last))
+  findings.found("what a client has seen it sees again", forgetful(run, findings))
+  findings.found("a command is stamped later than all that it saw", backdated(run, findings))
+}
+
+function wrongView(
+  { saw, value }: View,
+  { deeds, folded }: Archive,
+  model: Model,
+  findings: Findings,
+): ReadonlyArray<string> {
+  const seen = saw.flatMap((name) => deeds.get(name) ?? [])
+  if (seen.length < saw.length) return ["it holds what nobody has written down"]
+  const isSo = (reading: ReadonlyArray<Deed>): boolean => encode(model(reading)).equals(encode(value))
+  if (isSo(seen)) return []
+  if (![...readingsOf(seen, folded)].some(isSo))
+    return [`it is ${JSON.stringify(value)}, and should be ${JSON.stringify(model(seen))}`]
+  findings.excuse("writes behind compaction")
+  return []
+}
+
+/** Another process asks each replica for each actor, while it reaches no other one. */
+function lastLook({ world, operator }: MultiMasterRun): {
+  readonly views: ReadonlyMap<string, View>
+  readonly silent: ReadonlyArray<string>
+} {
+  const { schedule, workload, network, replicas, records, clients } = world
+  const { type, members } = define(workload.actorClass)
+  const query = [...members.values()].find(({ kind }) => kind === "query")
+  const views = new Map<string, View>()
+  const silent: Array<string> = []
+  const [client] = clients
+  if (client === undefined || query === undefined) return { views, silent }
+  const keys = [...new Set(records.map(({ call }) => call.key))]
+  const look = { type, member: query.name, args: encodeShared([]), reads: "eventual" } as const
+  for (const { replica } of operator.voters) {
+    const others = replicas.filter((other) => other.replica !== replica)
+    for (const other of others) network.cut("c0", other.replica)
+    client.crash()
+    let answers = 0
+    const ask = (key: string): void =>
+      client.invoke({ id: `the last look at ${key}`, key, ...look }, (settlement) => {
+        if (settlement._tag === "Failed") return ask(key) // some queries take long
+        if (settlement._tag === "Abandoned") return
+        answers++
+        const { outcome } = settlement
+        if (outcome._tag === "Returned" && isView(outcome.value)) views.set(key, outcome.value)
+      })
+    for (const key of keys) ask(key)
+    schedule.run(schedule.nowMs + LAST_LOOK_MS, () => answers === keys.length)
+    if (answers < keys.length) silent.push(replica)
+    for (const other of others) network.mend("c0", other.replica)
+  }
+  return { views, silent }
+}
+
+/** Commands that were answered, and are in no actor. */
+function forgotten(
+  { archive, world }: MultiMasterRun,
+  last: ReadonlyMap<string, View>,
+  findings: Findings,
+): ReadonlyArray<string> {
+  return world.records.flatMap(({ id, call, output }) => {
+    const account = returned(output)
+    if (!isAccount(account) || last.get(call.key)?.saw.includes(account.deed) !== false) return []
+    if (!archive.robbed.has(account.deed))
+      return [`${id} (${account.act} ${account.of}) was answered, and is gone`]
+    findings.excuse("the only copy was lost")
+    return []
+  })
+}
+
+function doubled({ archive }: MultiMasterRun, last: ReadonlyMap<string, View>): ReadonlyArray<string> {
+  return [...last].flatMap(([key, { saw }]) => {
+    const names = saw.map((deed) => archive.deeds.get(deed)?.name)
+    return names
+      .filter((name, i) => names.indexOf(name) !== i)
+      .map((name) => `${name} stands more than once in ${key}`)
+  })
+}
+
+/** Calls that did not see what their client had been told before it made them. */
+function forgetful(
+  { world: { records }, archive }: MultiMasterRun,
+  findings: Findings,
+): ReadonlyArray<string> {
+  const refusals = records.filter(({ errors }) => errors.some((error) => error instanceof Overloaded))
+  const answered = records.flatMap((record) => {
+    const value = returned(record.output)
+    if (!isAccount(value) && !isView(value)) return []
+    return [{ ...record, value, told: isAccount(value) ? [...value.saw, value.deed] : value.saw }]
+  })
+  return answered.flatMap(({ id, client, call, calledAtMs, returnedAtMs = Infinity, value }) => {
+    const known = answered
+      .filter((earlier) => earlier.client === client && earlier.call.key === call.key)
+      .filter(({ returnedAtMs: toldAtMs = Infinity }) => toldAtMs < calledAtMs)
+    const saw = new Set(value.saw)
+    const missing = known.flatMap(({ told }) => told.filter((deed) => !saw.has(deed)))
+    if (missing.length === 0) return []
+    const wasRefused = refusals.some((other) => other.client === client && other.calledAtMs <= returnedAtMs)
+    const unexplained = missing.find((deed) => !wasRefused || !archive.dropped.has(deed))
+    if (unexplained !== undefined) return [`${id} did not see ${unexplained}, which its client knew of`]
+    findings.excuse("a session forgets lost writes")
+    return []
+  })
+}
+
+/** Lamport's clock condition. Commands of one record share its stamp. */
+function backdated({ archive: { deeds }, world }: MultiMasterRun, findings: Findings): ReadonlyArray<string> {
+  const wrongSinceMs = world.scenario.events.find(({ kind }) => kind === "clock")?.atMs ?? Infinity
+  return [...deeds.values()].flatMap(({ deed, saw, stamp, index, atMs = 0 }) => {
+    const later = [...saw].find((name) => {
+      const cause = deeds.get(name)
+      return cause !== undefined && (compareStamps(cause.stamp, stamp) || cause.index - index) >= 0
+    })
+    if (later === undefined) return []
+    if (atMs < wrongSinceMs) return [`${deed} saw ${later}, and is not stamped later`]
+    findings.excuse("wrong clocks")
+    return []
+  })
+}
+
+function returned(output: CallRecord["output"]): unknown {
+  return output !== undefined && "returned" in output ? output.returned : undefined
+}

@@ -1,0 +1,62 @@
+import { Epoch, type Roster } from "@lockstep/core"
+import { Random } from "../../simulator/random.ts"
+import type { SimulatedReplica } from "../../cluster/replica.ts"
+import type { MembershipChange } from "../../simulator/scenario.ts"
+import type { World } from "../../simulator/world.ts"
+import type { Archive } from "./archive.ts"
+import type { MultiMasterScenario } from "../../crdt/scenario.ts"
+
+const RETRY_MS = 200
+
+/** Adds sites that have caught up, and retires sites, lost or running. Each replica hears of it at its own time. */
+export class Operator {
+  /** The current roster. */
+  copy: Roster
+  readonly #world: World<MultiMasterScenario>
+  readonly #archive: Archive
+  readonly #random: Random
+  #added = 0
+
+  constructor(world: World<MultiMasterScenario>, archive: Archive) {
+    this.copy = world.genesis
+    this.#world = world
+    this.#archive = archive
+    this.#random = new Random(`rosters ${world.scenario.seed}`)
+  }
+
+  get voters(): ReadonlyArray<SimulatedReplica> {
+    return this.#world.replicas.filter(({ replica }) => this.copy.voters.includes(replica))
+  }
+
+  change(change: MembershipChange): void {
+    const { schedule, scenario, replicas, genesis } = this.#world
+    if (schedule.nowMs >= scenario.durationMs || (change.kind === "remove" && this.voters.length <= 2)) return
+    const added = change.kind === "remove" ? undefined : replicas[genesis.voters.length + this.#added]
+    if (added !== undefined && added.protocol?.status.caughtUp !== true)
+      return schedule.after(RETRY_MS, "the operator waits", () => this.change(change))
+    const removed = change.kind === "add" ? undefined : this.#random.pick(this.voters)
+    const voters = this.copy.voters.filter((voter) => voter !== removed?.replica)
+    if (added !== undefined) {
+      voters.push(added.replica)
+      this.#added++
+    }
+    const roster = (this.copy = { epoch: Epoch(this.copy.epoch + 1), voters, standbys: [] })
+    this.#world.count("membership changed")
+    for (const replica of replicas)
+      schedule.after(this.#random.real() * change.copiedAfterMs, "a roster arrives", () =>
+        replica.request({ _tag: "Roster", roster }),
+      )
+    if (removed !== undefined) this.#retire(removed)
+  }
+
+  #retire(replica: SimulatedReplica): void {
+    const { schedule, replicas } = this.#world
+    const index = replicas.indexOf(replica)
+    this.#archive.removed(index)
+    schedule.after(this.#random.pick([0, 4000]), "a site ends", () => {
+      replica.isRetired = true
+      replica.crash()
+      this.#archive.robs(index)
+    })
+  }
+}

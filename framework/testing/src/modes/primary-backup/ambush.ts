@@ -1,0 +1,63 @@
+import { decodeTermEntry, type ReplicaOutput } from "@lockstep/replication"
+import { Random } from "../../simulator/random.ts"
+import { PRIMARY_FAULTS, type PrimaryBackupScenario, type PrimaryFault, type Step } from "./scenario.ts"
+
+/**
+ * The world with faults at the moments when a succession is most easily hurt: what was written last is with some of the backups only, the primary is gone,
+ * and whoever offers to take over, or has just done so, is struck. No fault that comes at any time comes often enough just then.
+ */
+export function drawAmbushes(world: PrimaryBackupScenario, replicas: number): PrimaryBackupScenario {
+  // of its own, so that worlds without are drawn as if there were none
+  const random = new Random(`ambush ${world.seed}`)
+  const { durationMs, setting } = world
+  if (world.purpose === "broken-log" || !random.chance(0.3)) return world
+  const { leaseMs, backupTimeoutMs } = setting.timing
+  const events = Array.from({ length: random.integer(1, 4) }, () => {
+    const atMs = random.real() * durationMs
+    const [target, amount] = [random.integer(0, replicas - 1), random.real()]
+    const faults: Array<PrimaryFault> = []
+    if (random.chance(0.7))
+      faults.push({
+        kind: random.pick(["isolate", "deaf", "mute", "disk-slow"]),
+        atMs: Math.max(0, atMs - random.real() * backupTimeoutMs),
+        // half of them last until somebody else is the primary
+        durationMs: random.pick([0, leaseMs * 1.5]) + random.exponential(leaseMs),
+        target,
+        amount,
+      })
+    if (random.chance(0.8))
+      faults.push({
+        kind: random.pick(["crash", "crash", "isolate", "pause", "stop"]),
+        atMs,
+        durationMs: leaseMs * 1.2 + random.exponential(leaseMs * 2),
+        target,
+        ofPrimary: true,
+        amount,
+      })
+    for (let struck = 0; struck < 2; struck++)
+      if (struck === 0 || random.chance(0.3))
+        faults.push({
+          kind: random.chance(0.5) ? "disk-lost" : random.pick(PRIMARY_FAULTS),
+          atMs: atMs + 1,
+          durationMs: random.exponential(random.pick([300, 3000])),
+          target,
+          amount: random.real(),
+          ambush: {
+            upon: random.pick(["candidacy", "candidacy", "term", "renewal"]),
+            laterMs: random.exponential(random.pick([1, 10, 100])),
+          },
+        })
+    return faults
+  }).flat()
+  return { ...world, events: [...world.events, ...events].toSorted((a, b) => a.atMs - b.atMs) }
+}
+
+/** Which step of a succession this output is, if it is one. */
+export function stepOf(output: ReplicaOutput): Step | undefined {
+  if (output._tag === "Report" && output.event.event === "term")
+    return output.event.isPrimary ? "term" : undefined
+  if (output._tag !== "Attest") return undefined
+  const { _tag } = decodeTermEntry(output.bytes)
+  if (_tag === "Candidacy") return "candidacy"
+  return _tag === "Renewal" ? "renewal" : undefined
+}

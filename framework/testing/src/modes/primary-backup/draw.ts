@@ -1,0 +1,174 @@
+import type { Rules } from "@lockstep/replication"
+import { drawBreakage } from "../../faults/breakage.ts"
+import { drawOtherFaults } from "../../faults/faults.ts"
+import { drawMembership } from "../../simulator/membership.ts"
+import { drawRates } from "../../cluster/network.ts"
+import { NEVER, Random } from "../../simulator/random.ts"
+import type { ScenarioLimits } from "../../simulator/scenario.ts"
+import { drawSessionLimits } from "../../simulator/session-limits.ts"
+import { WORKLOADS } from "../../workloads/workloads.ts"
+import { drawAmbushes } from "./ambush.ts"
+import {
+  CUTS,
+  GROUP_FAULTS,
+  PRIMARY_FAULTS,
+  type PrimaryBackupScenario,
+  type PrimaryFault,
+  type Setting,
+} from "./scenario.ts"
+
+/** Draws a run of the primary-backup mode. */
+export function drawPrimaryBackup(seed: number, limits: ScenarioLimits): PrimaryBackupScenario {
+  const random = new Random(`primary-backup ${seed}`)
+  const dice = random.real()
+  const purpose = limits.purpose ?? (dice < 0.75 ? "survive" : dice < 0.9 ? "exceed" : "broken-log")
+  const setting = withRules(drawSetting(random), limits.rules)
+  const { replicas } = setting
+  const durationMs = random.integer(8000, 30_000)
+  const clients = random.integer(1, 4)
+  const breaks = purpose === "broken-log"
+  const { leaseMs } = setting.timing
+  const ofReplicas = breaks ? [] : drawReplicaFaults(random, { ...setting, durationMs, leaseMs })
+  const events = breaks
+    ? []
+    : [
+        ...ofReplicas,
+        ...drawGroupFaults(random, { replicas, durationMs, leaseMs, after: ofReplicas }),
+        ...drawOtherFaults(random, { clients, durationMs }),
+      ].toSorted((a, b) => a.atMs - b.atMs)
+  const scenario: PrimaryBackupScenario = {
+    seed,
+    mode: "primary-backup",
+    setting,
+    purpose,
+    faults: faultsMax(setting),
+    workload: limits.workload ?? random.pick(WORKLOADS).name,
+    clients,
+    callersPerClient: random.integer(1, 4),
+    operations: limits.operations ?? random.integer(60, 240),
+    durationMs,
+    network: drawRates(random),
+    events,
+    brokenLog: breaks ? drawBreakage(random, { durationMs, replicas }) : undefined,
+    deadlineMs: random.pick([2000, 10_000]),
+    windowMax: random.pick([1, 4, 64]),
+    sessionLimits: drawSessionLimits(seed, random.chance(0.15) ? random.integer(1, 6) : undefined),
+    checkpointEveryBatches: random.pick([3, 10, 30, NEVER]),
+    truncationMargin: breaks ? NEVER : random.pick([NEVER, 0, 5, 60]),
+    // apart from the other draws: what a seed does otherwise stays as it is
+    actorBytesMax: new Random(`memory ${seed}`).pick([0, 1000, NEVER]),
+    spares: 0,
+    sparesFromMs: 0,
+    changes: [],
+  }
+  return drawAmbushes(drawMembership(scenario, replicas), replicas)
+}
+
+/** How many replicas may be faulty together without a loss that is not reported. */
+function faultsMax({ replication, replicas, acknowledgements }: Setting): number {
+  switch (replication) {
+    case "synchronous":
+      return replicas - 1
+    case "semi-synchronous":
+      return acknowledgements
+    case "asynchronous":
+      return replicas
+  }
+}
+
+/** What a class states is not drawn. Its timing is: how wrong clocks are goes with it. */
+function withRules(setting: Setting, rules: ScenarioLimits["rules"]): Setting {
+  if (rules === undefined) return setting
+  const { replication, replicas, inSyncMin, acknowledgements, below } = rules as unknown as Rules // of this mode
+  return { ...setting, replication, replicas, inSyncMin, acknowledgements, below }
+}
+
+function drawSetting(random: Random): Setting {
+  const replication = random.pick(["synchronous", "semi-synchronous", "asynchronous"] as const)
+  const replicas = random.integer(2, 5)
+  const leaseMs = random.integer(500, 3000)
+  return {
+    replication,
+    replicas,
+    inSyncMin: random.pick([1, 1, 2]),
+    acknowledgements: random.integer(1, Math.min(2, replicas - 1)),
+    below: random.pick(["refuse", "degrade"]),
+    timing: {
+      leaseMs,
+      clockErrorMs: Math.round(leaseMs * random.pick([0.02, 0.1, 0.2])),
+      backupTimeoutMs: random.integer(200, leaseMs),
+    },
+    lingering: random.pick([0, 0.02, 0.1]),
+    hasReader: random.chance(0.5),
+    maxStalenessMs: random.pick([0, 200, 1000, 5000]),
+  }
+}
+
+/** More than may happen together: the nemesis leaves out what would be too much just then. Every second fault of a primary outlasts its lease. */
+function drawReplicaFaults(
+  random: Random,
+  {
+    replicas,
+    durationMs,
+    leaseMs,
+    hasReader,
+  }: Pick<Setting, "replicas" | "hasReader"> & {
+    readonly durationMs: number
+    readonly leaseMs: number
+  },
+): ReadonlyArray<PrimaryFault> {
+  const drawn = random.shuffle(PRIMARY_FAULTS).slice(0, random.integer(1, PRIMARY_FAULTS.length))
+  // who only asks goes on asking a primary that is aside
+  const kinds = hasReader ? [...drawn, "aside" as const] : drawn
+  const faults: Array<PrimaryFault> = []
+  const meanMs = random.pick([500, 2000, 6000])
+  const lastMs = random.pick([300, 1000, 4000])
+  for (let atMs = random.exponential(meanMs); atMs < durationMs; atMs += random.exponential(meanMs)) {
+    const ofPrimary = random.chance(0.6)
+    const leastMs = ofPrimary && random.chance(0.5) ? leaseMs * 1.2 : 0
+    faults.push({
+      kind: random.pick(kinds),
+      atMs,
+      durationMs: leastMs + random.exponential(lastMs),
+      target: random.integer(0, replicas - 1),
+      ofPrimary,
+      amount: random.real(),
+    })
+  }
+  return faults
+}
+
+/** Half of them come soon after a primary is back that was away for longer than its lease: it may then forget what it has learned. */
+function drawGroupFaults(
+  random: Random,
+  {
+    replicas,
+    durationMs,
+    leaseMs,
+    after,
+  }: {
+    readonly replicas: number
+    readonly durationMs: number
+    readonly leaseMs: number
+    readonly after: ReadonlyArray<PrimaryFault>
+  },
+): ReadonlyArray<PrimaryFault> {
+  const back = after.filter(
+    (fault) => fault.ofPrimary === true && CUTS.has(fault.kind) && fault.durationMs > leaseMs,
+  )
+  const draw = (): Pick<PrimaryFault, "atMs" | "amount"> => {
+    if (back.length === 0 || random.chance(0.5))
+      return { atMs: random.real() * durationMs, amount: random.real() }
+    const earlier = random.pick(back)
+    const atMs = Math.min(earlier.atMs + earlier.durationMs + random.exponential(1000), durationMs)
+    return { atMs, amount: (1 + random.real()) / 2 }
+  }
+  return GROUP_FAULTS.filter(() => random.chance(0.4)).flatMap((kind) =>
+    Array.from({ length: random.integer(1, 3) }, () => ({
+      kind,
+      ...draw(),
+      durationMs: random.exponential(1000),
+      target: random.integer(0, replicas - 1),
+    })),
+  )
+}

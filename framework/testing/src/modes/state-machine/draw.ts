@@ -1,0 +1,173 @@
+import type { FaultModel } from "@lockstep/core"
+import { drawBreakage } from "../../faults/breakage.ts"
+import { drawOtherFaults, type Fault, REPLICA_FAULTS } from "../../faults/faults.ts"
+import { drawMembership, isOfReplica } from "../../simulator/membership.ts"
+import { drawRates } from "../../cluster/network.ts"
+import { NEVER, Random } from "../../simulator/random.ts"
+import type { MembershipChange, Purpose, ScenarioLimits } from "../../simulator/scenario.ts"
+import { drawSessionLimits } from "../../simulator/session-limits.ts"
+import { WORKLOADS } from "../../workloads/workloads.ts"
+import { LIES } from "./liar.ts"
+import { drawRollout } from "./rollout.ts"
+import { type LyingReplica, MEMORY_FLIP, type StateMachineScenario } from "./scenario.ts"
+import { drawUpgrade } from "./upgrade.ts"
+
+/** How long a replica may need, after its fault ended, to be as good as the others again. */
+const RECOVERY_MS = 5000
+
+/** Draws a run of the state machine mode. */
+export function drawStateMachine(seed: number, limits: ScenarioLimits): StateMachineScenario {
+  const random = new Random(seed)
+  const dice = random.real()
+  const purpose = limits.purpose ?? (dice < 0.7 ? "survive" : dice < 0.85 ? "exceed" : "broken-log")
+  // where replicas are trusted, one that read a broken log is believed: that mode trusts the log as well
+  const faultModel = purpose === "survive" && random.chance(0.15) ? "crash" : "byzantine"
+  const faults = random.chance(0.2) ? 2 : 1
+  const replicas = faultModel === "crash" ? faults + 1 : 2 * faults + 1
+  const durationMs = random.integer(5000, 20_000)
+  const clients = random.integer(1, 4)
+  const liars = drawLiars(random, purpose, faultModel, faults, replicas)
+  const survivable = purpose === "survive" ? faults - liars.length : purpose === "exceed" ? 1 : 0
+  const events = [
+    ...drawReplicaFaults(random, {
+      replicas,
+      liars,
+      durationMs,
+      together: survivable,
+      mayFlip: purpose === "survive" && faultModel === "byzantine" && liars.length === 0,
+    }),
+    ...(purpose === "broken-log" ? [] : drawOtherFaults(random, { clients, durationMs })),
+  ].toSorted((a, b) => a.atMs - b.atMs)
+  const flips = events.some(({ kind }) => kind === MEMORY_FLIP)
+  const scenario: StateMachineScenario = {
+    seed,
+    mode: "state-machine",
+    purpose,
+    faults,
+    faultModel,
+    workload: limits.workload ?? random.pick(WORKLOADS).name,
+    clients,
+    callersPerClient: random.integer(1, 4),
+    operations: limits.operations ?? random.integer(60, 240),
+    durationMs,
+    network: drawRates(random),
+    liars,
+    events,
+    brokenLog: purpose === "broken-log" ? drawBreakage(random, { durationMs, replicas }) : undefined,
+    deadlineMs: random.pick([2000, 10_000]),
+    windowMax: random.pick([1, 4, 64]),
+    sessionLimits: drawSessionLimits(seed, random.chance(0.25) ? random.integer(1, 6) : undefined),
+    checkpointEveryBatches: random.pick(flips ? [3, 10] : [0, 3, 10, 30]),
+    truncationMargin: purpose === "broken-log" ? NEVER : random.pick([NEVER, 0, 5, 60]),
+    actorBytesMax: random.pick([0, 2000, NEVER]),
+    dataShards: faultModel === "byzantine" && random.chance(0.3) ? random.integer(2, faults + 1) : 0,
+    spares: 0,
+    sparesFromMs: 0,
+    changes: [],
+  }
+  const workload = WORKLOADS.find(({ name }) => name === scenario.workload)
+  const changed = drawMembership(scenario, replicas, (drawn) => withHeir(scenario, replicas, drawn))
+  const upgraded = drawUpgrade(changed, replicas, workload)
+  return limits.oneBuild === true ? upgraded : drawRollout(upgraded, replicas)
+}
+
+function drawLiars(
+  random: Random,
+  purpose: Purpose,
+  faultModel: FaultModel,
+  faults: number,
+  replicas: number,
+): ReadonlyArray<LyingReplica> {
+  if (faultModel === "crash" || purpose === "broken-log") return []
+  const count =
+    purpose === "exceed"
+      ? random.integer(faults + 1, replicas)
+      : random.chance(0.6)
+        ? random.integer(1, faults)
+        : 0
+  const names = random.shuffle(Array.from({ length: replicas }, (_, i) => i)).slice(0, count)
+  return names.map((replica) => ({
+    replica,
+    lies: random.shuffle(LIES).slice(0, random.integer(1, 4)),
+    rate: random.pick([0.05, 0.3, 1]),
+    // two builds with one bug may well give one wrong answer: nothing masks that, so it proves nothing
+    damageRate: purpose === "exceed" ? 0 : random.pick([0, 0, 0.02, 0.2]),
+  }))
+}
+
+/** Faults of replicas, of which at most `together` overlap, their time of recovery included. */
+function drawReplicaFaults(
+  random: Random,
+  options: {
+    readonly replicas: number
+    readonly liars: ReadonlyArray<LyingReplica>
+    readonly durationMs: number
+    readonly together: number
+    readonly mayFlip: boolean
+  },
+): ReadonlyArray<Fault> {
+  const kinds = random.shuffle(REPLICA_FAULTS).slice(0, random.integer(1, REPLICA_FAULTS.length))
+  const faults: Array<Fault> = []
+  const right = Array.from({ length: options.replicas }, (_, i) => i).filter(
+    (i) => !options.liars.some(({ replica }) => replica === i),
+  )
+  if (right.length === 0 || options.together <= 0) return faults
+  if (options.mayFlip && random.chance(0.15))
+    return [
+      {
+        kind: MEMORY_FLIP,
+        atMs: options.durationMs / 4,
+        durationMs: 0,
+        target: random.pick(right),
+        amount: 0,
+      },
+    ]
+  for (let partitionClient = 0; partitionClient < options.together; partitionClient++) {
+    const own = right.filter((_, i) => i % options.together === partitionClient)
+    for (let atMs = random.exponential(3000); atMs < options.durationMs && own.length > 0;) {
+      const durationMs = random.exponential(2000)
+      faults.push({
+        kind: random.pick(kinds),
+        atMs,
+        durationMs,
+        target: random.pick(own),
+        amount: random.real(),
+      })
+      atMs += durationMs + RECOVERY_MS + random.exponential(1000)
+    }
+  }
+  return faults
+}
+
+/** The world with a replica that begins to lie once a liar was removed: at each time, there are no more liars among the voters than before. */
+function withHeir(world: StateMachineScenario, replicas: number, random: Random): StateMachineScenario {
+  const [first] = world.liars
+  if (first === undefined || !random.chance(0.6)) return world
+  const right = Array.from({ length: replicas }, (_, i) => i).filter(
+    (i) => !world.liars.some(({ replica }) => replica === i),
+  )
+  const heir: LyingReplica = {
+    replica: random.pick(right),
+    lies: random.chance(0.5) ? ["wrong-value", "wrong-state-attested"] : ["wrong-value"],
+    rate: random.pick([0.3, 1]),
+    damageRate: 0,
+    heirOf: first.replica,
+  }
+  return {
+    ...world,
+    changes: [expulsion(heir, world.durationMs, random)],
+    liars: [...world.liars, heir],
+    events: world.events.filter((event) => !isOfReplica(event) || event.target !== heir.replica),
+  }
+}
+
+/** The liar whom the heir waits for loses the vote. */
+function expulsion(heir: LyingReplica, durationMs: number, random: Random): MembershipChange {
+  return {
+    kind: "replace",
+    atMs: random.integer(durationMs / 10, durationMs / 3),
+    target: heir.heirOf,
+    copiedAfterMs: random.pick([0, random.exponential(1000), random.exponential(5000)]),
+    isContested: false,
+  }
+}

@@ -1,0 +1,40 @@
+import { erasureCoded, type ReplicationMode, stateMachine } from "@lockstep/replication"
+import type { SimulatedMode } from "../../simulator/mode.ts"
+import { without } from "../../simulator/without.ts"
+import { drawStateMachine } from "./draw.ts"
+import { judgeVotes } from "./judgement.ts"
+import { StateMachineRun } from "./run.ts"
+import type { StateMachineScenario } from "./scenario.ts"
+import { storyOf } from "./story.ts"
+
+export const stateMachineMode: SimulatedMode<StateMachineScenario, StateMachineRun> = {
+  kind: "state-machine",
+  draw: drawStateMachine,
+  smaller,
+  replication,
+  join: (world, random) => new StateMachineRun(world, random),
+  judge: judgeVotes,
+  story: storyOf,
+}
+
+function replication({ faults, faultModel, dataShards: data }: StateMachineScenario): ReplicationMode {
+  if (data === 0) return stateMachine({ faults, faultModel })
+  const parity = stateMachine({ faults, faultModel }).replicas - data
+  return stateMachine({ faults, faultModel, checkpoints: erasureCoded({ data, parity }) })
+}
+
+function* smaller(scenario: StateMachineScenario): Generator<StateMachineScenario> {
+  const { rollout } = scenario
+  if (rollout !== undefined)
+    yield* without(rollout.restarts, (restarts) => ({ ...scenario, rollout: { ...rollout, restarts } }))
+  if (scenario.upgrade !== undefined) yield { ...scenario, upgrade: undefined }
+  yield* without(scenario.liars, (liars) => ({ ...scenario, liars }))
+  for (const [i, liar] of scenario.liars.entries()) {
+    const replace = (changed: Partial<typeof liar>): StateMachineScenario => ({
+      ...scenario,
+      liars: scenario.liars.with(i, { ...liar, ...changed }),
+    })
+    if (liar.damageRate > 0) yield replace({ damageRate: 0 })
+    yield* without(liar.lies, (lies) => replace({ lies }))
+  }
+}

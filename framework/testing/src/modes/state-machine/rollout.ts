@@ -1,0 +1,174 @@
+import type { ActorDefinition } from "@lockstep/actor"
+import { type Build, digest, type Entry, type Roster } from "@lockstep/core"
+import { authentic, StatedBuild } from "@lockstep/replication"
+import { depart } from "../../cluster/departure.ts"
+import { isOfReplica } from "../../simulator/membership.ts"
+import { Random } from "../../simulator/random.ts"
+import type { SimulatedReplica } from "../../cluster/replica.ts"
+import { MEMORY_FLIP, type Restart, type RollingRestart, type StateMachineScenario } from "./scenario.ts"
+import type { Schedule } from "../../simulator/schedule.ts"
+
+/** A supervisor looks so often whether a replica is ready: the next one is not touched before. */
+const LOOK_AGAIN_MS = 50
+/** Its patience with a replica that is to end. */
+const PATIENCE_MS = 5000
+
+/** The world in which code changes on the way. */
+export function drawRollout(world: StateMachineScenario, replicas: number): StateMachineScenario {
+  // of its own, so that worlds without it are drawn as if there were none
+  const random = new Random(`rollout ${world.seed}`)
+  const { purpose, durationMs, dataShards, checkpointEveryBatches, faults, liars } = world
+  const isPossible =
+    purpose === "survive" && dataShards === 0 && checkpointEveryBatches > 0 && liars.length < faults
+  const isFree = world.upgrade === undefined && world.changes.length === 0 && world.spares === 0
+  if (!isPossible || !isFree || !random.chance(0.5)) return world
+  const restarts: Array<Restart> = []
+  const mayLose = world.faultModel === "byzantine"
+  const roll = (order: ReadonlyArray<number>, build: number): void => {
+    for (const replica of order)
+      restarts.push({
+        replica,
+        build,
+        how: random.chance(0.7) ? "drained" : "killed",
+        isLost: false,
+        downMs: random.exponential(400),
+        pauseMs: random.exponential(600),
+      })
+  }
+  const all = (): ReadonlyArray<number> => random.shuffle(Array.from({ length: replicas }, (_, i) => i))
+  const begun = all().slice(0, random.integer(0, replicas))
+  if (random.chance(0.3)) {
+    roll(begun, 1)
+    roll(begun, 0)
+  }
+  roll(all(), 1)
+  if (random.chance(0.2)) roll(all(), random.pick([0, 2]))
+  else if (mayLose && random.chance(0.15)) {
+    const at = restarts.length - random.integer(1, replicas)
+    // with one that is gone, a second one that is killed is more than f: the others end in peace
+    for (const [i, restart] of restarts.entries())
+      if (i >= at) restarts[i] = { ...restart, isLost: i === at, how: i === at ? restart.how : "drained" }
+  }
+  return {
+    ...world,
+    // whoever is down is one of those that may be
+    events: world.events.filter((event) => !isOfReplica(event) && event.kind !== MEMORY_FLIP),
+    rollout: { fromMs: random.integer(0, durationMs / 2), restarts },
+  }
+}
+
+/** Starts replicas again as a supervisor does: the next one once the last one is ready. */
+export class SimulatedRollout {
+  readonly #schedule: Schedule
+  readonly #rolling: RollingRestart
+  readonly #replicas: () => ReadonlyArray<SimulatedReplica>
+  /** Nobody else is started again. */
+  readonly #isOver: () => boolean
+  readonly #builds = new Map<number, number>()
+  /** Restarts that have ended. */
+  done = 0
+
+  constructor(options: {
+    readonly schedule: Schedule
+    readonly rolling: RollingRestart
+    readonly replicas: () => ReadonlyArray<SimulatedReplica>
+    readonly isOver: () => boolean
+  }) {
+    this.#schedule = options.schedule
+    this.#rolling = options.rolling
+    this.#replicas = options.replicas
+    this.#isOver = options.isOver
+  }
+
+  /** Which code this replica is started with. */
+  buildOf(index: number): number {
+    return this.#builds.get(index) ?? 0
+  }
+
+  schedule(): void {
+    this.#schedule.after(this.#rolling.fromMs, "a rolling restart begins", () => this.#begin())
+  }
+
+  /** Before replicas have said in the log what they run, code must not change. */
+  #begin(): void {
+    if (this.#replicas().every(({ protocol }) => protocol?.status.build !== undefined)) return this.#next()
+    this.#schedule.after(LOOK_AGAIN_MS, "a supervisor waits", () => this.#begin())
+  }
+
+  #next(): void {
+    const restart = this.#isOver() ? undefined : this.#rolling.restarts[this.done]
+    const replica = restart && this.#replicas()[restart.replica]
+    if (restart === undefined || replica === undefined) return
+    const start = (): void => {
+      // whoever starts it, it has the new code
+      this.#builds.set(restart.replica, restart.build)
+      this.#schedule.after(restart.downMs, `${replica.replica} gets build ${restart.build}`, () => {
+        if (!restart.isLost) replica.start()
+        this.#await(replica, restart)
+      })
+    }
+    if (restart.how === "drained")
+      return depart(replica, { schedule: this.#schedule, patienceMs: PATIENCE_MS, ended: start })
+    replica.crash()
+    start()
+  }
+
+  #await(replica: SimulatedReplica, restart: Restart): void {
+    const isReady = restart.isLost || replica.protocol?.status.caughtUp === true
+    if (!isReady)
+      return this.#schedule.after(LOOK_AGAIN_MS, "a supervisor looks", () => this.#await(replica, restart))
+    this.#schedule.after(restart.pauseMs, "the next one is started again", () => {
+      this.done++
+      this.#next()
+    })
+  }
+}
+
+/** The build of a number. */
+export function simulatedBuild(definitions: ReadonlyMap<string, ActorDefinition>, number: number): Build {
+  const code = digest(Buffer.from(`build ${number}`))
+  const classes = new Map([...definitions].map(([type, { version }]) => [type, { version, fields: [] }]))
+  return { digest: code, code, classes, parts: new Map([["code", `number ${number}`]]) }
+}
+
+/**
+ * The same classes with other code. Each answer says which build gave it, and which ones have executed the commands of its actor before: so
+ * whoever executes the past again, or with another build than the others, is found out.
+ */
+export function rebuilt(
+  definitions: ReadonlyMap<string, ActorDefinition>,
+  number: number,
+): ReadonlyMap<string, ActorDefinition> {
+  return new Map(
+    [...definitions].map(([type, definition]) => {
+      const members = new Map(
+        [...definition.members].map(([name, member]) => {
+          const implementation = function (this: object, ...args: Array<unknown>): unknown {
+            const past = Number(Reflect.get(this, "executedBy") ?? 0)
+            const executedBy = (past * 31 + number + 1) % 1_000_003
+            if (member.kind === "command") Reflect.set(this, "executedBy", executedBy)
+            return [number, executedBy, member.implementation.apply(this, args)]
+          }
+          return [name, { ...member, implementation }]
+        }),
+      )
+      return [type, { ...definition, members }]
+    }),
+  )
+}
+
+/** Which build's work counts at each position of a log, by its digest; undefined where nothing was stated. */
+export function timeline(
+  entries: ReadonlyArray<Entry>,
+  of: { readonly votes: number; readonly roster: Roster },
+): (seq: number) => string | undefined {
+  const stated = new StatedBuild(of.votes, of.roster)
+  const terms: Array<{ readonly since: number; readonly digest: string }> = []
+  let timeNs = 0n
+  for (const entry of entries) {
+    timeNs = entry.timeNs > timeNs ? entry.timeNs : timeNs + 1n
+    const news = stated.read(entry.seq, timeNs, authentic(entry), entry.source)
+    if (news !== undefined) terms.push({ since: news.since, digest: news.build.digest })
+  }
+  return (seq) => terms.findLast(({ since }) => since < seq)?.digest
+}

@@ -1,0 +1,221 @@
+import type { ActorDefinition } from "@lockstep/actor"
+import { digest, invariant, type ReplicaId } from "@lockstep/core"
+import { answersTo, type ReplicaOutput, type ReplicaStatus } from "@lockstep/replication"
+import { Agreement } from "../../checkers/agreement.ts"
+import type { ClassCopy } from "../../cluster/client.ts"
+import type { Fault } from "../../faults/faults.ts"
+import type { Happen, ModeRun } from "../../simulator/mode.ts"
+import { Random } from "../../simulator/random.ts"
+import type { Attendant } from "../../cluster/surroundings.ts"
+import { faultyBuild, inMemory, type Memory } from "../../workloads/workload.ts"
+import type { World } from "../../simulator/world.ts"
+import { echo } from "./conspiracy.ts"
+import { Liar } from "./liar.ts"
+import { Repairs } from "./repairs.ts"
+import { rebuilt, simulatedBuild, SimulatedRollout } from "./rollout.ts"
+import { MEMORY_FLIP, type StateMachineScenario } from "./scenario.ts"
+import { Builds, SimulatedUpgrade } from "./upgrade.ts"
+import { weakCopyOf } from "./weak-copy.ts"
+
+/** Every replica executes the log: some lie, bits flip, and code changes on the way; the others must agree all the time. */
+export class StateMachineRun implements ModeRun {
+  readonly world: World<StateMachineScenario>
+  readonly agreement = new Agreement()
+  readonly builds: Builds
+  readonly rollout: SimulatedRollout | undefined
+  readonly logSkewMs = 20_000
+  readonly #upgrade: SimulatedUpgrade | undefined
+  readonly #repairs: Repairs
+  readonly #random: Random
+  readonly #liars: ReadonlyMap<number, Liar>
+  readonly #memories = new Map<number, Memory>()
+
+  constructor(world: World<StateMachineScenario>, random: Random) {
+    this.world = world
+    this.#random = random
+    const { scenario, workload, schedule, network, log, mode } = world
+    const { upgrade: upgrading, rollout: rolling } = scenario
+    const replicas = () => world.replicas
+    const builds = (this.builds = new Builds(workload))
+    this.#liars = new Map(
+      scenario.liars.map((liar) => [
+        liar.replica,
+        new Liar({
+          ...liar,
+          random: random.fork("liar"),
+          // conspirators tell one lie
+          salt: (liar.heirOf ?? liar.replica) + 1,
+          isActive: () => liar.heirOf === undefined || this.#hasInherited(liar.replica, liar.heirOf),
+        }),
+      ]),
+    )
+    this.#repairs = new Repairs(scenario, replicas)
+    const voters = (): ReadonlyArray<ReplicaId> => world.operator.stated.voters
+    this.#upgrade =
+      upgrading && new SimulatedUpgrade({ schedule, network, log, mode, upgrading, builds, replicas, voters })
+    this.rollout =
+      rolling && new SimulatedRollout({ schedule, rolling, replicas, isOver: () => world.isOver })
+  }
+
+  drawClockRate(random: Random): number {
+    return random.pick([0.5, 1, 1, 2])
+  }
+
+  attend(_: ReplicaId, index: number): Attendant {
+    const { world, rollout } = this
+    const definitions = this.#buildsOf(index)
+    const liar = this.#liars.get(index)
+    const conspire = this.#conspiracyOf(index)
+    return {
+      begin: () => ({
+        definitions: definitions(),
+        ...(rollout && {
+          build: simulatedBuild(this.builds.definitions[0], rollout.buildOf(index)),
+        }),
+      }),
+      step: (protocol, input, now) => {
+        const lies = liar?.isActive() === true
+        const outputs = protocol.step(input, now)
+        const isSilent = world.disks[index]?.probation === "open" && protocol.status.onProbation
+        const speaks = outputs.some(({ _tag }) => _tag === "Send" || _tag === "Attest")
+        invariant(!isSilent || !speaks, "a replica on probation neither votes nor attests")
+        return lies ? liar.distort(outputs) : outputs
+      },
+      says: (output) => {
+        if (output._tag === "Persist") this.#compareCheckpoint(index, output.changes)
+        if (output._tag === "Install") {
+          const { seq, header } = output.checkpoint
+          this.#compareCheckpoint(index, { seq, state: digest(header) })
+        }
+        conspire?.(output)
+      },
+      reads: (status) => this.#compare(index, status),
+      serve: (disk, request) => {
+        const answers = [...answersTo(liar?.show(disk) ?? disk, request)]
+        return liar?.distortAnswers(answers) ?? answers
+      },
+    }
+  }
+
+  copyOf(client: string): ClassCopy | undefined {
+    return weakCopyOf(client, this.world, [...this.builds.definitions[0].values()])
+  }
+
+  schedule(): void {
+    const { liars, upgrade, rollout } = this.world.scenario
+    for (const { lies, damageRate } of liars) {
+      for (const lie of lies) this.world.count(`liar: ${lie}`)
+      if (damageRate > 0) this.world.count("liar: wrong-state")
+    }
+    if (upgrade !== undefined) this.world.count("upgrade: stated")
+    if (upgrade?.tooEarly !== undefined) this.world.count("upgrade: a replica too early")
+    for (const { how } of rollout?.restarts ?? []) this.world.count(`rollout: ${how}`)
+    this.#upgrade?.schedule()
+    this.rollout?.schedule()
+  }
+
+  strike(fault: Fault, happen: Happen): void {
+    const { kind, target } = fault
+    if (!this.admits(kind, target)) return this.world.schedule.note(`${kind} ${target} would be too much`)
+    if (kind !== MEMORY_FLIP) return happen(fault)
+    happen(fault, () => {
+      const memory = this.#memories.get(target)
+      if (memory !== undefined) memory.isArmed = true
+    })
+  }
+
+  admits(kind: string, replica: number): boolean {
+    return this.#repairs.admits(kind, replica)
+  }
+
+  /** One that was wrong on purpose never gets a vote again. */
+  mayVote(replica: number): boolean {
+    return !this.isLiar(replica)
+  }
+
+  heal(): void {
+    this.#upgrade?.heal()
+  }
+
+  /** Has a bit flipped in this replica's memory? */
+  hasFlipped(index: number): boolean {
+    const { scenario, schedule } = this.world
+    return scenario.events.some(
+      ({ kind, target, atMs }) => kind === MEMORY_FLIP && target === index && schedule.nowMs >= atMs,
+    )
+  }
+
+  /** Is this replica one that is wrong on purpose? */
+  isLiar(index: number): boolean {
+    return this.#liars.has(index)
+  }
+
+  /** Has this replica read in the log that the other one has no vote any more? */
+  #hasInherited(heir: number, liar: number): boolean {
+    const { replicas } = this.world
+    const { roster } = replicas[heir]?.protocol?.status ?? {}
+    return roster !== undefined && !roster.voters.some((voter) => voter === replicas[liar]?.replica)
+  }
+
+  /** A liar who was removed says what its heir says. */
+  #conspiracyOf(index: number): ((output: ReplicaOutput) => void) | undefined {
+    const { scenario } = this.world
+    const { heirOf } = scenario.liars.find(({ replica }) => replica === index) ?? {}
+    if (heirOf === undefined) return undefined
+    const random = new Random(`echo ${scenario.seed}`)
+    return (output) => {
+      const accomplice = this.world.replicas[heirOf]
+      if (accomplice?.isUp !== true || !this.#hasInherited(index, heirOf)) return
+      const echoed = echo(output, accomplice.replica, random)
+      if (echoed !== undefined) accomplice.say(echoed)
+    }
+  }
+
+  /** What a replica executes: the class in its first version, or in the next one once it has that build. */
+  #buildsOf(index: number): () => ReadonlyMap<string, ActorDefinition> {
+    const { rollout } = this
+    const [first, next] = this.builds.definitions
+    const build = this.#asItIs(first, index, this.#random)
+    const nextBuild = this.#asItIs(next, index, new Random(`next build ${this.world.scenario.seed}`))
+    if (rollout !== undefined) return () => rebuilt(build, rollout.buildOf(index))
+    return () => (this.#upgrade?.isUpgraded(index) === true ? nextBuild : build)
+  }
+
+  /** A build in a replica's memory, or with its bugs. */
+  #asItIs(
+    definitions: ReadonlyMap<string, ActorDefinition>,
+    index: number,
+    random: Random,
+  ): ReadonlyMap<string, ActorDefinition> {
+    const liar = this.world.scenario.liars.find(({ replica }) => replica === index)
+    if (liar === undefined) {
+      const memory = this.#memories.get(index) ?? { isArmed: false }
+      this.#memories.set(index, memory)
+      return inMemory(definitions, memory, random.fork(`memory of ${index}`))
+    }
+    if (liar.damageRate === 0) return definitions
+    return faultyBuild(definitions, random.fork(`build of ${index}`), liar.damageRate)
+  }
+
+  /** It began with the next build at an entry where the log had not said so yet: what it has come to is worth nothing, and it knows. */
+  #isUnsure(index: number): boolean {
+    const number = this.world.replicas[index]?.protocol?.status.schema.number ?? 0
+    return this.#upgrade?.isUpgraded(index) === true && number < 2
+  }
+
+  #compareCheckpoint(index: number, { seq, state }: { readonly seq: number; readonly state: string }): void {
+    if (this.world.scenario.purpose !== "survive") return
+    if (this.isLiar(index) || this.hasFlipped(index)) return this.agreement.suspect(index, seq, state)
+    if (!this.#isUnsure(index)) this.agreement.checkpoint(seq, state)
+  }
+
+  /** A forked log has two chains, of course. */
+  #compare(index: number, status: ReplicaStatus): void {
+    const { purpose } = this.world.scenario
+    if (purpose === "broken-log" || status.waits !== undefined || this.#isUnsure(index)) return
+    if (this.isLiar(index) || this.hasFlipped(index)) return
+    this.agreement.log(status)
+    // what another build makes of an entry than the one that counts is void
+    if (status.build?.executes !== false) this.agreement.state(status)
+  }
+}

@@ -1,0 +1,30 @@
+import type { ReplicaId } from "@lockstep/core"
+import { contractOf, encodeContract, type ReplicationMode, stateMachine } from "@lockstep/replication"
+import type { ActorDefinition } from "@lockstep/actor"
+import type { ClassCopy } from "../../cluster/client.ts"
+import { Random } from "../../simulator/random.ts"
+import type { World } from "../../simulator/world.ts"
+import type { StateMachineScenario } from "./scenario.ts"
+
+/**
+ * In a byzantine group, some clients have a copy of the class that says "crash". Liars confirm it, or claim a
+ * quorum that nobody can reach.
+ */
+export function weakCopyOf(
+  client: string,
+  { scenario, mode, replicas }: World<StateMachineScenario>,
+  definitions: ReadonlyArray<ActorDefinition>,
+): ClassCopy | undefined {
+  const { seed, faults, faultModel, purpose, liars } = scenario
+  const random = new Random(`class copy ${seed}/${client}`)
+  if (faultModel !== "byzantine" || purpose !== "survive" || !random.chance(0.4)) return undefined
+  const weak = stateMachine({ faults, faultModel: "crash" })
+  const encoded = (stated: ReplicationMode): Uint8Array =>
+    encodeContract(contractOf(definitions.map((definition) => [definition, stated])))
+  const truth = encoded(mode)
+  const lie = encoded(random.pick([weak, weak, stateMachine({ faults: faults + 2, faultModel })]))
+  // an heir is correct while it shares a roster with the liar that it succeeds
+  const lies = (name: ReplicaId): boolean =>
+    liars.some(({ replica, heirOf }) => heirOf === undefined && replicas[replica]?.replica === name)
+  return { mode: weak, statedBy: (replica) => (lies(replica) ? lie : truth) }
+}

@@ -1,0 +1,53 @@
+import { simulatedMode } from "../modes/index.ts"
+import { type Run, runScenario } from "./run.ts"
+import type { Scenario } from "./scenario.ts"
+import { without } from "./without.ts"
+import type { Workload } from "../workloads/workload.ts"
+
+/**
+ * The smallest scenario that it finds which still breaks the same rule: fewer faults, then fewer clients, then fewer
+ * operations. It tries what takes most away first, and stops when nothing can be taken away, or after `runsMax` runs.
+ */
+export function shrink(
+  failing: Run,
+  options: { readonly workload?: Workload; readonly runsMax?: number } = {},
+): Run {
+  const { runsMax = 300 } = options
+  const rules = new Set(failing.failures.map(({ rule }) => rule))
+  let smallest = failing
+  let runs = 0
+  for (let found = true; found && runs < runsMax;) {
+    found = false
+    for (const scenario of smaller(smallest.scenario)) {
+      if (runs++ >= runsMax) break
+      const run = runScenario(scenario, options.workload)
+      if (!run.failures.some(({ rule }) => rules.has(rule))) continue
+      smallest = run
+      found = true
+      break
+    }
+  }
+  return smallest
+}
+
+/** Scenarios with something taken away, the boldest first. */
+function* smaller(scenario: Scenario): Generator<Scenario> {
+  yield* without(scenario.events, (events) => ({ ...scenario, events }))
+  yield* without(scenario.changes, (changes) => ({ ...scenario, changes }))
+  yield* simulatedMode(scenario.mode).smaller(scenario)
+  const { network } = scenario
+  for (const rate of ["loss", "duplication", "straggling"] as const)
+    if (network[rate] > 0) yield { ...scenario, network: { ...network, [rate]: 0 } }
+  if (scenario.clients > 1) yield { ...scenario, clients: scenario.clients - 1 }
+  if (scenario.callersPerClient > 1) yield { ...scenario, callersPerClient: scenario.callersPerClient - 1 }
+  for (const share of [0.5, 0.9])
+    if (scenario.operations > 4) yield { ...scenario, operations: Math.floor(scenario.operations * share) }
+  if (scenario.durationMs > 2000)
+    yield {
+      ...scenario,
+      durationMs: Math.floor(scenario.durationMs / 2),
+      operations: Math.ceil(scenario.operations / 2),
+      events: scenario.events.filter(({ atMs }) => atMs < scenario.durationMs / 2),
+      changes: scenario.changes.filter(({ atMs }) => atMs < scenario.durationMs / 2),
+    }
+}

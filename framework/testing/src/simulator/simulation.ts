@@ -1,0 +1,225 @@
+import { genesisRoster, GroupName, Partition, ReplicaId, type Roster } from "@lockstep/core"
+import {
+  CLIENT_LIMITS,
+  type Membership,
+  type ReplicationMode,
+  type TransferRequest,
+} from "@lockstep/replication"
+import { Caller, type CallRecord } from "../cluster/caller.ts"
+import { SimulatedClient } from "../cluster/client.ts"
+import { SimulatedDisk } from "../cluster/disk.ts"
+import { SimulatedLog } from "../cluster/log.ts"
+import type { ModeRun, SimulatedMode } from "./mode.ts"
+import { naming } from "../cluster/naming.ts"
+import { Nemesis } from "../faults/nemesis.ts"
+import { Network } from "../cluster/network.ts"
+import { SimulatedOperator } from "../cluster/operator.ts"
+import { NEVER, Random } from "./random.ts"
+import { SimulatedReplica } from "../cluster/replica.ts"
+import type { Scenario } from "./scenario.ts"
+import { Schedule } from "./schedule.ts"
+import { CALLS_AFTER_HEALING } from "../checkers/tail.ts"
+import type { Workload } from "../workloads/workload.ts"
+import type { Broken, World } from "./world.ts"
+
+/** How long everybody may take to be answered again after the last fault, virtual milliseconds. */
+const HEALING_MS = 60_000
+/** Silence at the end, in which the slowest message arrives. */
+const QUIET_MS = 20_000
+
+/**
+ * One run: a partition's replicas and clients over a simulated log, network and clock, from the scenario alone. It lets
+ * things happen; its mode judges what is left behind.
+ */
+export class Simulation<Part extends ModeRun = ModeRun> implements World {
+  readonly scenario: Scenario
+  readonly workload: Workload
+  readonly mode: ReplicationMode
+  readonly genesis: Roster
+  readonly schedule = new Schedule()
+  readonly network: Network
+  readonly log: SimulatedLog
+  readonly operator: SimulatedOperator
+  readonly replicas: ReadonlyArray<SimulatedReplica>
+  readonly clients: ReadonlyArray<SimulatedClient>
+  readonly callers: ReadonlyArray<Caller>
+  readonly disks: Array<SimulatedDisk> = []
+  readonly records: Array<CallRecord> = []
+  readonly faults: Record<string, number> = {}
+  healedAtMs = 0
+  isOver = false
+  /** What its mode does in it. */
+  readonly part: Part
+  readonly #nemesis: Nemesis
+
+  constructor(scenario: Scenario, workload: Workload, simulated: SimulatedMode<Scenario, Part>) {
+    this.scenario = scenario
+    this.workload = workload
+    const random = new Random(`simulation ${scenario.seed}`)
+    this.network = new Network(this.schedule, random.fork("network"), scenario.network)
+    this.log = new SimulatedLog(this.schedule, random.fork("log"), this.network, scenario.timeRate)
+    const mode = (this.mode = simulated.replication(scenario))
+    const names = Array.from({ length: mode.replicas + scenario.spares }, (_, i) => ReplicaId(`r${i}`))
+    this.genesis = genesisRoster(names.slice(0, mode.replicas))
+    const part = (this.part = simulated.join(this, random))
+    this.operator = new SimulatedOperator({
+      schedule: this.schedule,
+      network: this.network,
+      log: this.log,
+      random: new Random(`operator ${scenario.seed}`),
+      mode,
+      genesis: this.genesis,
+      replicas: () => this.replicas,
+      mayVote: (index) => part.mayVote?.(index) !== false,
+      mayLeave: (index) => part.mayLeave?.(index) !== false,
+    })
+    this.replicas = names.map((name, index) => this.#replica(name, index, random))
+    this.clients = Array.from({ length: scenario.clients }, (_, i) => this.#client(`c${i}`, random))
+    this.callers = this.clients.flatMap((client, i) =>
+      Array.from({ length: scenario.callersPerClient }, (_, j) => this.#caller(client, [i, j], random)),
+    )
+    this.#nemesis = new Nemesis(this, part, random.fork("nemesis"))
+  }
+
+  /** Faults and calls, then healing and more calls, then silence. */
+  run(): void {
+    const { scenario, schedule, callers } = this
+    this.#nemesis.schedule()
+    for (const caller of callers) caller.start()
+    schedule.run(scenario.durationMs)
+    this.#nemesis.heal()
+    this.healedAtMs = schedule.nowMs
+    for (const caller of callers) caller.hurry(CALLS_AFTER_HEALING)
+    const isDone = (): boolean => callers.every((caller) => caller.isDone)
+    schedule.run(this.healedAtMs + HEALING_MS, isDone)
+    schedule.run(schedule.nowMs + (this.part.graceMs ?? 0), isDone)
+    for (const caller of callers) caller.stop()
+    this.isOver = true
+    schedule.run(schedule.nowMs + (this.part.quietMs ?? QUIET_MS))
+  }
+
+  count(kind: string): void {
+    this.faults[kind] = (this.faults[kind] ?? 0) + 1
+  }
+
+  get breakage(): Broken | undefined {
+    return this.#nemesis.breakage
+  }
+
+  #replica(replica: ReplicaId, index: number, random: Random): SimulatedReplica {
+    const { schedule, network, log, mode, scenario, workload, part, operator } = this
+    const { seed, sessionLimits, actorBytesMax, checkpointEveryBatches } = scenario
+    const attendant = part.attend(replica, index)
+    const disk = (this.disks[index] = new SimulatedDisk({
+      schedule,
+      random: random.fork(`disk ${index}`),
+      name: replica,
+      journalRandom: new Random(`journal ${seed}/${index}`),
+    }))
+    return new SimulatedReplica({
+      schedule,
+      network,
+      log,
+      replica,
+      mode,
+      membership: this.#membership,
+      attendant,
+      settings: {
+        determinism: workload.determinism,
+        observer: naming(replica),
+        sessionLimits,
+        actorBytesMax,
+        ...(checkpointEveryBatches > 0 && {
+          checkpointEveryBatches,
+          checkpointEveryBytes: new Random(`bytes ${seed}`).pick([2000, NEVER, NEVER]),
+          checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, NEVER]),
+        }),
+      },
+      disk,
+      random: random.fork(replica),
+      drawClockRate: (own) => part.drawClockRate(own),
+      toClient: (from, to, bytes) => this.#toClient(from, to, bytes),
+      toPeer: (from, to, request) => this.#toPeer(from, to, request),
+      onTruncatable: (below) => log.truncate(below - scenario.truncationMargin),
+      toPeers: (from, bytes, to) => this.#toPeers(from, bytes, to),
+      copied: () => ({ roster: operator.copy, rosterSince: operator.copySince }),
+    })
+  }
+
+  #client(name: string, random: Random): SimulatedClient {
+    const { schedule, network, log, mode, scenario } = this
+    const { deadlineMs, windowMax } = scenario
+    return new SimulatedClient({
+      name,
+      mode,
+      copy: this.part.copyOf?.(name),
+      membership: this.#membership,
+      limits: { ...CLIENT_LIMITS, deadlineMs, windowMax },
+      schedule,
+      network,
+      log,
+      random: random.fork(name),
+      toReplica: (from, replica, bytes) => this.#toReplica(from, replica, bytes),
+      isListening: (asked) => this.replicas.some(({ replica, protocol }) => replica === asked && protocol),
+      copiedRoster: () => (this.part.operator ?? this.operator).copy,
+    })
+  }
+
+  #caller(
+    client: SimulatedClient,
+    [i, j]: readonly [client: number, caller: number],
+    random: Random,
+  ): Caller {
+    const { schedule, workload, scenario, part } = this
+    const { durationMs, operations, clients, callersPerClient } = scenario
+    return new Caller({
+      name: `c${i}.${j}`,
+      client,
+      workload,
+      schedule,
+      random: random.fork(`caller ${i}.${j}`),
+      thinkMs: (durationMs * (clients * callersPerClient)) / operations,
+      ...part.habits?.(i, j),
+      onRecord: (record) => this.records.push(record),
+    })
+  }
+
+  get #membership(): Membership {
+    return {
+      group: GroupName("simulated"),
+      partition: Partition(0),
+      roster: this.genesis,
+      logId: "log",
+    }
+  }
+
+  #toClient(from: ReplicaId, to: string, bytes: Uint8Array): void {
+    const client = this.clients.find(({ id }) => id === to)
+    if (client === undefined) return
+    const name = to.split("-")[0] ?? to
+    this.network.send(from, name, "vote", "datagram", () => {
+      if (client.id === to) client.vote(from, bytes)
+    })
+  }
+
+  #toReplica(from: string, to: ReplicaId, bytes: Uint8Array): void {
+    this.part.asks?.(to, bytes)
+    const replica = this.replicas.find(({ replica: name }) => name === to)
+    if (replica !== undefined) this.network.send(from, to, "ask", "datagram", () => replica.message(bytes))
+  }
+
+  #toPeers(from: ReplicaId, bytes: Uint8Array, to?: ReplicaId): void {
+    for (const peer of this.replicas)
+      if (peer.replica !== from && (to === undefined || peer.replica === to))
+        this.network.send(from, peer.replica, "tell", "datagram", () => peer.peer(from, bytes))
+  }
+
+  #toPeer(from: ReplicaId, to: ReplicaId, request: TransferRequest): void {
+    const [asking, asked] = [from, to].map((name) => this.replicas.find(({ replica }) => replica === name))
+    if (asking === undefined || asked === undefined) return
+    this.network.send(from, to, "request", "datagram", () => {
+      for (const answer of asked.serve(request))
+        this.network.send(to, from, "answer", "datagram", () => asking.answer(to, answer))
+    })
+  }
+}
