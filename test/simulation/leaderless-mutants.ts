@@ -98,7 +98,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
     name: "owner-refuses-without-cause",
     bug: "a replica refuses calls while any voter is away, although a quorum is there",
     file: "replication/src/modes/leaderless/replica.ts",
-    find: 'if (this.#isLeaving) return "is ending"',
+    find: 'if (this.#isLeaving) return "is shutting down"',
     replace:
       'if (this.#isLeaving || this.#state.placement.roster.voters.some((voter) => voter !== this.#state.replica && this.#state.peers.isAway(voter))) return "has too much to do"',
     seed: 11,

@@ -120,9 +120,9 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     name: "refuses-when-alone",
     bug: "a replica refuses commands after 3 s without a peer",
     file: EXECUTIONS,
-    find: "if (this.#isFull) return this.#refuse",
+    find: "if (this.#isFull)",
     replace:
-      "if (this.#isFull || (!isRead && nowMs > 3000 && !this.#state.peers.voters.some((peer) => this.#state.peers.isPresent(peer, nowMs)))) return this.#refuse",
+      "if (this.#isFull || (!isRead && nowMs > 3000 && !this.#state.peers.voters.some((peer) => this.#state.peers.isPresent(peer, nowMs))))",
     seed: 0,
     seedsMax: 300,
     mode: "multi-master",

@@ -2,17 +2,20 @@ import { callerOf } from "@lockstep/core"
 import type { Member } from "./actor-class.ts"
 
 /**
- * Whether a replica knows who calls. `"named"`: client ids name their callers, as in a signed group.
- * `"anonymous"`: they prove nothing. `"unrestricted"`: anonymous, and `allow` is ignored, for simulations.
+ * Whether a replica can identify callers.
+ *
+ * - `"named"`: client ids contain authenticated caller names, as in a signed group.
+ * - `"anonymous"`: client ids prove nothing.
+ * - `"unrestricted"`: like `"anonymous"`, but `allow` lists are ignored. For simulations.
  */
 export type Callers = "anonymous" | "named" | "unrestricted"
 
-/** The caller's name, if the replica may believe it. */
+/** Returns the caller's name, or undefined if callers are not authenticated. */
 export function callerNameOf(client: string, callers: Callers | undefined): string | undefined {
   return callers === "named" ? callerOf(client) : undefined
 }
 
-/** The reason why this client may not call the method, if there is one. */
+/** Returns the reason why this client may not call the method, or undefined if it may. */
 export function accessProblem(
   { allow }: Member,
   client: string,

@@ -3,10 +3,10 @@ import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { ParameterRole } from "./context-parameter.ts"
 import type { Migration } from "./migration.ts"
 
-/** A class whose instances can be actors: it is constructed without arguments. */
+/** A class whose instances can be actors. Its constructor takes no arguments. */
 export type ActorClass<Instance extends object = object> = new () => Instance
 
-/** All that the framework knows of a class, read from its decorators once, checked and frozen. */
+/** The validated, immutable description of an actor class, read once from its decorators. */
 export interface ActorDefinition {
   readonly type: string
   readonly version: number
@@ -14,34 +14,43 @@ export interface ActorDefinition {
   readonly actorClass: ActorClass
   readonly onError: "keep" | "rollback"
   readonly idempotencyKeys: "per-caller" | "shared"
-  /** False if the class uses an option that `LEGACY_SEMANTICS` lacks: it then never runs under those rules. */
+  /**
+   * False if the class uses an option added after `LEGACY_SEMANTICS_VERSION`. Such a class never runs under
+   * the legacy rules.
+   */
   readonly mayBeLegacy: boolean
-  /** By the version that each begins with, in their order: one for each version from the oldest that can be read. */
+  /** Migrations by source version, ascending and without gaps from the oldest readable version. */
   readonly migrations: ReadonlyMap<number, Migration>
   readonly members: ReadonlyMap<string, Member>
-  /** Methods without a decorator: the members call them, and callers cannot. */
+  /** Names of undecorated methods. Commands and queries may call them; clients may not. */
   readonly helpers: ReadonlySet<string>
 }
 
-/** A command or a query. */
+/** A method decorated with `@Command()` or `@Query()`. */
 export interface Member {
   readonly name: string
-  /** Its class and itself, for errors. */
+  /** `<actor type>/<method name>`, for error messages. */
   readonly target: string
   readonly kind: "command" | "query"
-  /** It may wait for somebody else, as far as that can be seen. */
+  /** True if the method is `async` or is declared to return a promise. */
   readonly isAsynchronous: boolean
   readonly args: ReadonlyArray<StandardSchemaV1> | undefined
   readonly returns: StandardSchemaV1 | undefined
-  /** The callers that may call it; undefined: all. */
+  /** Names of the callers that may call the method. Undefined allows every caller. */
   readonly allow: ReadonlySet<string> | undefined
-  /** The role of the parameter after those with schemas or, without schemas, of the last one. */
+  /**
+   * Whether the last parameter receives the context. With schemas, this is the first parameter that has no
+   * schema.
+   */
   readonly lastParameter: ParameterRole
-  /** Declared parameters, the context included. */
+  /** Number of declared parameters, including the context. */
   readonly parameters: number
-  /** Arguments that a call of it has in the log, at least: without the context, where it may take one. */
+  /** Minimum number of arguments in a logged call, excluding a possible context parameter. */
   readonly argumentsMin: number
-  /** What `typeof` says of each parameter that is a primitive, as far as the compiler emitted types. A hint, never the contract. */
+  /**
+   * The expected `typeof` of each primitive parameter, if the compiler emitted type metadata. A hint, not a
+   * contract.
+   */
   readonly hints: ReadonlyArray<string | undefined>
   readonly implementation: (this: object, ...args: Array<unknown>) => unknown
 }

@@ -39,25 +39,36 @@ import {
 import { UndoLog } from "./undo-log.ts"
 
 /**
- * `"guarded"`: ambient time, time zone, locale, chance and I/O throw. `"checked"`: besides, every command runs twice, the
- * second time on a copy of the actor, and both must agree. Outcomes differ where they do not, so all replicas use one.
+ * How strictly a replica enforces determinism.
+ *
+ * - `"guarded"`: reading the clock, time zone or locale, using randomness, and doing I/O all throw.
+ * - `"checked"`: in addition, every command runs a second time on a copy of the actor, and both runs must
+ *   agree.
+ *
+ * The two levels give different outcomes for a nondeterministic command, so all replicas must use the same
+ * one.
  */
 export type Determinism = "guarded" | "checked"
 
-/** A method of a type, with the live actors of that type. Looked up once per batch. */
+/** A method together with the in-memory actors of its type. Looked up once per batch. */
 export interface Target extends Method {
   readonly residents: Map<string, Resident>
-  /** Undefined: nobody takes what commands change. */
+  /** Undefined if changes are not tracked for checkpoints. */
   readonly touched: Touched | undefined
 }
 
-/** Where actors are that need not be in memory, and how many bytes of them are there all the same. */
+/**
+ * Lets idle actors leave memory. `rowSource` reads them back; up to `bytesMax` of checkpointed actors stay in
+ * memory.
+ */
 export interface Passivation {
   readonly shelf: ActorShelf
   readonly bytesMax: number
 }
 
-/** The live actors of one replica of one partition: created on first use, executed one command at a time. */
+/**
+ * The actors of one partition at one replica. Creates actors on first use and executes one command at a time.
+ */
 export class Actors {
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
   readonly #residents = new Map<string, Map<string, Resident>>()
@@ -84,7 +95,10 @@ export class Actors {
     for (const type of options.definitions.keys()) this.#residents.set(type, new Map())
   }
 
-  /** The method that a batch names, or why there is none. `semantics`: the version of the rules for its entry. */
+  /**
+   * Resolves the method that a batch names, or returns the refusal reason. `semantics` is the version of the
+   * execution rules for the batch's entry.
+   */
   find(type: string, member: string, semantics = SEMANTICS): Target | "UnknownActor" | "UnknownMethod" {
     const definition = this.#definitions.get(type)
     const residents = this.#residents.get(type)
@@ -95,7 +109,10 @@ export class Actors {
     return { definition, member: found, isLegacy, residents, touched: this.#changes?.of(type) }
   }
 
-  /** From now on it is noted which actors commands change, for checkpoints. With a shelf, actors that it holds may leave memory. */
+  /**
+   * Starts tracking which actors change, for checkpoints. With `passivation`, checkpointed actors may be
+   * evicted from memory.
+   */
   noteChanges(passivation?: Passivation): Changes {
     if (passivation !== undefined)
       this.#passivation = { shelf: passivation.shelf, residents: new Residents(passivation.bytesMax) }
@@ -106,21 +123,27 @@ export class Actors {
         this.#invoker.report({
           target: `${type}(${JSON.stringify(key)})`,
           seq,
-          error: `its state could not be restored as it is, and was changed to what can be, or frozen: ${message}`,
+          error: `the actor's state cannot be checkpointed unchanged, so it was converted to plain data or, failing that, the actor was frozen: ${message}`,
         }),
     ))
   }
 
-  /** The shelf holds what was taken at this position: actors that no command has run on since may leave memory. */
+  /**
+   * Evicts actors over the memory limit once the checkpoint at `seq` is readable. Actors used since then
+   * stay.
+   */
   shelved(seq: number): void {
     this.#passivation?.residents.evict(seq, (resident) => {
-      if (resident.change !== "none") return false // a later checkpoint holds it
+      if (resident.change !== "none") return false // its current state is not in this checkpoint
       resident.home.delete(resident.key)
       return true
     })
   }
 
-  /** Puts back an actor of a checkpoint: it is read when it is needed. Throws WrongBuild for one that could not be, ever. */
+  /**
+   * Adds an actor from a checkpoint, to be decoded on first use. Throws WrongBuild if this build cannot read
+   * it.
+   */
   restore({ type, key, bytes }: ActorRow): void {
     const [definition, residents] = [this.#definitions.get(type), this.#residents.get(type)]
     if (definition === undefined || residents === undefined)
@@ -131,8 +154,8 @@ export class Actors {
   }
 
   /**
-   * Executes one command and writes its outcome. Never throws for anything that the command does; throws Malformed where the
-   * shelf's row of the actor is damaged.
+   * Executes one command and writes its outcome. Errors in the command become outcomes and are never thrown.
+   * Throws Malformed if the actor's checkpoint row is damaged.
    */
   execute(writer: ByteWriter, target: Target, command: Issued, position: Position): void {
     const start = writer.length
@@ -154,7 +177,8 @@ export class Actors {
     if (existing?.actor instanceof Frozen)
       return writeRefused(writer, "StateUnsupported", existing.actor.reason)
     const keyed = Array.isArray(sent) ? undefined : this.#withOwner(sent, target, position)
-    // before validation: a schema that is stricter now must not deny that the call was executed
+    // Check before validation: a schema that has become stricter must not reject a call that already
+    // executed.
     if (keyed !== undefined && existing?.answers?.write(writer, keyed, position.nowMs) === true) return
     const invalid = this.#invoker.validate(target, args)
     if (invalid !== undefined) return writeRefused(writer, "InvalidArgument", invalid)
@@ -177,24 +201,27 @@ export class Actors {
       this.#register(target, resident)
   }
 
-  /** Errors that actors threw since this was called last, the first hundred of them. */
+  /** Returns and clears the uncaught actor errors collected since the last call, up to the first 100. */
   takeUncaught(): ReadonlyArray<UncaughtError> {
     return this.#invoker.takeUncaught()
   }
 
-  /** How many actors live here. */
+  /** Number of actors, including those evicted from memory. */
   get size(): number {
     return this.#size
   }
 
-  /** How many of them are in memory. */
+  /** Number of actors in memory. */
   get resident(): number {
     let size = 0
     for (const residents of this.#residents.values()) size += residents.size
     return size
   }
 
-  /** A digest of every actor's state: equal on correct replicas at equal positions. */
+  /**
+   * Returns a digest of the state of all actors. Correct replicas have the same digest at the same log
+   * position.
+   */
   digest(): Digest {
     const lines: Array<string> = []
     for (const [type, residents] of this.#residents) {
@@ -211,7 +238,10 @@ export class Actors {
     return digest(lines.toSorted().join("\n"))
   }
 
-  /** The actor with this key, awake and noted for the next checkpoint; undefined if it does not exist. */
+  /**
+   * Activates the actor with this key and marks it for the next checkpoint. Returns undefined if it does not
+   * exist.
+   */
   #load(target: Target, key: string, position: Position): Resident | undefined {
     const resident = target.residents.get(key) ?? this.#takeDown(target, key)
     if (resident === undefined) return undefined
@@ -221,13 +251,13 @@ export class Actors {
     return resident
   }
 
-  /** An actor that was put on the shelf: it is back in memory, asleep. */
+  /** Reads an evicted actor's row back into memory, without decoding it. */
   #takeDown({ definition, residents }: Target, key: string): Resident | undefined {
     const bytes = this.#passivation?.shelf.read(definition.type, key)
     return bytes && add(residents, key, new Asleep(bytes))
   }
 
-  /** An actor of a checkpoint, now that a command needs it. */
+  /** Decodes, and if necessary migrates, a checkpointed actor that a command needs. */
   #wake({ definition }: Target, resident: Resident, asleep: Asleep, position: Position): void {
     const { actor: woken, answers } = asleep.wake(definition, { runs: this.#checked ? 2 : 1 })
     resident.actor = woken
@@ -247,7 +277,10 @@ export class Actors {
     if (touched !== undefined) this.#changes?.touch(touched, resident)
   }
 
-  /** A new actor. Where its constructor does what a command may not, that is the command's outcome, and there is none. */
+  /**
+   * Constructs a new actor. If the constructor throws or is nondeterministic, writes that as the command's
+   * outcome and returns undefined.
+   */
   #create(writer: ByteWriter, target: Target, key: string, position: Position): Resident | undefined {
     const { definition, residents } = target
     const name = `${definition.type}(${JSON.stringify(key)})`
@@ -273,7 +306,7 @@ export class Actors {
     return undefined
   }
 
-  /** Runs the call, and rolls a failed command back. Returns whether its changes stay. */
+  /** Runs the call and rolls back a failed command. Returns whether its changes were kept. */
   #executeAtomically(
     writer: ByteWriter,
     target: Target,
@@ -291,7 +324,8 @@ export class Actors {
     const { definition, member } = target
     this.#invoker.run(writer, target, resident, args, position)
     if (isReturnedAt(writer, start) || member.kind === "query") {
-      // queries too: one may change the actor unnoticed, and replicas begin their logs at different calls
+      // Record queries too: one may change the actor undetected, and replicas start their undo logs at
+      // different calls.
       undo.calls.push({ member, command, position: { ...position } })
       return true
     }
@@ -317,8 +351,8 @@ export class Actors {
   }
 
   /**
-   * Runs the command, then again on a copy of the actor as it was before, and refuses it if the two disagree.
-   * Returns whether its changes stay.
+   * Runs the command, then reruns it on a copy of the previous state, and refuses it if the two runs
+   * disagree. Returns whether its changes were kept.
    */
   #executeTwice(
     writer: ByteWriter,
@@ -329,7 +363,7 @@ export class Actors {
     position: Position,
   ): boolean {
     const start = writer.length
-    // another replica, which was started later, does not have what the module remembers
+    // A replica that started later would not have the module's accumulated state.
     const remembers = this.#memory?.hasChanged === true
     const { actor } = resident
     const { left } = resident
@@ -389,14 +423,14 @@ const ELSEWHERE =
   "it depends on something that is not in its arguments, state or context (a module variable, a cache, the order in which actors were created, …)"
 const BETWEEN =
   "something that an earlier command began went on after it (a callback, an async function in a loop), or another actor shares an object with it"
-/** Takes the outcomes of calls that a rollback repeats. */
+/** Receives the outcomes of the calls that a rollback replays. Never read. */
 const discarded = new ByteWriter(1024)
 
 function line({ type, key, bytes }: ActorRow): string {
   return `${type} ${JSON.stringify(key)} ${digest(bytes)}`
 }
 
-/** The log by which the next call can be undone, begun anew if that is due. */
+/** Returns the undo log for the actor's next call, starting a new one if the current one is full. */
 function undoLogOf(resident: Resident): UndoLog<PastCall> | Unsupported {
   const { undo } = resident
   if (undo?.isDue === false) return undo

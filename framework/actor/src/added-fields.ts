@@ -5,9 +5,9 @@ import { WrongBuild } from "./migration.ts"
 import { Asleep, type Awake, Frozen, rowOf } from "./row.ts"
 
 /**
- * Wakes an actor on a primary. Its row may predate fields that were added without a new version, where no
- * record of the old class existed to refuse the build. Such fields get their initial values, also in the
- * returned `row`. Throws WrongBuild if a field seems to have been renamed.
+ * Activates an actor on a primary. The row may predate fields that were added without a version bump, if no
+ * record of the old class existed to reject the build. Such fields get their initial values, also in the
+ * returned `row`. Throws WrongBuild if a field appears to have been renamed.
  */
 export function wakeWithAddedFields(
   definition: ActorDefinition,
@@ -31,11 +31,14 @@ export function wakeWithAddedFields(
 }
 
 const REQUIRED = new WeakMap<ActorDefinition, ReadonlyArray<string>>()
-/** `delete this[name]`, or `this` handed to other code, which could delete any field. */
+/** Matches `delete this[name]`, or `this` passed to other code, which could delete any field. */
 const DELETES_ANY = /\bdelete\s+this\s*\[|[(,=]\s*this\s*[,);\n]/
 const DELETES_FIELD = /\bdelete\s+this\.([\p{ID_Continue}$]+)(?![\p{ID_Continue}$.[])/gu
 
-/** Fields that have an initial value and that the class never deletes: a deleted field must not come back. */
+/**
+ * Returns the fields that have an initial value and that the class never deletes. A deleted field must not
+ * reappear.
+ */
 function requiredFields(definition: ActorDefinition): ReadonlyArray<string> {
   const known = REQUIRED.get(definition)
   if (known !== undefined) return known

@@ -3,7 +3,10 @@ import type { Member } from "./actor-class.ts"
 import { type KeyedCall, readKeyedCall } from "./idempotency.ts"
 import { isToRemake } from "./remade.ts"
 
-/** The arguments, with their key where a command has one; or what is wrong with them: a forged envelope may hold anything. */
+/**
+ * Decodes a call's arguments, and a command's idempotency key if it has one. Returns an error text for
+ * invalid bytes, since a forged envelope may contain anything.
+ */
 export function readArguments(member: Member, reader: ByteReader): Array<unknown> | KeyedCall | string {
   let sent: Canonical
   try {
@@ -16,11 +19,12 @@ export function readArguments(member: Member, reader: ByteReader): Array<unknown
   const keyed = Array.isArray(sent) ? undefined : readKeyedCall(member, sent)
   const args = keyed?.args ?? sent
   if (!Array.isArray(args)) return "the arguments are not a list"
-  if (keyed !== undefined && member.kind === "command") return keyed // a query changes nothing, so it is asked anew
-  return args // made for this call, so it may be changed
+  // queries change nothing, so they are not deduplicated
+  if (keyed !== undefined && member.kind === "command") return keyed
+  return args // freshly decoded, so safe to mutate
 }
 
-/** The reason why the method does not take this many arguments, if it does not. */
+/** Returns an error text if the method does not accept this number of arguments. */
 export function countProblem(member: Member, args: ReadonlyArray<unknown>): string | undefined {
   const min = member.argumentsMin
   const max = member.args?.length ?? member.parameters
@@ -29,7 +33,7 @@ export function countProblem(member: Member, args: ReadonlyArray<unknown>): stri
   return undefined
 }
 
-/** Whether the context follows these arguments, which a replica has accepted. */
+/** Whether the context must be appended to these validated arguments. */
 export function takesContext(member: Member, args: ReadonlyArray<unknown>): boolean {
   return member.args === undefined ? args.length < member.parameters : member.lastParameter !== "argument"
 }

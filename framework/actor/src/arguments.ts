@@ -4,8 +4,9 @@ import type { Member } from "./actor-class.ts"
 import { toRemake } from "./remade.ts"
 
 /**
- * The canonical bytes of a call's arguments, after their schemas agreed. A promise only where a schema is asynchronous.
- * Throws, or rejects with, {@link InvalidArgument}: nothing has reached the log then.
+ * Validates a call's arguments against their schemas and returns their canonical encoding. Returns a promise
+ * only if a schema is asynchronous. Throws or rejects with {@link InvalidArgument}, in which case nothing was
+ * sent.
  */
 export function encodeArguments(member: Member, args: ReadonlyArray<unknown>): Slice | Promise<Slice> {
   const { target } = member
@@ -13,25 +14,25 @@ export function encodeArguments(member: Member, args: ReadonlyArray<unknown>): S
     checkHints(target, member, args)
     return encodeChecked(target, args)
   }
-  // the schema of an argument that is left out is asked about undefined
+  // An omitted argument is validated as undefined.
   if (args.length > member.args.length)
-    throw new InvalidArgument(target, `takes ${member.args.length} arguments, not ${args.length}`)
+    throw new InvalidArgument(target, `expected at most ${member.args.length} arguments, got ${args.length}`)
   const results = member.args.map((schema, i) => schema["~standard"].validate(args[i]))
   if (results.some((result) => result instanceof Promise))
     return Promise.all(results.map((result) => Promise.resolve(result))).then((settled) =>
       encodeChecked(target, values(target, settled), member.args),
     )
-  return encodeChecked(target, values(target, results as ReadonlyArray<Validated>), member.args) // no promise is among them
+  return encodeChecked(target, values(target, results as ReadonlyArray<Validated>), member.args) // none is a promise
 }
 
-/** A decided value as the method's `returns` schema sees it. */
+/** Applies the method's `returns` schema to a result. Throws TypeError if the schema rejects it. */
 export function decodeResult(member: Member, value: Canonical): unknown {
   if (member.returns === undefined) return value
   const { target } = member
   const check = (result: Validated): unknown => {
     if (result.issues === undefined) return result.value
     throw new TypeError(
-      `${target} was executed, and returned what its own \`returns\` schema refuses: ${complaint(result.issues)}`,
+      `${target} was executed, but its result does not match the method's \`returns\` schema: ${complaint(result.issues)}`,
     )
   }
   const result = member.returns["~standard"].validate(value)
@@ -47,7 +48,7 @@ function values(target: string, results: ReadonlyArray<Validated>): ReadonlyArra
   })
 }
 
-/** The issues of a schema as one line. */
+/** Formats a schema's validation issues as one line. */
 export function complaint(issues: ReadonlyArray<StandardSchemaV1.Issue>): string {
   return issues
     .map((issue) => {
@@ -74,17 +75,25 @@ function encodeChecked(
   }
 }
 
-/** Without schemas, what the compiler recorded of primitives is still worth a check before the log sees the call. */
+/**
+ * Checks argument count and primitive types on the client, using compiler metadata, for a method without
+ * schemas.
+ */
 function checkHints(target: string, member: Member, args: ReadonlyArray<unknown>): void {
   if (args.length > member.parameters)
-    throw new InvalidArgument(target, `takes at most ${member.parameters} arguments, not ${args.length}`)
+    throw new InvalidArgument(target, `expected at most ${member.parameters} arguments, got ${args.length}`)
   if (args.length < member.argumentsMin)
-    throw new InvalidArgument(target, `takes at least ${member.argumentsMin} arguments, not ${args.length}`)
+    throw new InvalidArgument(
+      target,
+      `expected at least ${member.argumentsMin} arguments, got ${args.length}`,
+    )
   const problem = hintProblem(member, args)
   if (problem !== undefined) throw new InvalidArgument(target, problem)
 }
 
-/** Names the first argument that is not of its parameter's primitive type, if there is one. */
+/**
+ * Returns an error text for the first argument that does not match its parameter's primitive type, if any.
+ */
 export function hintProblem({ hints }: Member, args: ReadonlyArray<unknown>): string | undefined {
   for (let i = 0; i < args.length; i++) {
     const wanted = hints[i]

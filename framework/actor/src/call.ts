@@ -2,14 +2,14 @@ import type { ByteReader } from "@lockstep/core"
 import type { Member } from "./actor-class.ts"
 import type { Position } from "./context.ts"
 
-/** A command for one actor. */
+/** The actor key and encoded arguments of one command. */
 export interface Issued {
   readonly key: string
-  /** Reads the canonical bytes of its arguments, which may be malformed. They are read again for a rollback. */
+  /** Returns a reader over the encoded arguments, which may be malformed. A rollback calls this again. */
   readArgs(): ByteReader
 }
 
-/** An executed call, with all that is needed to execute it again. */
+/** An executed call, with everything needed to replay it during a rollback. */
 export interface PastCall {
   readonly member: Member
   readonly command: Issued

@@ -3,24 +3,28 @@ import type { ActorDefinition } from "./actor-class.ts"
 import type { Resident } from "./resident.ts"
 import { type ActorRow, Asleep, Frozen, frozenRow, revive, rowOf } from "./row.ts"
 
-/** The actors of one type that commands have run on. */
+/** The actors of one type that commands have run on and that need to be checkpointed. */
 export interface Touched {
   readonly definition: ActorDefinition
-  /** Since the last position that was marked. */
+  /** Actors touched since the last `mark()`. */
   since: Array<Resident>
-  /** Before it, as far as they were not taken: the next one last. */
+  /**
+   * Actors touched before the last `mark()` whose rows the checkpoint has not taken yet. Consumed from the
+   * end.
+   */
   owed: Array<Resident>
 }
 
 /**
- * Which actors commands have changed. A checkpoint marks a position, and takes the rows of what was changed until there, a few at a time,
- * while commands go on: an actor that one of them is about to run on is put into a row before.
+ * Tracks changed actors for incremental checkpoints. A checkpoint marks a log position, then takes the
+ * changed rows a few at a time while commands keep running. Copy-on-write: an actor that the checkpoint still
+ * needs is encoded before the next command runs on it.
  */
 export class Changes {
   readonly #types: ReadonlyMap<string, Touched>
   readonly #onTaken: (resident: Resident, bytes: number, seq: number) => void
   readonly #onUnsupported: (type: string, resident: Resident, seq: number, problem: Unsupported) => void
-  /** Rows of actors that were needed again before they were taken. */
+  /** Rows encoded early because a command needed the actor before the checkpoint took it. */
   #saved: Array<ActorRow> = []
   #markedSeq = 0
 
@@ -40,7 +44,7 @@ export class Changes {
     return this.#types.get(type)
   }
 
-  /** A command is about to run on an actor that none has run on since the mark. */
+  /** Call before the first command that runs on this actor after the last `mark()`. */
   touch(touched: Touched, resident: Resident): void {
     if (resident.change === "owed") this.#saved.push(this.#rowOf(touched.definition, resident))
     resident.change = "touched"
@@ -48,8 +52,9 @@ export class Changes {
   }
 
   /**
-   * Puts to sleep what commands have changed since the mark: its rows are outside of the heap, and the next checkpoint takes them as they are. An actor whose
-   * state has no row stays awake until then.
+   * Replaces the actors touched since the last `mark()` by their encoded rows. Rows live outside the
+   * JavaScript heap, and the next checkpoint takes them unchanged. An actor whose state cannot be encoded
+   * stays active until that checkpoint.
    */
   rest(): void {
     for (const { definition, since } of this.#types.values())
@@ -58,14 +63,17 @@ export class Changes {
         const row = rowOf(definition.version, resident)
         if (row instanceof Unsupported) continue
         resident.actor = new Asleep(row)
-        resident.answers = undefined // the row has them
+        resident.answers = undefined // now stored in the row
         resident.undo = undefined
       }
   }
 
-  /** What commands have changed up to this position is owed from here on. All that was owed before must have been taken. */
+  /**
+   * Starts a checkpoint at `seq`: every actor touched so far now owes it a row. All rows of the previous
+   * checkpoint must have been taken.
+   */
   mark(seq: number): void {
-    invariant(this.owed === 0, "the rows of one checkpoint are taken before another one is marked")
+    invariant(this.owed === 0, "all rows of a checkpoint must be taken before the next checkpoint starts")
     this.#markedSeq = seq
     for (const touched of this.#types.values()) {
       for (const resident of touched.since) resident.change = "owed"
@@ -74,7 +82,10 @@ export class Changes {
     }
   }
 
-  /** Rows that are left to be taken, at most: those that were saved count twice until their turn has come. */
+  /**
+   * Upper bound on the rows that the checkpoint has yet to take. A row encoded early counts twice until
+   * `take()` reaches its actor.
+   */
   get owed(): number {
     let count = this.#saved.length
     for (const { owed } of this.#types.values()) count += owed.length
@@ -82,8 +93,11 @@ export class Changes {
   }
 
   /**
-   * Rows of what is owed, this many at most. An actor whose state could not be restored as it is becomes what would be restored, and goes on with that; one
-   * whose state is not made of data can neither be kept nor restored: it is frozen, and refuses every command after the mark. On all replicas alike.
+   * Returns up to `countMax` rows for the current checkpoint.
+   *
+   * An actor whose state cannot be restored exactly is replaced by its restorable form. An actor whose state
+   * is not plain data is frozen, and refuses every command after the marked position. All replicas do this
+   * identically.
    */
   take(countMax = Number.POSITIVE_INFINITY): ReadonlyArray<ActorRow> {
     const rows = this.#saved.splice(0, countMax)
@@ -115,22 +129,31 @@ export class Changes {
   }
 }
 
-/** The actor as data would restore it: what was reachable by two paths is two copies, a Buffer a Uint8Array. Undefined where it is not made of data. */
+/**
+ * Round-trips the actor through the value encoding: shared objects become copies, and a Buffer becomes a
+ * Uint8Array. Returns undefined if the state is not plain data.
+ */
 function mend(definition: ActorDefinition, actor: object): object | undefined {
   if (valuesIn(actor, new Map(), 0) > MENDED_VALUES_MAX) return undefined
   try {
-    return revive(definition, encodeState(decode(encode({ ...actor })) as object)) // of an object
+    return revive(definition, encodeState(decode(encode({ ...actor })) as object)) // an object was encoded
   } catch (cause) {
     if (cause instanceof Unsupported) return undefined
     throw cause
   }
 }
 
-/** Values of an actor that is mended, at most: where objects that stand in two places hold such objects, each level doubles them. */
+/**
+ * Maximum number of values in a repaired actor. Copying nested shared objects can double the count at each
+ * level.
+ */
 const MENDED_VALUES_MAX = 1_000_000
 const DEPTH_MAX = 64
 
-/** How many values there would be if each path had its own; Infinity where it is cyclic, or too deep to be written. */
+/**
+ * Counts values, counting a shared object once per path. Returns Infinity if the value is cyclic or too deep
+ * to encode.
+ */
 function valuesIn(value: unknown, known: Map<object, number>, depth: number): number {
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return 1
   const before = known.get(value)
@@ -145,7 +168,7 @@ function valuesIn(value: unknown, known: Map<object, number>, depth: number): nu
   return count
 }
 
-/** An actor whose state is no data refuses everything from now on. Yields its row. */
+/** Freezes an actor whose state is not plain data, so that it refuses all further calls. Returns its row. */
 function freeze({ version }: ActorDefinition, resident: Resident, { message }: Unsupported): Uint8Array {
   const frozen = new Frozen(message)
   resident.actor = frozen

@@ -4,14 +4,18 @@ import type { ActorDefinition, Member } from "./actor-class.ts"
 import { checkKey, withKey } from "./idempotency.ts"
 import type { Overloads, WithoutContext } from "./signature.ts"
 
-/** The client of one actor: its methods, without the context, returning promises. A plain frozen object. */
+/**
+ * The client-side proxy of one actor: a frozen plain object with the actor's methods. Each method omits the
+ * context parameter and returns a promise.
+ */
 export type ActorClient<Instance> = {
   readonly [Name in MethodNames<Instance>]: Called<Instance[Name]>
 }
 
 /**
- * What a caller calls, with all overloads. A method that is called as it is declared stays as it is, with its type parameters; of another one, which
- * the compiler has to take apart, they become what they extend. The last overload is named by itself, so that this is a function for generic code, too.
+ * The client-side type of a method, including all overloads. A method whose signature needs no change keeps
+ * its type parameters; otherwise they are replaced by their constraints. The last overload is added
+ * explicitly, so that generic code also sees a function type.
  */
 type Called<Method> = Method extends (...args: infer Args) => infer Result
   ? false extends IsAsDeclared<Overloads<Method>[number]>
@@ -22,7 +26,7 @@ type Called<Method> = Method extends (...args: infer Args) => infer Result
 type IsAsDeclared<Signature> = Signature extends [infer Args extends ReadonlyArray<unknown>, infer Result]
   ? [Result] extends [never]
     ? false
-    : 0 extends 1 & Result // any
+    : 0 extends 1 & Result // detects `any`
       ? false
       : [Result, Args["length"]] extends [Promise<unknown>, WithoutContext<Args>["length"]]
         ? true
@@ -43,17 +47,23 @@ export type MethodNames<Instance> = {
   [Name in keyof Instance & string]: Instance[Name] extends (...args: Array<never>) => unknown ? Name : never
 }[keyof Instance & string]
 
-/** Sends one call. Its arguments are the canonical bytes of an array, or of a call with a key. */
+/**
+ * Sends one call. `args` is the canonical encoding of the argument array, or of `{ args, key }` for a call
+ * with an idempotency key.
+ */
 export type Invoke<Result> = (callee: Callee, args: Slice) => Promise<Result>
 
-/** What a call is to: a method of an actor. One object for all calls. */
+/** The target of a call: one method of one actor. All calls to that method share this object. */
 export interface Callee {
   readonly definition: ActorDefinition
   readonly member: Member
   readonly key: string
 }
 
-/** The methods of one actor as functions that encode their arguments and call `invoke`. Errors of calls reject. Throws {@link InvalidArgument} for keys that are none. */
+/**
+ * Creates the client-side methods of one actor. Each encodes its arguments and calls `invoke`, and reports
+ * errors by rejecting. Throws {@link InvalidArgument} if `key` or `idempotencyKey` is invalid.
+ */
 export function actorMethods<Result>(
   definition: ActorDefinition,
   key: string,
@@ -63,7 +73,7 @@ export function actorMethods<Result>(
   if (typeof key !== "string" || key.length === 0 || key.length > KEY_LENGTH_MAX || !key.isWellFormed())
     throw new InvalidArgument(
       definition.type,
-      `the key of an actor is a text of 1 to ${KEY_LENGTH_MAX} characters, not ${describe(key)}`,
+      `the actor key must be a well-formed string of 1 to ${KEY_LENGTH_MAX} characters, got ${describe(key)}`,
     )
   if (idempotencyKey !== undefined) checkKey(definition.type, idempotencyKey)
   const methods: Record<string, (...args: Array<unknown>) => Promise<Result>> = {}
@@ -89,20 +99,26 @@ export function actorMethods<Result>(
   return Object.freeze(methods)
 }
 
-/** Methods that the language calls by itself: one that is there and refuses would be in its way. */
+/**
+ * Methods that JavaScript calls implicitly. A rejecting stub under these names would break `await`, JSON and
+ * the like.
+ */
 const IMPLICIT: ReadonlySet<string> = new Set([
   "then",
   "toJSON",
   ...Object.getOwnPropertyNames(Object.prototype),
 ])
 
-/** The compiler cannot see decorators, so it lets callers call what has none. It does not show where the methods are listed. */
+/**
+ * Adds a non-enumerable method that rejects. Types cannot see decorators, so calls to undecorated methods
+ * compile.
+ */
 function refuse(methods: object, name: string, { type }: ActorDefinition): void {
   const value = (): Promise<never> =>
     Promise.reject(
       new InvalidArgument(
         `${type}/${name}`,
-        "the method has no decorator, so callers do not have it: decorate it with @Command() or @Query()",
+        "clients cannot call a method without a decorator; add @Command() or @Query() to it",
       ),
     )
   Object.defineProperty(methods, name, { value })

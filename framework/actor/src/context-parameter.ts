@@ -1,15 +1,18 @@
 /**
- * The role of a method's last parameter. Types are erased at run time, where `coupon?: Coupon` and
- * `context: ActorContext` look alike, so the role is read from the method's source.
+ * Whether a method's last parameter is the context. At run time `coupon?: Coupon` and `context: ActorContext`
+ * look alike, so the role is inferred from the method's source.
  *
  * - `"context"`: named and used like the context.
- * - `"either"`: named or used like the context, or not used at all.
+ * - `"either"`: named or used like the context, or unused.
  * - `"unknown"`: only passed on to other functions.
- * - `"argument"`: used as the context cannot be.
+ * - `"argument"`: used in a way that rules out the context.
  */
 export type ParameterRole = "context" | "either" | "unknown" | "argument"
 
-/** The role of the parameter at this index. Calls of the class's own helpers are followed. */
+/**
+ * Infers the role of the parameter at `index` from the method's source, following calls to the class's helper
+ * methods.
+ */
 export function roleOf(method: unknown, index: number, prototype: object, depth = 0): ParameterRole {
   if (typeof method !== "function" || depth > HELPER_DEPTH_MAX) return "unknown"
   const tokens = tokensOf(Function.prototype.toString.call(method))
@@ -31,7 +34,7 @@ export function roleOf(method: unknown, index: number, prototype: object, depth 
   }
   if (readsContext) return "either"
   if (readsOthers || parameter.length > 1 || uses.some((use) => !use.members && !use.call)) return "argument"
-  // a minifier leaves no name to go by
+  // A minified name carries no information.
   if (members.length > 0 || uses.length === 0 || name.length <= 2) return "either"
   const roles = uses.map(({ call }) =>
     call?.helper === undefined
@@ -43,7 +46,7 @@ export function roleOf(method: unknown, index: number, prototype: object, depth 
 }
 
 const CONTEXT_NAME = /context|ctx/i
-/** Members of the context that ordinary data seldom has. */
+/** Context properties that ordinary data rarely has. */
 const DISTINCT_MEMBERS: ReadonlySet<string> = new Set([
   "now",
   "seq",
@@ -61,7 +64,7 @@ function roleOfMembers(members: ReadonlyArray<string>): ParameterRole {
 
 type Tokens = ReadonlyArray<string>
 
-/** One use of a variable: members are read, or it is passed to a call, or neither. */
+/** One use of a variable: a property read, an argument of a call, or neither. */
 interface Use {
   readonly members?: ReadonlyArray<string>
   readonly call?: { readonly helper: string | undefined; readonly index: number }
@@ -69,7 +72,7 @@ interface Use {
 
 function useAt(tokens: Tokens, at: number): Use {
   const [before = "", after = "", member = ""] = [tokens[at - 1], tokens[at + 1], tokens[at + 2]]
-  // `coupon?.id` expects that there may be no coupon
+  // `coupon?.id` suggests an optional argument, not the context.
   if (after === "." || (after === "?." && member !== "id" && member !== "key")) return { members: [member] }
   if (before === "=" && tokens[at - 2] === "}") return { members: keysAt(tokens, openingOf(tokens, at - 2)) }
   if (!"(,".includes(before) || !"),".includes(after)) return {}
@@ -80,7 +83,7 @@ function useAt(tokens: Tokens, at: number): Use {
   return { call: { helper: tokens[open - 3] === "this" ? callee : undefined, index } }
 }
 
-/** False for a property of the same name. */
+/** Whether the token at `at` refers to the variable rather than to a property of the same name. */
 function isVariable(tokens: Tokens, at: number): boolean {
   const before = tokens[at - 1] ?? ""
   return before !== "." && before !== "?." && !("{,".includes(before) && tokens[at + 1] === ":")
@@ -90,7 +93,7 @@ function keysAt(tokens: Tokens, open: number): ReadonlyArray<string> {
   return listAt(tokens, open).items.flatMap(([key]) => key ?? [])
 }
 
-/** The comma-separated items inside the bracket at `open`, and the index of the closing bracket. */
+/** Returns the comma-separated items inside the bracket at `open`, and the index of the closing bracket. */
 function listAt(
   tokens: Tokens,
   open: number,
@@ -107,7 +110,7 @@ function listAt(
   return { items, end }
 }
 
-/** The index of the innermost bracket that is open before `at`. */
+/** Returns the index of the innermost opening bracket that encloses `at`. */
 function openingOf(tokens: Tokens, at: number): number {
   let open = at
   for (let depth = 0; depth <= 0 && open > 0;) depth += nesting(tokens[--open] ?? "")
@@ -118,7 +121,7 @@ function nesting(token: string): number {
   return "([{".includes(token) ? 1 : ")]}".includes(token) ? -1 : 0
 }
 
-/** Drops comments, and the text of templates around their expressions. */
+/** Tokenises source code, dropping comments and the literal text of templates. */
 function tokensOf(source: string): Tokens {
   return [...source.matchAll(TOKEN)].flatMap(([token]) => {
     if (/^\/[/*]/.test(token)) return []

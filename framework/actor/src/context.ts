@@ -1,45 +1,57 @@
 import { createHash } from "node:crypto"
 import { callerNameOf, type Callers } from "./access.ts"
 
-/** What a command may know of the world: the same on every replica, because all of it comes from the log. */
+/**
+ * Gives a command the time, randomness and its caller's identity. In a state machine all values derive from
+ * the log, so they are the same on every replica.
+ */
 export interface ActorContext {
   /**
-   * Milliseconds since 1970: the log's clock when it ordered the command, and never less than before. For a command that runs once it is the clock of
-   * the replica that runs it: after a failover it may be behind that of the one before.
+   * The time in milliseconds since the Unix epoch. In a state machine: the time at which the log ordered the
+   * command, which never decreases. In other modes: the clock of the executing replica, which may go back
+   * after a failover.
    */
   readonly now: number
-  /** Position of the command's entry in the log; 0 for a command that runs once, which has none. */
+  /**
+   * The log position of the command's entry. Always 0 in modes that execute a command on a single replica.
+   */
   readonly seq: number
-  /** The key that addresses this actor. */
+  /** The key of this actor. */
   readonly key: string
   /** The id of the client that issued the command. */
   readonly caller: string
   /** The caller's authenticated name in a signed group, as the manifest lists it; undefined in other groups. */
   readonly callerName?: string | undefined
-  /** The same whenever this command is attempted, and no other has it: by it the outside world can recognise a repetition. */
+  /**
+   * A unique id for this command that stays the same across retries. External systems can use it to
+   * deduplicate.
+   */
   readonly id: string
-  /** A number from 0 (inclusive) to 1 (exclusive). The same on every replica, so no secret: do not make tokens of it. */
+  /**
+   * Returns a random number in [0, 1). Every replica computes the same number, so do not use it for secrets
+   * or tokens.
+   */
   random(): number
-  /** A version 4 UUID. The same on every replica, so no secret. */
+  /** Returns a version 4 UUID. Every replica computes the same UUID, so do not use it as a secret. */
   uuid(): string
 }
 
-/** Where a command stands: its batch's entry, and its place in the batch. */
+/** Locates a command in the log (entry and index in the batch) and in its client's session. */
 export interface Position {
-  /** The id of the log: no other has it, whatever its name is. */
+  /** The log's unique id. Two logs with the same name still have different ids. */
   readonly log: string
   readonly seq: number
   readonly index: number
   readonly nowMs: number
   readonly caller: string
   readonly session: number
-  /** The command's own, in its session. */
+  /** The command's sequence number within its session. */
   readonly number: number
 }
 
 /**
- * The context of the command that is being executed. One object serves all commands of a replica: nothing is allocated
- * for a command that does not ask. It refuses to answer once its command is over.
+ * The `ActorContext` of a state machine replica. One instance serves all commands, so a command that ignores
+ * it costs no allocation. Throws if it is used after the command has ended.
  */
 export class CommandContext implements ActorContext {
   #position: Position | undefined
@@ -53,7 +65,8 @@ export class CommandContext implements ActorContext {
   }
 
   begin(position: Position, actor: { readonly key: string }): void {
-    // commands of a batch share it, and to remember a young object costs a call into V8
+    // A batch's commands share one position object. Skip the store, whose GC write barrier costs a call into
+    // V8.
     if (this.#position !== position) this.#position = position
     this.#actor = actor
     this.#isLive = true
@@ -64,7 +77,10 @@ export class CommandContext implements ActorContext {
     this.#isLive = false
   }
 
-  /** A method that was called without its last argument gets the context in its place: that must not become a NaN which stays in the state. */
+  /**
+   * A call that omits its last argument receives the context in its place. Throw rather than let it become a
+   * NaN in the state.
+   */
   [Symbol.toPrimitive](): never {
     throw new TypeError("the context of a command was used as a value: the call lacks an argument")
   }
@@ -96,7 +112,7 @@ export class CommandContext implements ActorContext {
   }
 
   random(): number {
-    // 53 random bits: 27 above 26.
+    // 53 random bits: 27 high and 26 low.
     const stream = this.#random()
     return ((stream.next() >>> 5) * 0x4000000 + (stream.next() >>> 6)) / 0x20000000000000
   }
@@ -121,7 +137,7 @@ export class CommandContext implements ActorContext {
   }
 }
 
-/** sfc32 (Doty-Humphrey, PractRand), seeded by SHA-256 of a text. */
+/** The sfc32 generator (Doty-Humphrey, PractRand), seeded with the SHA-256 of a string. */
 class RandomStream {
   #a: number
   #b: number
@@ -136,7 +152,7 @@ class RandomStream {
     this.#counter = bytes.readInt32LE(12)
   }
 
-  /** The next 32 bits, as a number that is not negative. */
+  /** Returns the next 32 bits as an unsigned integer. */
   next(): number {
     const sum = (this.#a + this.#b + this.#counter) | 0
     this.#counter = (this.#counter + 1) | 0

@@ -5,26 +5,29 @@ import type { Migrations } from "./migration.ts"
 import type { Merged, WithoutContext } from "./signature.ts"
 
 export interface ReplicatedOptions<Way extends Mode = Mode> {
-  /** The type's address in logs and messages, such as `"bank/Account"`. Keep it when you rename the class. */
+  /**
+   * The actor type's name in logs and messages, such as `"bank/Account"`. Do not change it when you rename
+   * the class.
+   */
   readonly name: string
-  /** The version of the state's shape, from 1. */
+  /** The version of the state's shape, starting at 1. */
   readonly version: number
-  /** How the class is replicated, and so what it survives. */
+  /** The replication mode, which determines the failures that the actor survives. */
   readonly mode: Way
   /**
-   * How the state of earlier versions becomes that of this one, by the version that each begins with: `1` makes version 2 of
-   * version 1. An actor of a checkpoint is migrated when a command needs it, so keep a migration for as long as a checkpoint
-   * may have its version.
+   * Functions that upgrade stored state, keyed by source version: `1` converts version 1 to version 2. A
+   * stored actor is migrated only when a command needs it, so keep a migration as long as any checkpoint may
+   * contain its source version.
    */
   readonly migrations?: Migrations
   /**
-   * `"rollback"`: a command that fails leaves the state as it was. `"keep"`, the default: the changes that it
-   * made before the error stay. Effects outside the actor are never undone.
+   * The effect of a failed command on the state. `"keep"` (default) keeps the changes made before the error.
+   * `"rollback"` undoes them. Effects outside the actor are never undone.
    */
   readonly onError?: "keep" | "rollback"
   /**
-   * In a signed group, an idempotency key belongs to the caller that used it first (`"per-caller"`, the
-   * default). With `"shared"`, any caller that repeats the call gets the first answer.
+   * The scope of idempotency keys in a signed group. `"per-caller"` (default): a key belongs to the caller
+   * that used it first. `"shared"`: any caller that repeats the call gets the first result.
    */
   readonly idempotencyKeys?: "per-caller" | "shared"
 }
@@ -33,17 +36,41 @@ export interface MethodOptions<
   Args extends ReadonlyArray<StandardSchemaV1> = ReadonlyArray<StandardSchemaV1>,
   Returns extends StandardSchemaV1 = StandardSchemaV1,
 > {
-  /** One Standard Schema per argument (Effect Schema, Zod, Valibot, …). Callers and replicas both check them. */
+  /**
+   * One Standard Schema per argument (Effect Schema, Zod, Valibot, …). Both the client and the replicas
+   * validate arguments.
+   */
   readonly args?: Args | undefined
-  /** Checked by the caller when the decided result arrives. */
+  /** A Standard Schema for the result. The client validates the result when it arrives. */
   readonly returns?: Returns | undefined
-  /** The callers of a signed group that may call the method. Others get `Forbidden`. Default: all. */
+  /**
+   * Names of the callers that may call the method in a signed group. Others get `Forbidden`. Default: every
+   * caller.
+   */
   readonly allow?: ReadonlyArray<string> | undefined
 }
 
 /**
- * Marks a class whose instances are replicated actors. It only records: `define` reads and checks. Where the class itself says its mode, in `static readonly mode`,
- * the compiler knows it wherever the class is used, too.
+ * Class decorator that makes instances of the class replicated actors. The options are validated when the
+ * class is first hosted or called, not here.
+ *
+ * Instead of the `mode` option, the class may declare `static readonly mode`. The compiler then knows the
+ * mode wherever the class is used.
+ *
+ * @example
+ * ```ts
+ * import { Command, Replicated, stateMachine } from "lockstep"
+ *
+ * @Replicated({ name: "demo/Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "crash" }) })
+ * class Counter {
+ *   count = 0
+ *
+ *   @Command()
+ *   increment(): number {
+ *     return ++this.count
+ *   }
+ * }
+ * ```
  */
 export function Replicated(
   options: Omit<ReplicatedOptions, "mode"> & { readonly mode?: undefined },
@@ -58,8 +85,25 @@ export function Replicated(options: RecordedClass): (actorClass: new () => objec
 }
 
 /**
- * Marks a method that may change the actor. It is synchronous, and runs on every replica at one log position; in a mode that executes
- * once, it may be asynchronous, and runs in one place.
+ * Method decorator for a method that clients can call and that may change the actor. In a state machine the
+ * method must be synchronous, and runs on every replica at the same log position. In other modes it runs on
+ * one replica and may be asynchronous.
+ *
+ * @example
+ * ```ts
+ * import { type ActorContext, Command } from "lockstep"
+ *
+ * class Account {
+ *   balance = 0
+ *   updatedAtMs = 0
+ *
+ *   @Command()
+ *   deposit(amount: number, context: ActorContext): number {
+ *     this.updatedAtMs = context.now
+ *     return (this.balance += amount)
+ *   }
+ * }
+ * ```
  */
 export function Command<
   const Args extends ReadonlyArray<StandardSchemaV1> | undefined = undefined,
@@ -68,7 +112,25 @@ export function Command<
   return record("command", options)
 }
 
-/** Marks a method that only looks. It is ordered like a command, so it sees every command that was answered before. */
+/**
+ * Method decorator for a read-only method that clients can call. In a state machine a query is ordered like a
+ * command, so it sees every command that completed before it. In other modes, the `reads` option sets its
+ * consistency.
+ *
+ * @example
+ * ```ts
+ * import { Query } from "lockstep"
+ *
+ * class Account {
+ *   balance = 0
+ *
+ *   @Query()
+ *   getBalance(): number {
+ *     return this.balance
+ *   }
+ * }
+ * ```
+ */
 export function Query<
   const Args extends ReadonlyArray<StandardSchemaV1> | undefined = undefined,
   Returns extends StandardSchemaV1 | undefined = undefined,
@@ -76,7 +138,7 @@ export function Query<
   return record("query", options)
 }
 
-/** What the decorators recorded, for `define`. */
+/** The options that `@Replicated` stores on a class for `defineActor` to read. */
 export type RecordedClass = Omit<ReplicatedOptions, "mode"> & { readonly mode?: Mode | undefined }
 
 export interface RecordedMethod {
@@ -100,10 +162,10 @@ type MethodDecorator<Args, Returns> = <Method extends (...args: Array<never>) =>
 
 function record(kind: RecordedMethod["kind"], options: MethodOptions | undefined) {
   return (target: object, member: string | { readonly name?: unknown }): void => {
-    // compiled the other way, a decorator is told of the function alone, and not of its class
+    // A standard (TC39) decorator receives only the function, not its class.
     if (typeof member !== "string")
       throw new TypeError(
-        `the decorator of ${String(member.name)} was compiled as a standard one. Set "experimentalDecorators" and "emitDecoratorMetadata" to true in the tsconfig.json that this file belongs to`,
+        `The decorator on ${String(member.name)} was compiled as a standard decorator, but Lockstep needs TypeScript's experimental decorators. Set "experimentalDecorators" and "emitDecoratorMetadata" to true in the tsconfig.json that covers this file.`,
       )
     const recorded: RecordedMethod = { kind, options: options ?? {} }
     Reflect.defineMetadata(METHOD, recorded, target, member)
@@ -111,8 +173,9 @@ function record(kind: RecordedMethod["kind"], options: MethodOptions | undefined
 }
 
 /**
- * `unknown` for a method that fits its decorator; otherwise a type that nothing has, whose key is the complaint. An overloaded method
- * fits where its last overload does, or all of them together.
+ * Resolves to `unknown` if the method matches its decorator's options, and otherwise to an unsatisfiable type
+ * whose key is the error message. An overloaded method matches if its last overload does, or the union of all
+ * overloads does.
  */
 type Sound<Method extends (...args: Array<never>) => unknown, Args, Returns> =
   Certain<Complaint<Parameters<Method>, ReturnType<Method>, Args, Returns>, Method> extends never
@@ -121,7 +184,7 @@ type Sound<Method extends (...args: Array<never>) => unknown, Args, Returns> =
 
 type Verdict<Found extends string> = [Found] extends [never] ? unknown : { [Text in Found]: never }
 
-/** The complaint that was found, if it is there for certain: one that depends on a type parameter is none. */
+/** Keeps the problem `Found` only if it is certain. A problem that depends on a type parameter is dropped. */
 type Certain<Found, Method> = {
   [Text in Complaints]: IsNever<Found extends Text ? never : true, Found, NameOf<Method>> extends true
     ? Text
@@ -130,10 +193,13 @@ type Certain<Found, Method> = {
 type NameOf<Method> = Method extends (...args: never) => unknown ? "method" : never
 
 /**
- * Whether `Value` is `never` for certain, which it is not where `Source`, of which it is made, depends on a type parameter of the function around the
- * class. By itself the compiler leaves such a question open, and refuses a class that is compared with it. Of two objects, it says no at once where they
- * differ whatever the parameter may be; for that it puts in a type that fits every other, even `never`, and so shows itself here. `Key` is any
- * text that is known only when this is used: without it, the compiler answers for all uses at once.
+ * Whether `Value` is definitely `never`. False if `Source`, from which `Value` derives, depends on a type
+ * parameter of a function that encloses the class.
+ *
+ * The compiler would normally defer such a conditional type and then reject the class. It does resolve a
+ * comparison of two object types at once if they differ for every instantiation. To test that, it substitutes
+ * a wildcard that is assignable even to `never`, which the inner conditional detects. `Key` is any string
+ * known only at the use site; without it, the compiler resolves the type once for all uses.
  */
 type IsNever<Value, Source, Key extends string> = {
   readonly [At in Key]: { readonly source: Source } extends { readonly source: never } ? "open" : Value
@@ -142,22 +208,22 @@ type IsNever<Value, Source, Key extends string> = {
   : false
 
 type Complaints =
-  | "a command or query has no rest parameters: take an array"
-  | "the method takes arguments that its schemas refuse, or a schema transforms its input"
-  | "the schemas in `args` do not produce what the method takes"
+  | "a command or query cannot have rest parameters: take an array instead"
+  | "the schemas in `args` do not accept the method's parameter types, or a schema transforms its input"
+  | "the output of the schemas in `args` does not match the method's parameter types"
   | "a method with optional parameters needs schemas in `args`"
-  | "the schema in `returns` makes something else of what the method returns"
-  | "the schema in `returns` refuses what the method returns"
+  | "the output of the schema in `returns` does not match the method's return type"
+  | "the schema in `returns` does not accept the method's return type"
 
-/** One of them, or `"none"`. */
+/** The first of the `SignatureProblems` that applies, or `"none"`. */
 type Complaint<Taken extends ReadonlyArray<unknown>, Result, Args, Returns> = number extends Taken["length"]
-  ? "a command or query has no rest parameters: take an array"
+  ? "a command or query cannot have rest parameters: take an array instead"
   : Args extends ReadonlyArray<StandardSchemaV1>
     ? Outputs<Args> extends WithoutContext<Taken>
       ? Filled<WithoutContext<Taken>> extends Inputs<Args>
         ? ComplaintOfResult<Result, Returns>
-        : "the method takes arguments that its schemas refuse, or a schema transforms its input"
-      : "the schemas in `args` do not produce what the method takes"
+        : "the schemas in `args` do not accept the method's parameter types, or a schema transforms its input"
+      : "the output of the schemas in `args` does not match the method's parameter types"
     : WithoutContext<Taken> extends Required<WithoutContext<Taken>>
       ? ComplaintOfResult<Result, Returns>
       : "a method with optional parameters needs schemas in `args`"
@@ -166,11 +232,14 @@ type ComplaintOfResult<Result, Returns> = Returns extends StandardSchemaV1
   ? Awaited<Result> extends Readable<StandardSchemaV1.InferInput<Returns>>
     ? StandardSchemaV1.InferOutput<Returns> extends Awaited<Result>
       ? "none"
-      : "the schema in `returns` makes something else of what the method returns"
-    : "the schema in `returns` refuses what the method returns"
+      : "the output of the schema in `returns` does not match the method's return type"
+    : "the schema in `returns` does not accept the method's return type"
   : "none"
 
-/** `unknown` for a class that its mode can execute; otherwise a type that nothing has, whose key is the complaint. */
+/**
+ * Resolves to `unknown` if the mode can execute the class, and otherwise to an unsatisfiable type whose key
+ * is the error message.
+ */
 type Executable<Way extends Mode, Instance> = Way["traits"]["executes"] extends "primary" | "any"
   ? unknown
   : IsNever<
@@ -193,7 +262,7 @@ type AsynchronousMethods<Instance> = {
     : never
 }[keyof Instance & string]
 
-/** `never` for a promise, and a union that has one; not for `any`, of which nobody knows. */
+/** `never` if `Result` is a promise or a union that contains one. `any` does not count as a promise. */
 type NoPromise<Result> = Extract<Result, PromiseLike<unknown>> extends never ? true : never
 
 type Outputs<Args extends ReadonlyArray<StandardSchemaV1>> = {
@@ -202,7 +271,10 @@ type Outputs<Args extends ReadonlyArray<StandardSchemaV1>> = {
 type Inputs<Args extends ReadonlyArray<StandardSchemaV1>> = {
   -readonly [I in keyof Args]: Readable<StandardSchemaV1.InferInput<Args[I]>>
 }
-/** What may be given to a schema that asks for this: it only reads, though it says `Line[]` where a method says `ReadonlyArray<Line>`. */
+/**
+ * A deeply readonly `Value`. Schemas only read their input, so a `Line[]` schema must accept a
+ * `ReadonlyArray<Line>` parameter.
+ */
 type Readable<Value> = 0 extends 1 & Value
   ? Value
   : Value extends string | number | bigint | boolean | symbol | null | undefined | Date | Uint8Array
@@ -214,7 +286,7 @@ type Readable<Value> = 0 extends 1 & Value
         : Value extends object
           ? { readonly [Key in keyof Value]: Readable<Value[Key]> }
           : Value
-/** What schemas are given for these parameters: `undefined` for an optional one that is left out. */
+/** The parameter types as the schemas see them: an omitted optional parameter is passed as `undefined`. */
 type Filled<Declared extends ReadonlyArray<unknown>, Whole = Required<Declared>> = {
   [I in keyof Whole]: I extends keyof Declared
     ? Declared extends { readonly [J in I]: Declared[I] }

@@ -16,7 +16,7 @@ import { findPrivateField } from "./private-field.ts"
 import { unsendable } from "./remade.ts"
 import { stateOf } from "./row.ts"
 
-/** The class cannot be an actor. Says which class and member, why, and what to do. */
+/** A class is not a valid actor class. The message names the class and member, the problem, and the fix. */
 export class DefinitionError extends Error {
   readonly _tag = "DefinitionError"
   override readonly name = "DefinitionError"
@@ -39,15 +39,15 @@ export class DefinitionError extends Error {
   }
 }
 
-/** The definition of a decorated class. Throws {@link DefinitionError}. */
+/** Reads, validates and caches the definition of a decorated class. Throws {@link DefinitionError}. */
 export function define(actorClass: ActorClass): ActorDefinition {
   const known = definitions.get(actorClass)
   if (known !== undefined) return known
   if (typeof actorClass !== "function")
     throw new DefinitionError({
       actorClass: JSON.stringify(actorClass) ?? "undefined",
-      problem: "it is no class",
-      remedy: "Give the decorated class itself, and look whether its import is there",
+      problem: "expected an actor class",
+      remedy: "Pass the decorated class itself, and check that it is imported correctly",
     })
   const options = readOptions(actorClass)
   const { members, helpers } = readMethods(actorClass, options)
@@ -74,7 +74,10 @@ export function define(actorClass: ActorClass): ActorDefinition {
   return definition
 }
 
-/** The definitions of all classes that one group hosts, by type. Throws {@link DefinitionError}, also for two of one name. */
+/**
+ * Returns the definitions of a group's classes, by actor type. Throws {@link DefinitionError} for an invalid
+ * class or a duplicate name.
+ */
 export function defineAll(actorClasses: ReadonlyArray<ActorClass>): ReadonlyMap<string, ActorDefinition> {
   const all = new Map<string, ActorDefinition>()
   for (const actorClass of actorClasses) {
@@ -83,8 +86,8 @@ export function defineAll(actorClasses: ReadonlyArray<ActorClass>): ReadonlyMap<
     if (other !== undefined && other.actorClass !== actorClass)
       throw new DefinitionError({
         actorClass: actorClass.name,
-        problem: `its name ${JSON.stringify(definition.type)} is already that of class ${other.actorClass.name}`,
-        remedy: "Give each actor class of a group a name of its own in @Replicated({ name })",
+        problem: `the name ${JSON.stringify(definition.type)} is already used by class ${other.actorClass.name}`,
+        remedy: "Give each actor class in a group a unique name in @Replicated({ name })",
       })
     all.set(definition.type, definition)
   }
@@ -105,45 +108,45 @@ function readOptions(actorClass: ActorClass): ReplicatedOptions {
   }
   if (options === undefined)
     return fail(
-      "it has no @Replicated decorator",
+      "the class has no @Replicated decorator",
       "Decorate the class with @Replicated({ name, version, mode })",
     )
   if (typeof options.name !== "string" || !NAME.test(options.name))
     fail(
-      `its name ${JSON.stringify(options.name)} is not a name`,
-      'Use letters, digits, "/", ".", "_" or "-", beginning with a letter, such as "bank/Account"',
+      `the name ${JSON.stringify(options.name)} in @Replicated is invalid`,
+      'Use up to 128 letters, digits, "/", ".", "_" or "-", starting with a letter, such as "bank/Account"',
     )
   if (!Number.isSafeInteger(options.version) || options.version < 1)
-    fail(`its version ${String(options.version)} is not a whole number from 1`, "Begin with version: 1")
+    fail(`version must be a positive integer, got ${String(options.version)}`, "Start with version: 1")
   for (const [option, ...choices] of CHOICES) {
     const value = options[option]
     if (value !== undefined && !choices.some((choice) => choice === value))
-      fail(`its ${option} is ${JSON.stringify(value)}`, `Use "${choices.join('" or "')}"`)
+      fail(`${JSON.stringify(value)} is not a valid value for ${option}`, `Use "${choices.join('" or "')}"`)
   }
   const own: unknown = Reflect.get(actorClass, "mode")
   const mode = options.mode ?? own
   if (!isMode(mode))
     return fail(
-      "it has no mode",
-      'Say how it is replicated, such as mode: stateMachine({ faults: 1, faultModel: "byzantine" })',
+      "the class has no replication mode",
+      'Add one to @Replicated, such as mode: stateMachine({ faults: 1, faultModel: "byzantine" })',
     )
   if (isMode(own) && own !== mode)
-    fail("its decorator and its static `mode` name two modes", "Say it in one of the two places")
+    fail("@Replicated and the static `mode` property specify different modes", "Remove one of them")
   if (actorClass.length > 0)
     fail(
-      "its constructor takes arguments",
-      "Actors are created on first use: set them up in a command instead",
+      "the constructor takes arguments",
+      "Actors are created on first use, without arguments: initialise them in a command instead",
     )
   const privateField = findPrivateField(actorClass)
   if (privateField !== undefined)
     fail(
-      `it keeps state in ${privateField}, which cannot be read for checkpoints`,
+      `the class keeps state in ${privateField}, which checkpoints cannot read`,
       "Use TypeScript's private, or a public field, instead of a #private field or a WeakMap; #private methods are fine",
     )
   return { ...options, mode }
 }
 
-/** A class may have a static `mode` of its own that has nothing to do with this. */
+/** Distinguishes a replication mode from an unrelated static `mode` property. */
 function isMode(value: unknown): value is Mode {
   return typeof value === "object" && value !== null && "kind" in value && "traits" in value
 }
@@ -173,7 +176,7 @@ function readMethods(
   if (members.size === 0)
     throw new DefinitionError({
       actorClass: actorClass.name,
-      problem: "it has no command and no query",
+      problem: "the class has no commands or queries",
       remedy: "Decorate at least one method with @Command() or @Query()",
     })
   return { members, helpers }
@@ -183,21 +186,24 @@ function isPrototype(value: unknown): value is object {
   return value !== null && value !== Object.prototype
 }
 
-const NO_METHOD = ["it is no method, so it cannot be called", "Decorate methods only"] as const
+const NO_METHOD = [
+  "the decorated member is not a method",
+  "Use @Command() and @Query() only on methods",
+] as const
 const OVERRIDE = [
-  "it overrides a command or query, and has no decorator of its own",
-  "Decorate it with @Command() or @Query(), too, or give it another name",
+  "the method overrides a command or query but has no decorator",
+  "Add @Command() or @Query() to the override, or rename it",
 ] as const
 const STATIC = [
-  "it is static, and a call is to an instance",
-  "Make it a method of the instance, or a function outside of the class",
+  "a command or query cannot be static",
+  "Make it an instance method, or a function outside the class",
 ] as const
 
 function failMember(actorClass: ActorClass, member: string, problem: string, remedy: string): never {
   throw new DefinitionError({ actorClass: actorClass.name, member, problem, remedy })
 }
 
-/** `at` is the prototype that has the method. */
+/** Reads and validates one decorated method. `at` is the prototype that declares it. */
 function readMember(
   actorClass: ActorClass,
   at: object,
@@ -212,27 +218,31 @@ function readMember(
   const isAsynchronous = returned === Promise || kind === "AsyncFunction"
   if (mode.traits.executes === "all" && isAsynchronous)
     fail(
-      `it is asynchronous, and a ${recorded.kind} runs at one log position`,
-      "Make it synchronous; do what needs the outside world before the call, and pass the result as an argument, or choose a mode that executes once, such as primaryBackup({ … })",
+      `a ${recorded.kind} cannot be asynchronous in a mode where every replica executes it`,
+      "Make it synchronous and pass the results of any I/O as arguments, or choose a mode that executes on one replica, such as primaryBackup({ … })",
     )
   if (kind === "GeneratorFunction" || kind === "AsyncGeneratorFunction")
-    fail("it is a generator", `A ${recorded.kind} returns its result: return an array instead`)
-  if (name === "then") fail('a method named "then" would make its client a Promise', "Give it another name")
+    fail("a command or query cannot be a generator", `Return an array from the ${recorded.kind} instead`)
+  if (name === "then")
+    fail('a method named "then" would make the actor\'s client look like a Promise', "Rename the method")
   const { args, returns, allow } = recorded.options
   if (allow !== undefined && !(Array.isArray(allow) && allow.every((caller) => typeof caller === "string")))
-    fail("its `allow` is not a list of names", 'List callers of the manifest, such as allow: ["backoffice"]')
+    fail(
+      "`allow` must be an array of caller names",
+      'List callers from the manifest, such as allow: ["backoffice"]',
+    )
   for (const schema of [...(args ?? []), ...(returns === undefined ? [] : [returns])])
     if (typeof schema?.["~standard"]?.validate !== "function")
       fail(
-        "one of its schemas is not a Standard Schema",
-        "Effect users: wrap it in Schema.toStandardSchemaV1(…)",
+        "a schema in `args` or `returns` is not a Standard Schema",
+        "For an Effect schema, wrap it in Schema.toStandardSchemaV1(…)",
       )
   for (const [i, schema] of (args ?? []).entries()) {
     const wanted = unsendable(schema)
     if (wanted !== undefined)
       fail(
-        `the schema of argument ${i + 1} takes an instance of ${wanted}, which cannot be sent`,
-        "Take data, and make the instance in the method: Schema.UndefinedOr(…) for an Option, Schema.Class or a Zod object with a transform for a class of your own",
+        `the schema of argument ${i + 1} expects an instance of ${wanted}, which cannot be serialised`,
+        "Accept plain data and build the instance in the method. For an Option, use Schema.UndefinedOr(…); for your own class, use Schema.Class or a Zod object with a transform",
       )
   }
   const signature = readParameters(at, name, implementation.length, args?.length, fail)
@@ -260,26 +270,27 @@ function readParameters(
   fail: (problem: string, remedy: string) => never,
 ): Pick<Member, "parameters" | "argumentsMin" | "hints"> {
   const types: unknown = Reflect.getOwnMetadata("design:paramtypes", at, name)
-  const parameterTypes = Array.isArray(types) ? (types as ReadonlyArray<unknown>) : undefined // an array of anything
+  const parameterTypes = Array.isArray(types) ? (types as ReadonlyArray<unknown>) : undefined // checked to be an array
   const hints = parameterTypes?.map((type) => PRIMITIVES.get(type)) ?? []
-  // without types, a default value hides what is behind it: the context may be there
+  // Without type metadata, `Function.length` stops at the first default value, so a context parameter may be
+  // hidden.
   const isCut = schemas !== undefined && length < schemas
   const parameters = parameterTypes?.length ?? (isCut ? schemas + 1 : length)
   if (schemas === undefined) {
-    // a default value, or the dots of a rest parameter: the function's own length ends there
+    // `Function.length` stops at a default value or a rest parameter.
     if (parameters !== length)
       fail(
-        "it has a parameter with a default value, or a rest parameter, and no schemas",
-        "Give one schema for each parameter except the context, and take an array instead of a rest parameter",
+        "the method has a default value or a rest parameter, but no schemas in `args`",
+        "Add one schema to `args` for each parameter except the context, and use an array instead of a rest parameter",
       )
-    // the context is an interface, and those are recorded as Object
+    // The context is an interface, which the compiler's metadata records as Object.
     const mayTakeContext = parameterTypes === undefined || parameterTypes.at(-1) === Object
     return { parameters, argumentsMin: Math.max(0, parameters - (mayTakeContext ? 1 : 0)), hints }
   }
   if (schemas < parameters - 1 || (schemas > parameters && parameterTypes !== undefined))
     fail(
-      `it has ${schemas} schemas for ${parameters} parameters`,
-      "Give one schema for each parameter except the context",
+      `\`args\` has ${schemas} schemas, but the method has ${parameters} parameters`,
+      "Provide one schema for each parameter except the context",
     )
   return { parameters, argumentsMin: schemas, hints }
 }
@@ -291,7 +302,10 @@ const PRIMITIVES: ReadonlyMap<unknown, string> = new Map<unknown, string>([
   [BigInt, "bigint"],
 ])
 
-/** A new instance shows what its state is made of. Throws {@link DefinitionError} where that is anything but data. */
+/**
+ * Checks that new instances of the class hold only plain, unshared, deterministic data. Throws
+ * {@link DefinitionError} otherwise.
+ */
 export function checkPlainFields(actorClass: ActorClass): void {
   const fail = (problem: string, remedy: string, cause?: unknown): never => {
     throw new DefinitionError({ actorClass: actorClass.name, problem, remedy, cause })
@@ -302,34 +316,40 @@ export function checkPlainFields(actorClass: ActorClass): void {
     const state = encodeState(instance, "state", met)
     const second = newActor(actorClass)
     if (!state.equals(encodeState(second, "state")))
-      fail("two new instances of it differ", "Begin with equal fields, and set the others in a command")
+      fail(
+        "two new instances of the class have different state",
+        "Use constant initial values, and set the others in a command",
+      )
     const shared = stateOf(second, met)
     if (shared instanceof Unsupported)
       fail(
-        `all its instances share what ${shared.path} is`,
-        "Make it anew for each, such as with structuredClone: one actor would change the others",
+        `all instances share the object at ${shared.path}, so one actor could change the others`,
+        "Create a separate object for each instance, for example with structuredClone",
       )
   } catch (cause) {
     if (!(cause instanceof Unsupported)) throw cause
     fail(
       `${cause.path} ${cause.reason}`,
-      "State is made of null, boolean, number, bigint, string, Uint8Array, Date, arrays, Map, Set and plain objects",
+      "State may contain only null, booleans, numbers, bigints, strings, Uint8Array, Date, arrays, Map, Set and plain objects",
       cause,
     )
   }
   if (!Object.isExtensible(instance))
-    fail("its instances are frozen", "Do not freeze or seal an actor: recovery replaces its fields")
+    fail(
+      "instances of the class are frozen or sealed",
+      "Do not freeze or seal an actor: recovery replaces its fields",
+    )
 }
 
-/** Throws {@link DefinitionError} where its constructor throws. */
+/** Constructs an instance of the class. Throws {@link DefinitionError} if the constructor throws. */
 export function newActor(actorClass: ActorClass): object {
   try {
     return guard.silently(() => new actorClass())
   } catch (cause) {
     throw new DefinitionError({
       actorClass: actorClass.name,
-      problem: `its constructor throws: ${cause instanceof Error ? cause.message : String(cause)}`,
-      remedy: "An actor is created on first use, without arguments",
+      problem: `the constructor threw: ${cause instanceof Error ? cause.message : String(cause)}`,
+      remedy: "Make the constructor work without arguments: actors are created on first use",
       cause,
     })
   }

@@ -5,33 +5,41 @@ import type { UncaughtError } from "./invoker.ts"
 import type { Observer } from "./observer.ts"
 import type { Stopwatch } from "./stopwatch.ts"
 
-/** Commands to be run once, in their order, on actors whose states are given. */
+/** A batch of commands for the `Executor` to run once, in order, against the given actor states. */
 export interface Execution {
-  /** By which the outcome is told. */
+  /** Identifies this request. Echoed in the `ExecutionResult`. */
   readonly token: number
   readonly client: string
   readonly session: number
-  /** The number of the first command. */
+  /** The sequence number of the first command within its session. */
   readonly number: number
-  /** Those that the commands run on, each once. */
+  /** The actors that the commands run on, without duplicates. */
   readonly actors: ReadonlyArray<ExecutedActor>
   readonly commands: ReadonlyArray<ExecutedCommand>
-  /** After so many bytes of outcomes, the commands that follow are postponed. */
+  /**
+   * Limit on the total size of outcomes, in bytes. Once it is reached, the remaining commands are postponed.
+   */
   readonly room: number
-  /** `"query"`: nothing that the commands leave behind is kept. */
+  /** With `"query"`, all changes to the actors are discarded. */
   readonly kind: "command" | "query"
-  /** Where others write at the same time: under which name the replica records what these commands do. No other replica has it, and no other life of its disk. */
+  /**
+   * In modes with concurrent writers, the id under which this replica records the commands' operations.
+   * Unique per replica and per incarnation of its disk.
+   */
   readonly writer?: string | undefined
 }
 
 export interface ExecutedActor {
   readonly type: string
   readonly key: string
-  /** Names it: no two actors have the same one. */
+  /** A unique id for the actor across all types. */
   readonly id: string
-  /** Its version and canonical state; undefined for one that is new. */
+  /** The actor's class version and canonical state. Undefined for a new actor. */
   readonly row: Uint8Array | undefined
-  /** With a `ConvergingState`: the row as that would decode it, where the replica has that at hand. The execution may change it. */
+  /**
+   * The row as the `CrdtAdapter` would decode it, if the replica already has that form. The execution may
+   * mutate it.
+   */
   readonly decoded?: object
 }
 
@@ -39,26 +47,29 @@ export interface ExecutedCommand {
   /** Index into `actors`. */
   readonly actor: number
   readonly member: string
-  /** Canonical bytes of the array of arguments. They may be malformed. */
+  /** The canonical encoding of the argument array. May be malformed. */
   readonly args: Buffer
-  /** What it hangs below, if its caller traces it: see `TracedCommand`. */
+  /** The trace context, if the caller traces this command. See `TracedCommand`. */
   readonly trace: string | undefined
 }
 
-/** What an execution came to. */
+/** The outcomes and state changes that an `ExecutionRequest` produced. */
 export interface Executed {
   readonly token: number
-  /** The bytes of all outcomes, in the order of the commands. */
+  /** The encoded outcomes, concatenated in command order. */
   readonly outcomes: Buffer
-  /** By actor, in the order of `actors`: its new row, or with a `ConvergingState` the operations on it; undefined where it has not changed. */
+  /**
+   * For each of the request's `actors`: its new row (with a `CrdtAdapter`, its operations), or undefined if
+   * it is unchanged.
+   */
   readonly rows: ReadonlyArray<Uint8Array | undefined>
 }
 
 export interface ExecutorOptions {
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  /** Milliseconds since 1970. */
+  /** Returns the time in milliseconds since the Unix epoch. */
   readonly clock: () => number
-  /** From 0 (inclusive) to 1 (exclusive). */
+  /** Returns a random number in [0, 1). */
   readonly random: () => number
   readonly uuid: () => string
   readonly onUncaught: (uncaught: UncaughtError) => void
@@ -66,6 +77,6 @@ export interface ExecutorOptions {
   readonly callers?: Callers | undefined
   readonly observer?: Observer
   readonly stopwatch?: Stopwatch
-  /** Where actors are not kept as their fields are. */
+  /** Set in modes that store actors as CRDTs rather than as plain fields. */
   readonly state?: ConvergingState
 }

@@ -18,33 +18,43 @@ import { type Restore, Savepoints } from "./savepoints.ts"
 import type { Lap } from "./stopwatch.ts"
 import { enforceArguments } from "./validation/enforcement.ts"
 
-/** What wrote more than this is not kept to be used again. */
+/** An outcome buffer that grew beyond this size is not reused. */
 const SPARE_BYTES_MAX = 1024 * 1024
 
-/** Bytes of actors that are kept as they are after an execution, about, so that the next one need not read their rows. */
+/**
+ * Approximate size limit of the cache of decoded actors, which saves the next execution from decoding their
+ * rows.
+ */
 const KEPT_BYTES_MAX = 64 * 1024 * 1024
-/** Its object, its place in a map, and what its row's bytes share their memory with. */
+/**
+ * Estimated memory per cached actor beyond its row: the object, the map entry, and the pooled buffer that the
+ * row retains.
+ */
 const KEPT_OVERHEAD_BYTES = 4096
 
 /**
- * Runs commands once, in this process: they may be asynchronous, and use the outside world. It remembers nothing that matters: what an actor
- * is stands in the row that it is given. Never throws for anything that a command does.
+ * Runs commands in modes where a single replica executes them. Commands may be asynchronous and do I/O. The
+ * executor holds only a cache: each request supplies the actors' state. Errors in a command become outcomes
+ * and are never thrown.
  */
 export class Executor {
   readonly #options: ExecutorOptions
-  /** Actors as their last execution left them, by their ids. */
+  /** Decoded actors as their last execution left them, by actor id. */
   readonly #kept = new RecentMap<string, Kept>(
     KEPT_BYTES_MAX,
     ({ row }) => KEPT_OVERHEAD_BYTES + (row?.length ?? 0),
   )
-  /** Of an execution that has ended: the next one writes in the same place. */
+  /** The outcome buffer of a finished execution, for the next one to reuse. */
   #spare: Outcomes | undefined
 
   constructor(options: ExecutorOptions) {
     this.#options = options
   }
 
-  /** Calls `done` once: at once where no command returns a promise. Two executions of one actor must not overlap. */
+  /**
+   * Runs the commands and calls `done` once, synchronously if no command returns a promise. Executions on the
+   * same actor must not overlap.
+   */
   run(execution: Execution, done: (executed: Executed) => void): void {
     const casts = execution.actors.map((actor) => this.#cast(actor, execution.writer))
     const outcomes = this.#spare ?? new Outcomes()
@@ -66,7 +76,10 @@ export class Executor {
     done(this.#finish(job))
   }
 
-  /** The actor, awake, or why there is none. */
+  /**
+   * Activates an actor, from the cache if its row matches. An actor that fails to activate is returned
+   * frozen.
+   */
   #cast(target: ExecutedActor, writer: string | undefined): Cast {
     const { definitions, state } = this.#options
     const definition = definitions.get(target.type)
@@ -77,7 +90,7 @@ export class Executor {
     const { id, row } = target
     const kept = this.#kept.get(id)
     const left = kept?.row
-    // what becomes of it now is not known before its end
+    // Invalidate the cache entry until this execution ends.
     if (kept !== undefined) kept.row = undefined
     if (kept !== undefined && row !== undefined && left !== undefined && isSame(left, row))
       return { definition, actor: kept.instance, answers: kept.answers, row, kept }
@@ -92,12 +105,12 @@ export class Executor {
     }
   }
 
-  /** Checks a command. Returns undefined if it is not to run: its outcome is written then. */
+  /** Validates a command. If it must not run, writes its outcome and returns undefined. */
   #admit(job: Job, index: number, cast: Cast): Admitted | undefined {
     const { execution, outcomes } = job
     const { definition, actor } = cast
     const { callers, state, clock } = this.#options
-    const command = execution.commands[index] as ExecutedCommand // the caller has read it
+    const command = execution.commands[index] as ExecutedCommand // the caller checked the index
     const refuse = (reason: Refusal, detail: string): undefined => {
       outcomes.refused(reason, detail)
     }
@@ -117,7 +130,7 @@ export class Executor {
       : { ...sent, owner: keyOwnerOf(definition, callerNameOf(execution.client, callers)) }
     if (keyed !== undefined && state !== undefined) return refuse("InvalidArgument", NO_KEYS)
     if (keyed !== undefined && outcomes.repeated(cast.answers, keyed, clock())) {
-      if (cast.answered?.has(keyed.key) !== true) outcomes.keep(index) // it was executed before
+      if (cast.answered?.has(keyed.key) !== true) outcomes.keep(index) // executed in an earlier batch
       return undefined
     }
     const args = argumentsOf(sent)
@@ -131,7 +144,7 @@ export class Executor {
     return { actor, member, args, keyed, restore }
   }
 
-  /** Runs one command, and writes its outcome. A promise, where that is not there yet. */
+  /** Runs one command and writes its outcome. Returns a promise if the command is asynchronous. */
   #perform(job: Job, index: number): Promise<void> | undefined {
     const { execution, casts, outcomes } = job
     const command = execution.commands[index]
@@ -176,7 +189,7 @@ export class Executor {
     try {
       running.outcomes.returned(value)
     } catch (error) {
-      return this.#fail(running, error) // a getter of the result
+      return this.#fail(running, error) // a getter in the result threw
     }
     this.#settle(running)
   }
@@ -189,7 +202,10 @@ export class Executor {
     this.#settle(running)
   }
 
-  /** The outcome of the last command is there. */
+  /**
+   * Finishes a command whose outcome was just written: rolls back a failure, caches the outcome, and ends
+   * tracing.
+   */
   #settle({ type, member, cast, keyed, restore, outcomes, observation, lap }: Running): void {
     if (restore === undefined || isReturned(outcomes.last)) {
       if (cast.actor !== undefined) this.#options.state?.endCall?.(cast.actor, member.kind)
@@ -227,7 +243,10 @@ export class Executor {
     return { token: execution.token, outcomes: bytes, rows }
   }
 
-  /** The actor's new row, if it has one. What a query leaves behind, and what is no data, is forgotten. */
+  /**
+   * Returns the actor's new row, if it changed. Discards changes made by a query, and state that cannot be
+   * encoded.
+   */
   #keep(
     execution: Execution,
     { definition, actor, answers, row, kept, wasLater, hasRun, isWritten }: Cast,
@@ -266,15 +285,18 @@ export class Executor {
 const NO_KEYS =
   "replicas of this mode may execute at the same time, so an idempotency key cannot be used: leave it out"
 
-/** An actor in memory. */
+/** A decoded actor, cached between executions. */
 interface Kept {
-  /** Its row in this state; undefined while an execution is at it, or where that left nothing to go on with. */
+  /**
+   * The row that matches `instance`. Undefined during an execution, and after one that left the instance
+   * unusable.
+   */
   row: Uint8Array | undefined
   instance: object
   answers: Answers | undefined
 }
 
-/** An execution that has begun. */
+/** An execution in progress. */
 interface Job {
   readonly execution: Execution
   readonly casts: ReadonlyArray<Cast>
@@ -283,20 +305,20 @@ interface Job {
   next: number
 }
 
-/** A command that may run. */
+/** A command that passed validation. */
 interface Admitted extends Pick<Running, "member" | "keyed" | "restore"> {
   readonly actor: object
   readonly args: Array<unknown>
 }
 
-/** A command that has begun. */
+/** A command in progress. */
 interface Running {
   readonly type: string
   readonly member: Member
   readonly cast: Cast
-  /** Where its caller may ask for it again. */
+  /** Set if the call has an idempotency key. */
   readonly keyed: KeyedCall | undefined
-  /** With `onError: "rollback"`. */
+  /** Set if the class has `onError: "rollback"`. */
   readonly restore: Restore | undefined
   readonly context: OnceContext
   readonly outcomes: Outcomes
@@ -307,21 +329,24 @@ interface Running {
 interface Cast {
   readonly definition: ActorDefinition | undefined
   actor: object | undefined
-  /** A call has run on it, and was not rolled back. */
+  /** A call ran on the actor and was not rolled back. */
   hasRun?: boolean
-  /** A command has left something to store. Queries and refused calls never create an actor. */
+  /** A command left state to store. Queries and refused calls never create an actor. */
   isWritten?: boolean
   answers: Answers | undefined
-  /** Idempotency keys that were used in this execution. */
+  /** Idempotency keys used in this execution. */
   answered?: Set<string>
   readonly row: Uint8Array | undefined
-  /** A command on it was asynchronous: something of that may go on, and must find an actor that is no longer there, so it is not kept. */
+  /**
+   * An asynchronous command ran on the actor. Its leftover work could still mutate the instance, so the
+   * instance is not cached.
+   */
   wasLater?: boolean
-  /** As it was kept, if it was. */
+  /** The actor's cache entry, if it had one. */
   readonly kept: Kept | undefined
 }
 
-/** The actor, or why there is none. */
+/** Activates an actor through the CRDT adapter. Returns a `FrozenActor` if that fails. */
 function awake(
   state: ConvergingState,
   definition: ActorDefinition,
@@ -337,7 +362,7 @@ function awake(
   }
 }
 
-/** The actor of a row. Throws {@link WrongBuild}. */
+/** Decodes a row into an actor, migrating it if necessary. Throws {@link WrongBuild}. */
 export function wake(definition: ActorDefinition, row: Uint8Array): Awake {
   return new Asleep(row).wake(definition, { runs: 1 })
 }
@@ -346,7 +371,10 @@ function isSame(a: Uint8Array, b: Uint8Array): boolean {
   return a === b || Buffer.compare(a, b) === 0
 }
 
-/** Rows begin with the version of the class: one that was migrated differs without having been changed. */
+/**
+ * Whether both rows have the same class version (their first byte). Migration alters a row without any
+ * command changing the actor.
+ */
 function isOfVersion(row: Uint8Array, next: Uint8Array): boolean {
   return row[0] === next[0]
 }

@@ -3,11 +3,11 @@ import { syncBuiltinESMExports } from "node:module"
 import os from "node:os"
 import timers from "node:timers"
 
-/** A command asked the world something that another replica would answer differently. */
+/** A command called an API whose result can differ between replicas, such as `Date.now` or `Math.random`. */
 export class Nondeterminism extends Error {
   readonly _tag = "Nondeterminism"
   override readonly name = "Nondeterminism"
-  /** What it called, such as `Date.now`. */
+  /** The name of the API that was called, such as `Date.now`. */
   readonly call: string
 
   constructor(call: string, where: string, remedy: string) {
@@ -17,11 +17,12 @@ export class Nondeterminism extends Error {
 }
 
 /**
- * The guard around a running command. The ambient functions are patched in place, once per process, and look at one
- * module variable: about 10 ns for everybody else. (AsyncLocalStorage costs 215 ns; a vm context makes Math 100× slower.)
+ * Makes nondeterministic APIs throw while a command runs. The globals are patched in place, once per process,
+ * and check one module variable, which costs other code about 10 ns per call. (AsyncLocalStorage costs 215
+ * ns; a vm context makes Math 100× slower.)
  */
 export const guard = {
-  /** Patches the globals. Any number of calls patch once. */
+  /** Patches the globals. Idempotent. */
   install(): void {
     if (installed) return
     installed = true
@@ -33,13 +34,18 @@ export const guard = {
     violation = undefined
   },
 
-  /** The end of the command, and what it did wrong, even if it caught the error. */
+  /**
+   * Ends the guarded section. Returns the command's first violation, even if the command caught the error.
+   */
   leave(): Nondeterminism | undefined {
     running = undefined
     return violation
   },
 
-  /** Runs code whose violation does not count against the running command. Other errors are thrown. */
+  /**
+   * Runs code whose violations are returned rather than charged to the running command. Other errors are
+   * rethrown.
+   */
   tolerate<Result>(run: () => Result): {
     readonly result?: Result
     readonly violation: Nondeterminism | undefined
@@ -56,7 +62,7 @@ export const guard = {
     }
   },
 
-  /** Runs commands that have written their console output before. */
+  /** Runs code with the console muted, for replaying commands that have already logged their output. */
   withoutConsole(run: () => void): void {
     isMuted = true
     try {
@@ -66,7 +72,10 @@ export const guard = {
     }
   },
 
-  /** Runs what no call of its own makes happen, such as the second run of a command that is checked: what was admitted stays silent. */
+  /**
+   * Runs code on the framework's behalf, such as the second run of a checked command. Methods passed to
+   * `exempt` emit nothing meanwhile.
+   */
   silently<Result>(run: () => Result): Result {
     const before = isSilent
     isSilent = true
@@ -78,8 +87,9 @@ export const guard = {
   },
 
   /**
-   * Lets commands call methods of an object, or of its class, that use clocks and chance, and answer nothing that matters. `instead` is what happens while
-   * a command runs, or is silent; elsewhere they are themselves. Any number of calls admit once.
+   * Lets commands call these methods of an object or its class, although they use clocks or randomness. Their
+   * results must not influence the command. `instead` replaces each method during a command or `silently`;
+   * elsewhere the original runs. Idempotent.
    */
   admit(owner: object, members: ReadonlyArray<string>, instead: Admitted): void {
     for (const member of members) {
@@ -108,20 +118,34 @@ export const guard = {
 }
 
 /**
- * Has the functions that ask the world look whether a command runs. `host` does so by itself. Called before the module of the classes is loaded, it also
- * catches what that takes along: a saved `Date.now`, or a formatter in the machine's language.
+ * Installs the determinism guard, which makes clocks, randomness, timers and similar APIs throw inside a
+ * state machine command.
+ *
+ * `host` calls this automatically. Call it yourself before importing your actor classes to also catch
+ * references that their module captures while loading, such as a saved `Date.now` or a formatter that uses
+ * the machine's locale.
+ *
+ * @example
+ * ```ts
+ * import { guardProcess } from "lockstep"
+ *
+ * declare const actorModuleUrl: string
+ *
+ * guardProcess()
+ * const actorModule = await import(actorModuleUrl)
+ * ```
  */
 export function guardProcess(): void {
   guard.install()
 }
 
-/** What a command calls instead of a method that was admitted. */
+/** Handles a command's call to a method that was exempted from the determinism guard. */
 export type Admitted = (call: {
   readonly self: unknown
   readonly args: ReadonlyArray<unknown>
-  /** Nothing is to be told. */
+  /** True if the call must emit nothing, for example during a rerun. */
   readonly isSilent: boolean
-  /** The method itself, without the guard, with these arguments or others. */
+  /** Calls the original method with the guard suspended. Defaults to the same arguments. */
   readonly original: (args?: ReadonlyArray<unknown>) => unknown
 }) => unknown
 
@@ -129,7 +153,7 @@ const admitted = new WeakSet<object>()
 let isSilent = false
 let isMuted = false
 
-/** What tells and answers nothing may use clocks and timers to do it. */
+/** Runs code with the guard suspended. Output-only code, such as logging, may use clocks and timers. */
 function unguarded<Result>(run: () => Result): Result {
   const where = running
   running = undefined
@@ -140,7 +164,7 @@ function unguarded<Result>(run: () => Result): Result {
   }
 }
 
-/** Names the running command. A function, because the name is only needed when something is wrong. */
+/** Returns a description of the running command. Lazy, because it is needed only for error messages. */
 export type Where = () => string
 
 let installed = false
@@ -149,7 +173,7 @@ let violation: Nondeterminism | undefined
 
 function refuse(call: string, remedy: string): never {
   const error = new Nondeterminism(call, running?.() ?? "a command", remedy)
-  violation ??= error // the first one is the cause
+  violation ??= error // report the first violation
   throw error
 }
 
@@ -166,7 +190,7 @@ function patchGlobals(): void {
   patchDate()
   forbid(performance, "performance", ["now", "mark", "measure", "toJSON", "eventLoopUtilization"], CLOCK)
   forbidReading(performance, "performance", ["timeOrigin"], CLOCK)
-  const { Temporal } = globalThis as { Temporal?: { Now: object } } // Node 24 has it behind a flag, and in no types
+  const { Temporal } = globalThis as { Temporal?: { Now: object } } // behind a flag in Node 24, and untyped
   if (Temporal !== undefined)
     forbid(Temporal.Now, "Temporal.Now", Object.getOwnPropertyNames(Temporal.Now), CLOCK)
   forbid(process, "process", ["hrtime", "uptime"], CLOCK)
@@ -192,7 +216,7 @@ function patchGlobals(): void {
   syncBuiltinESMExports()
 }
 
-/** What depends on the time zone or the language of the machine. */
+/** Guards the APIs that depend on the machine's time zone or locale. */
 function forbidLocal(): void {
   forbid(Date.prototype, "Date", LOCAL_TIME, ZONE)
   forbidUnless(
@@ -223,10 +247,16 @@ function forbidLocal(): void {
   }
 }
 
-/** Formatters and the like that speak the machine's language, or live in its time zone: they were made beside a class, and a command uses them. */
+/**
+ * Intl objects created outside a command with the machine's locale or time zone, each with the hint to show
+ * if a command uses it.
+ */
 const unnamed = new WeakMap<object, string>()
 
-/** What a part of Intl makes: refused to a command where nobody has named the language, and where it would tell the time because it is given none. */
+/**
+ * Guards a method of an Intl object. A command may not call it if the object uses the machine's locale or
+ * time zone, or to format the current time by omitting the date.
+ */
 function forbidUnnamed(owner: object, name: string, member: string, isDates: boolean): void {
   const check = (self: unknown, args: ReadonlyArray<unknown>): void => {
     if (running === undefined || !isObject(self)) return
@@ -247,13 +277,13 @@ function forbidUnnamed(owner: object, name: string, member: string, isDates: boo
     )
     return
   }
-  // `format` and `compare` are read, and are functions of their own object, always the same ones
+  // `format` and `compare` are getters that return the same bound function each time.
   const own: object = Object.defineProperty({}, member, descriptor)
   const bound = new WeakMap<object, Callable>()
   Object.defineProperty(owner, member, {
     ...descriptor,
     get(): unknown {
-      const original = Reflect.get(own, member, this) as Callable // by the standard
+      const original = Reflect.get(own, member, this) as Callable // per ECMA-402
       const known = bound.get(original)
       if (known !== undefined) return known
       const checked: Callable = (...args) => {
@@ -271,14 +301,14 @@ const USAGE = words`cpuUsage threadCpuUsage resourceUsage memoryUsage availableM
 const OS = words`hostname uptime freemem totalmem loadavg cpus availableParallelism networkInterfaces userInfo
   homedir tmpdir`
 
-/** What node:crypto makes of chance. */
+/** The node:crypto functions that use randomness. */
 const CRYPTO = words`randomBytes randomFill randomFillSync randomInt randomUUID randomUUIDv7 getRandomValues
   generateKey generateKeySync generateKeyPair generateKeyPairSync generatePrime generatePrimeSync`
 
 const CONSOLE = words`log info warn error debug trace dir dirxml table assert group groupCollapsed groupEnd
   count countReset time timeLog timeEnd`
 
-/** What Date says in the machine's own time zone. */
+/** The Date methods that use the machine's time zone. */
 const LOCAL_TIME = words`getFullYear getMonth getDate getHours getMinutes getSeconds getDay getYear getTimezoneOffset
   setFullYear setMonth setDate setHours setMinutes setSeconds setYear toString toDateString toTimeString`
 
@@ -286,7 +316,10 @@ function words({ raw }: TemplateStringsArray): ReadonlyArray<string> {
   return raw.join("").split(/\s+/)
 }
 
-/** Date strings that mean the same everywhere: an ISO date alone (UTC), or a time with its zone. */
+/**
+ * Matches date strings that parse the same on every machine: an ISO date without a time (UTC), or a time with
+ * a zone.
+ */
 const ZONED = /^(\d{4}|[+-]\d{6})(-\d\d){0,2}$|(\d|[\s)])(Z|UTC|GMT)$|:\d\d[^+-]*[+-]\d\d:?\d\d$/i
 
 function namesZone(args: ReadonlyArray<unknown>): boolean {
@@ -300,7 +333,7 @@ function namesZone(args: ReadonlyArray<unknown>): boolean {
   )
 }
 
-/** A part of Intl, such as Collator. */
+/** An Intl constructor, such as `Intl.Collator`. */
 interface HasLocales {
   readonly supportedLocalesOf: (locales: string | ReadonlyArray<string>) => ReadonlyArray<string>
   readonly prototype: object
@@ -310,13 +343,16 @@ function hasLocales(value: unknown): value is HasLocales {
   return typeof value === "function" && "supportedLocalesOf" in value
 }
 
-/** Without a locale (`undefined`, `[]`), or with one that it does not know, Intl takes the machine's. */
+/**
+ * Returns a check that argument `index` is a supported locale. Intl falls back to the machine's locale for a
+ * missing (`undefined`, `[]`) or unknown one.
+ */
 function namesLocale(service: HasLocales, index: number): (args: ReadonlyArray<unknown>) => boolean {
-  let known: string | undefined // the same one mostly, as in a sort
+  let known: string | undefined // the last valid locale; a sort repeats it
   return (args) => {
     const locales = args[index]
     if (locales === undefined || locales === known) return locales !== undefined
-    const isKnown = service.supportedLocalesOf(locales as string).length > 0 // anything else makes it throw, as the call would
+    const isKnown = service.supportedLocalesOf(locales as string).length > 0 // other types throw, as the call would
     if (isKnown && typeof locales === "string") known = locales
     return isKnown
   }
@@ -326,7 +362,7 @@ const namesDateLocale = namesLocale(Intl.DateTimeFormat, 0)
 
 type Callable = (this: unknown, ...args: ReadonlyArray<unknown>) => unknown
 
-/** Replaces functions of `owner` by ones that throw during a command, and are themselves otherwise. */
+/** Wraps methods of `owner` so that they throw during a command and behave normally otherwise. */
 function forbid(owner: object, name: string, members: ReadonlyArray<string>, remedy: string): void {
   for (const member of members) {
     const call = name === "" ? member : `${name}.${member}`
@@ -339,12 +375,12 @@ function forbid(owner: object, name: string, members: ReadonlyArray<string>, rem
           return Reflect.apply(original, this, args)
         },
     )
-    // clocks hang on clocks: process.hrtime.bigint, process.memoryUsage.rss
+    // Also guard nested functions, such as process.hrtime.bigint and process.memoryUsage.rss.
     if (wrapped !== undefined) forbid(wrapped, call, Object.keys(wrapped), remedy)
   }
 }
 
-/** As {@link forbid}, for what is read and not called. */
+/** Like {@link forbid}, for properties that are read rather than called. */
 function forbidReading(owner: object, name: string, members: ReadonlyArray<string>, remedy: string): void {
   for (const member of members) {
     const [holder, descriptor] = find(owner, member)
@@ -364,7 +400,10 @@ function forbidReading(owner: object, name: string, members: ReadonlyArray<strin
   }
 }
 
-/** As {@link unguarded}, for members that are so in any case: nothing of them comes back to the command. */
+/**
+ * Wraps output-only methods so that they always run {@link unguarded}. The command gets no value back from
+ * them.
+ */
 function allow(owner: object, members: ReadonlyArray<string>): void {
   for (const member of members)
     replace(
@@ -377,7 +416,7 @@ function allow(owner: object, members: ReadonlyArray<string>): void {
     )
 }
 
-/** As {@link forbid}, except for calls whose arguments leave nothing to the machine. */
+/** Like {@link forbid}, but permits calls whose arguments make the result independent of the machine. */
 function forbidUnless(
   owner: object,
   name: string,
@@ -412,7 +451,7 @@ function replace(
   if (holder === undefined || typeof descriptor?.value !== "function") return undefined
   const original = descriptor.value as Callable // just checked to be a function
   const wrapped = wrap(original)
-  // what hangs on the function goes along
+  // Copy the function's own properties to the wrapper.
   for (const key of Reflect.ownKeys(original))
     if (key !== "length")
       Object.defineProperty(wrapped, key, Object.getOwnPropertyDescriptor(original, key) ?? {})
@@ -420,7 +459,7 @@ function replace(
   return wrapped
 }
 
-/** The property, and the object on the prototype chain that has it. */
+/** Returns the object on the prototype chain that owns the property, and the property's descriptor. */
 function find(owner: object, member: string): [object | undefined, PropertyDescriptor | undefined] {
   for (let at: unknown = owner; isObject(at); at = Object.getPrototypeOf(at))
     if (Object.hasOwn(at, member)) return [at, Object.getOwnPropertyDescriptor(at, member)]
@@ -431,7 +470,10 @@ function isObject(value: unknown): value is object {
   return (typeof value === "object" && value !== null) || typeof value === "function"
 }
 
-/** `Date` keeps its prototype, so `instanceof` and existing dates are as before; only asking for the present is refused. */
+/**
+ * Guards the uses of `Date` that read the current time or the local time zone. The prototype is kept, so
+ * `instanceof` and existing dates still work.
+ */
 function patchDate(): void {
   const Original = Date
   function GuardedDate(...args: ReadonlyArray<unknown>): unknown {
@@ -442,7 +484,7 @@ function patchDate(): void {
         refuse("new Date(local time)", ZONE)
     }
     if (new.target === undefined) return Original()
-    // a subclass's own constructor stays the new.target
+    // Preserve new.target for subclasses.
     return Reflect.construct(Original, args, new.target === (GuardedDate as unknown) ? Original : new.target) // compared as values
   }
   Object.defineProperties(GuardedDate, {

@@ -15,32 +15,39 @@ import {
 } from "@lockstep/core"
 import type { ActorDefinition, Member } from "./actor-class.ts"
 
-// A call with an idempotency key has { args, key } in the place of its list of arguments. The actor remembers what it came to, in a field of its row that its
-// class does not see, and that changes with the command or not at all. So neither sessions nor protocols know of it.
+// A call with an idempotency key sends { args, key } instead of its argument array. The actor's row stores
+// the outcome in a field that is hidden from the class and changes atomically with the command. Sessions and
+// protocols therefore know nothing about these keys.
 
-/** Characters of a key, at most. */
+/** Maximum length of an idempotency key, in characters. */
 const KEY_LENGTH_MAX = 255
 const REMEMBERED_MS = 24 * 3_600_000
-/** Of one actor. */
+/** Maximum number of idempotency keys retained per actor. */
 const KEYS_MAX = 1000
-/** Of one actor's keys and answers. */
+/** Maximum total size of the keys and outcomes retained per actor. */
 const ANSWERS_BYTES_MAX = 1024 * 1024
 const ANSWER_BYTES_MAX = 64 * 1024
 
-/** The field of a row. */
+/** The hidden row field that stores the cached outcomes. */
 const FIELD = "lockstep/answers"
 
-/** A command that its caller may ask for again. */
+/** A command that carries an idempotency key, so that its caller can safely repeat it. */
 export interface KeyedCall {
   readonly args: Array<unknown>
   readonly key: string
-  /** Names the method and the arguments. It only has to find mistakes, and each key of each actor has one, so it is short. */
+  /**
+   * A digest of the method name and arguments. Truncated, because it only detects accidental key reuse and is
+   * stored per key.
+   */
   readonly digest: string
-  /** The caller that the key is to belong to; undefined if keys are shared or callers have no names. */
+  /** The name of the caller that owns the key. Undefined if keys are shared or callers are anonymous. */
   readonly owner?: string | undefined
 }
 
-/** The `owner` of a call's key. */
+/**
+ * Returns the caller that owns a call's idempotency key, or undefined if the class shares keys between
+ * callers.
+ */
 export function keyOwnerOf(
   { idempotencyKeys }: ActorDefinition,
   callerName: string | undefined,
@@ -48,23 +55,27 @@ export function keyOwnerOf(
   return idempotencyKeys === "shared" ? undefined : callerName
 }
 
-/** Throws {@link InvalidArgument}. */
+/** Throws {@link InvalidArgument} unless `key` is a valid idempotency key. */
 export function checkKey(target: string, key: unknown): void {
   if (!isKey(key))
-    throw new InvalidArgument(target, `an idempotency key is a text of 1 to ${KEY_LENGTH_MAX} characters`)
+    throw new InvalidArgument(
+      target,
+      `the idempotency key must be a well-formed string of 1 to ${KEY_LENGTH_MAX} characters`,
+    )
 }
 
-/** These arguments, as a call with a key has them. Throws {@link InvalidArgument}. */
+/** Re-encodes the arguments as `{ args, key }`. Throws {@link InvalidArgument}. */
 export function withKey({ target }: Member, args: Slice, key: string): Slice {
   try {
     return sliceOf(encode({ args: decode(bytesOf(args)), key }, "call"))
   } catch (cause) {
-    if (cause instanceof Unsupported) throw new InvalidArgument(target, cause.message) // a level deeper than without a key
+    // the wrapper adds a nesting level
+    if (cause instanceof Unsupported) throw new InvalidArgument(target, cause.message)
     throw cause
   }
 }
 
-/** Undefined for what is no call with a key. */
+/** Parses `{ args, key }`. Returns undefined for any other value. */
 export function readKeyedCall({ name }: Member, sent: Canonical): KeyedCall | undefined {
   if (typeof sent !== "object" || sent === null || !("args" in sent) || !("key" in sent)) return undefined
   const { args, key } = sent
@@ -76,11 +87,11 @@ export function argumentsOf(call: Array<unknown> | KeyedCall): Array<unknown> {
   return Array.isArray(call) ? call : call.args
 }
 
-/** What an actor remembers of calls with a key. */
+/** The outcomes of one actor's recent commands, by idempotency key. */
 export class Answers {
-  /** As the row has them. Undefined where there are others since. */
+  /** The cache as encoded in the row. Undefined if it has changed since it was last encoded. */
   #row: Uint8Array | undefined
-  /** By key, the oldest first. Undefined where nobody has asked yet. */
+  /** The decoded outcomes by key, oldest first. Undefined until first use. */
   #answers: Map<string, Answer> | undefined
   #bytes = 0
 
@@ -88,7 +99,10 @@ export class Answers {
     this.#row = row
   }
 
-  /** Takes them out of the fields of a row; undefined where no key was used. */
+  /**
+   * Removes the cache from a row's fields and returns it. Returns undefined if the actor has no cached
+   * outcomes.
+   */
   static takeFrom(fields: { readonly [field: string]: Canonical }): Answers | undefined {
     const row = fields[FIELD]
     if (!(row instanceof Uint8Array)) return undefined
@@ -96,14 +110,20 @@ export class Answers {
     return new Answers(row)
   }
 
-  /** The fields of the actor's row. A release that does not know of answers appends new fields, so these stand before all. */
+  /**
+   * Returns the actor's fields plus the encoded cache. The cache comes first, because a release that is
+   * unaware of it appends new fields at the end.
+   */
   fieldsWith(actor: object): object {
-    // a primary makes a row after each batch: answers that are the same are one copy of bytes then
+    // A primary encodes the row after every batch. An unchanged cache then costs only a byte copy.
     const row = (this.#row ??= writeAnswers(this.#all))
     return Object.defineProperties({ [FIELD]: row }, Object.getOwnPropertyDescriptors(actor))
   }
 
-  /** Writes what the call came to when it was executed, or why it is none that can be asked for again. False where it is to be executed. */
+  /**
+   * Writes the cached outcome of a repeated call, or a refusal if the key belongs to another caller or call.
+   * Returns false if the key is unknown or expired, so the call must be executed.
+   */
   write(writer: ByteWriter, { key, digest: asked, owner }: KeyedCall, nowMs: number): boolean {
     const answer = this.#all.get(key)
     if (answer === undefined || isOver(answer, nowMs)) return false
@@ -123,7 +143,7 @@ export class Answers {
     return true
   }
 
-  /** The call was executed now, and came to this. */
+  /** Caches the outcome of a call that was just executed, and evicts expired or excess entries. */
   add({ key, digest: called, owner }: KeyedCall, came: Uint8Array, nowMs: number): void {
     const all = this.#all
     this.#row = undefined
@@ -154,7 +174,7 @@ export class Answers {
 }
 
 interface Answer {
-  /** The digest of the call. */
+  /** The digest of the call's method name and arguments. */
   readonly called: string
   readonly outcome: Uint8Array
   readonly atMs: number
@@ -162,8 +182,8 @@ interface Answer {
 }
 
 /**
- * The owners of keys are stored as a last answer under this key, which no call can have. So a release that
- * does not know of owners reads the row, and keeps them.
+ * Key owners are stored as an extra, last entry under this key, which no call can use. A release that is
+ * unaware of owners can therefore read the row and preserves them.
  */
 const OWNERS = ""
 

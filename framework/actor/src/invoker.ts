@@ -13,15 +13,15 @@ import type { Resident } from "./resident.ts"
 import { revive, stateOf } from "./row.ts"
 import { enforceArguments } from "./validation/enforcement.ts"
 
-/** A method, and the rules that it runs under. */
+/** A method to call, and the version of the execution rules that applies. */
 export interface Method {
   readonly definition: ActorDefinition
   readonly member: Member
-  /** The entry is executed with `LEGACY_SEMANTICS`. */
+  /** True if the entry is executed under `LEGACY_SEMANTICS_VERSION`. */
   readonly isLegacy: boolean
 }
 
-/** An error that an actor threw and that is not an ActorError: most likely a bug in it. For the operator's log. */
+/** An error other than ActorError that an actor threw, most likely a bug. Reported in the operator's log. */
 export interface UncaughtError {
   readonly target: string
   readonly seq: number
@@ -32,9 +32,9 @@ export interface UncaughtError {
 export class Invoker {
   readonly #context: CommandContext
   #running: Method | undefined
-  /** Names the running command: one function for all of them. */
+  /** Describes the running command. One closure is shared by all commands. */
   readonly #where = (): string => {
-    const { definition, member } = this.#running as Method // a command runs
+    const { definition, member } = this.#running as Method // only called during a command
     const { key, seq } = this.#context
     return `${definition.type}(${JSON.stringify(key)}).${member.name} at ${seq}`
   }
@@ -44,7 +44,9 @@ export class Invoker {
     this.#context = new CommandContext(callers)
   }
 
-  /** Validates the arguments in place. Returns the reason to refuse them, if there is one. */
+  /**
+   * Validates the arguments and fills in defaults in place. Returns the reason to refuse the call, if any.
+   */
   validate({ member, isLegacy }: Method, args: Array<unknown>): string | undefined {
     if (isLegacy) return undefined
     if (member.args === undefined) return enforceArguments(member, args)
@@ -70,7 +72,7 @@ export class Invoker {
     writeTooLarge(writer, size)
   }
 
-  /** Runs a call that has run before. Its spans and errors are not reported a second time. */
+  /** Reruns a call that has run before, without reporting its spans and errors again. */
   runAgain(
     writer: ByteWriter,
     method: Method,
@@ -140,7 +142,7 @@ export class Invoker {
       writeOutcome(writer, outcome)
     } catch (cause) {
       writer.truncate(start)
-      this.writeError(writer, method, position, cause) // a getter named then is the actor's code too
+      this.writeError(writer, method, position, cause) // a `then` getter is actor code too
     }
   }
 }

@@ -1,31 +1,33 @@
 import { type Canonical, decodeState, encodeState, Unsupported } from "@lockstep/core"
 import { guard } from "./guard.ts"
 
-/** The fields of an actor, by name, in canonical types. */
+/** An actor's state as a plain object of canonical values, by field name. */
 export type Fields = { readonly [field: string]: Canonical }
 
 /**
- * Makes the fields of the next version out of those of one. A pure function, under the rules of a command, but without a
- * context: it may depend on the fields alone. They are its own copy, so it may change and return them. You may write the shape
- * of the earlier version as the type of its parameter: the class no longer shows it, so nobody but you can know it.
+ * Converts an actor's fields from one version to the next. Must be a pure function of the fields: it runs
+ * under the same determinism rules as a command, without a context. The argument is a private copy, so the
+ * function may mutate and return it. You may annotate the parameter with the old version's shape, which the
+ * class no longer describes.
  */
 export type Migration = Bivariant["migrate"]
 
-/** Migrations by the version that each begins with. */
+/** Migrations by source version: the migration at `n` converts version `n` to `n + 1`. */
 export type Migrations = { readonly [version: number]: Migration }
 
-/** What a class says of its versions. */
+/** The current version of an actor class and its migrations. */
 export interface Versions {
   readonly type: string
   readonly version: number
   readonly actorClass: new () => object
-  /** One for each version from the oldest that can still be read to the one before `version`. */
+  /** Migrations by source version, from the oldest readable version up to `version - 1`. */
   readonly migrations: ReadonlyMap<number, Migration>
 }
 
 /**
- * A checkpoint holds what this build cannot read: a newer version of a class, one that is older than its migrations, or a
- * class that it does not have. Nothing was executed, and the checkpoint is as it was. Start the build that can read it.
+ * This build cannot read the stored actors: their class is missing, or their version is newer than the class
+ * or older than its migrations. Nothing was executed and the checkpoint is unchanged. Start a build that can
+ * read it.
  */
 export class WrongBuild extends Error {
   readonly _tag = "WrongBuild"
@@ -40,10 +42,10 @@ export class WrongBuild extends Error {
   }
 }
 
-/** Why a state could not be brought to its class's version, in words that are the same on every replica, at any position. */
+/** The result of a failed migration. `reason` is identical on every replica and at every log position. */
 export class MigrationFailed {
   readonly reason: string
-  /** What the migration threw, or what is to be said of it, for the operator's log. */
+  /** The error that the migration threw, or one that describes the failure. For the operator's log. */
   readonly error: unknown
 
   constructor(reason: string, error: unknown = new TypeError(reason)) {
@@ -52,7 +54,7 @@ export class MigrationFailed {
   }
 }
 
-/** Whether the state of an actor of this version can be read. Throws {@link WrongBuild} where it cannot. */
+/** Throws {@link WrongBuild} if this build cannot read an actor stored with version `found`. */
 export function checkVersion({ type, version, migrations }: Versions, found: number): void {
   if (found > version)
     throw new WrongBuild(
@@ -70,8 +72,9 @@ export function checkVersion({ type, version, migrations }: Versions, found: num
 }
 
 /**
- * The state in the class's own version, through each version between. With two runs, each migration runs on two copies, and
- * both results must be equal. Throws {@link WrongBuild} for a version that the class knows nothing of.
+ * Migrates a state to the class's current version, one version at a time. With `runs: 2`, each migration runs
+ * on two copies and the results must be equal. Throws {@link WrongBuild} for a version that the class cannot
+ * read.
  */
 export function migrate(
   versions: Versions,
@@ -109,7 +112,7 @@ export function migrate(
   return Buffer.from(state)
 }
 
-/** The migrations of a class, in their order, once they are known to be sound. */
+/** Validates a class's `migrations` option and returns the migrations in ascending order. */
 export function readMigrations(
   given: unknown,
   version: number,
@@ -117,30 +120,30 @@ export function readMigrations(
 ): ReadonlyMap<number, Migration> {
   if (given === undefined) return new Map()
   if (typeof given !== "object" || given === null || Array.isArray(given))
-    return fail("its migrations are no object", EXAMPLE)
+    return fail("`migrations` must be an object keyed by version", EXAMPLE)
   const migrations = new Map<number, Migration>()
   for (const [key, migration] of Object.entries(given)) {
     const from = Number(key)
     if (!Number.isSafeInteger(from) || String(from) !== key || from < 1 || from >= version)
       fail(
-        `it has a migration from ${JSON.stringify(key)}, which is no version before its own, ${version}`,
-        "Name each migration after the version that it begins with, from 1",
+        `the migration key ${JSON.stringify(key)} must be a positive integer below the class's version (${version})`,
+        "Key each migration by the version that it migrates from",
       )
     if (typeof migration !== "function")
-      return fail(`its migration from version ${key} is no function`, EXAMPLE)
+      return fail(`the migration from version ${key} is not a function`, EXAMPLE)
     if (migration.constructor.name !== "Function")
       fail(
-        `its migration from version ${key} is asynchronous or a generator`,
-        "Return the new fields at once: they may depend on nothing but the old ones",
+        `the migration from version ${key} is asynchronous or a generator`,
+        "Return the new fields synchronously, computed only from the old fields",
       )
-    migrations.set(from, migration as Migration) // a function: what it takes and returns shows when it runs
+    migrations.set(from, migration as Migration) // its result is checked when it runs
   }
   const oldest = Math.min(...migrations.keys())
   for (let from = oldest; from < version; from++)
     if (!migrations.has(from))
       fail(
-        `it has a migration from version ${oldest}, and none from version ${from} to ${from + 1}`,
-        "Give one for each version from the oldest that is still in a checkpoint",
+        `migrations start at version ${oldest}, but the one from version ${from} to ${from + 1} is missing`,
+        "Provide a migration for every version, starting from the oldest that a checkpoint still contains",
       )
   return migrations
 }
@@ -149,17 +152,21 @@ const EXAMPLE =
   'Write migrations: { 1: (state) => ({ ...state, currency: "EUR" }) } to go from version 1 to 2'
 
 interface Bivariant {
-  // A method: its parameter may be declared narrower than what is known of it. Of index signatures an interface fits `any` alone.
+  // Method syntax lets users declare a narrower parameter type. An interface matches an index signature only
+  // if its values are `any`.
   // oxlint-disable-next-line typescript/no-explicit-any
   migrate(state: { readonly [field: string]: any }): { readonly [field: string]: Canonical | Structure }
 }
 
-/** What an interface may describe: neither a function nor a promise. */
+/** Any object other than a function or a promise. Admits values typed by an interface. */
 type Structure = object & { readonly call?: never; readonly then?: never }
 
 type Fail = (problem: string, error?: unknown) => MigrationFailed
 
-/** One migration under the guard. What it makes is encoded at once, so that nothing it keeps is part of the state. */
+/**
+ * Runs one migration under the determinism guard. The result is encoded immediately, so no reference that the
+ * migration retains is part of the state.
+ */
 function run(migration: Migration, state: Uint8Array, where: string, fail: Fail): Buffer | MigrationFailed {
   const fields = decodeState(state)
   let made: unknown
@@ -180,7 +187,7 @@ function run(migration: Migration, state: Uint8Array, where: string, fail: Fail)
 function encoded(made: unknown, fail: Fail): Buffer | MigrationFailed {
   try {
     if (made instanceof Promise) {
-      void made.catch(() => undefined) // nobody waits for it, and its rejection must not end the process
+      void made.catch(() => undefined) // an unhandled rejection would crash
       return fail("returned a promise, and a migration is synchronous")
     }
     if (typeof made !== "object" || made === null || Object.getPrototypeOf(made) !== Object.prototype)
@@ -188,13 +195,13 @@ function encoded(made: unknown, fail: Fail): Buffer | MigrationFailed {
     return encodeState(made)
   } catch (cause) {
     if (cause instanceof Unsupported) return fail(`returned what is no data: ${cause.message}`, cause)
-    return fail("returned what cannot be read", cause) // a proxy
+    return fail("returned what cannot be read", cause) // a Proxy threw
   }
 }
 
 /**
- * A field that each new actor has, and this one would not, is one that the migration forgot: commands would meet undefined.
- * The fields stand in the order of a new actor's, so that its objects are of one shape with theirs.
+ * Checks that the migrated state has every field of a new actor; commands would otherwise read undefined.
+ * Orders the fields as in a new actor, so that both have the same object shape.
  */
 function completed(state: Buffer, fresh: object, fail: Fail): Buffer | MigrationFailed {
   const [fields, names] = [decodeState(state), Object.keys(fresh)]
@@ -210,7 +217,9 @@ function completed(state: Buffer, fresh: object, fail: Fail): Buffer | Migration
   )
 }
 
-/** Its message may differ between builds of Node; its name is the same on all replicas. */
+/**
+ * Returns the error's name, which is the same on all replicas. Its message may differ between Node versions.
+ */
 function nameOf(error: unknown): string {
   try {
     return error instanceof Error ? String(error.name).slice(0, 64) : "something that is no Error"

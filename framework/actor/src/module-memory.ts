@@ -2,8 +2,9 @@ import type { Runtime, Session } from "node:inspector"
 import type { ActorClass } from "./actor-class.ts"
 
 /**
- * What the modules of classes remember beside them: a cache, a registry, a counter in an object. A replica that is started later does not have it. So a command
- * that is checked also runs as if its module had just been loaded.
+ * Tracks mutable module-level state that actor classes can reach, such as a cache, a registry or a counter in
+ * an object. A replica that starts later does not have this state, so a checked command is also run against
+ * the initial state.
  */
 export class ModuleMemory {
   readonly #holders: ReadonlyArray<Holder>
@@ -16,7 +17,7 @@ export class ModuleMemory {
     return this.#holders.some((holder) => holder.hasChanged)
   }
 
-  /** Runs this with what was there at first, and puts back what is there now. */
+  /** Calls `run` with the module state reset to its initial contents, then restores the current contents. */
   asAtFirst(run: () => void): void {
     const changed = this.#holders.filter((holder) => holder.hasChanged)
     const now = changed.map((holder) => holder.entries())
@@ -31,10 +32,10 @@ export class ModuleMemory {
 
 type Entry = readonly [key: unknown, value: unknown]
 
-/** More than that is a table, and no memory. */
+/** A container with more entries than this is assumed to be a lookup table and is not tracked. */
 const ENTRIES_MAX = 10_000
 
-/** A variable of a module that holds other values. */
+/** A module-level Map, Set, array or plain object, with a snapshot of its initial contents. */
 class Holder {
   readonly first: ReadonlyArray<Entry>
   readonly #held: Container
@@ -70,7 +71,7 @@ class Holder {
     for (const [key, value] of entries)
       if (held instanceof Map) held.set(key, value)
       else if (held instanceof Set) held.add(key)
-      else Reflect.set(held, key as string, value) // as Object.entries gave it
+      else Reflect.set(held, key as string, value) // keys came from Object.entries
   }
 }
 
@@ -90,7 +91,10 @@ function holdersOf(actorClass: ActorClass): ReadonlyArray<Holder> {
   return holders
 }
 
-/** Undefined where the module has not got to the variable yet: a program may host its classes while it is loaded. */
+/**
+ * Reads a module variable. Returns undefined if it is not initialised yet: a program may host classes while
+ * their module is loading.
+ */
 function valueOf(scope: object, name: string): unknown {
   try {
     return Reflect.get(scope, name)
@@ -99,7 +103,7 @@ function valueOf(scope: object, name: string): unknown {
   }
 }
 
-/** A module may keep its caches in one object. */
+/** Collects containers recursively, since a module may nest its caches in one object. */
 function gather(value: unknown, held: Set<Container>): void {
   if (held.size >= HOLDERS_MAX || !isContainer(value) || held.has(value)) return
   held.add(value)
@@ -111,22 +115,25 @@ function gather(value: unknown, held: Set<Container>): void {
     gather(item, held)
 }
 
-/** As many as a module remembers anything in. What holds more of them is data. */
+/** Maximum number of containers tracked per class. A structure with more is assumed to be static data. */
 const HOLDERS_MAX = 100
 
 function isContainer(value: unknown): value is Container {
   if (typeof value !== "object" || value === null) return false
-  // whoever looks into a proxy runs code of the module
+  // Inspecting a Proxy would run the module's code.
   if (process.getBuiltinModule("node:util").types.isProxy(value) || !Object.isExtensible(value)) return false
   if (value instanceof Map || value instanceof Set) return value.size <= ENTRIES_MAX
   const prototype: unknown = Object.getPrototypeOf(value)
   const isPlain = prototype === Object.prototype || Array.isArray(value)
-  if (!isPlain || Symbol.toStringTag in value) return false // an imported module has one
+  if (!isPlain || Symbol.toStringTag in value) return false // a module namespace has this tag
   const properties = Object.values(Object.getOwnPropertyDescriptors(value))
   return properties.length <= ENTRIES_MAX && properties.every((property) => "value" in property)
 }
 
-/** The variables that the functions of a class can reach, and that are not the whole program's. The engine's inspector alone knows them. */
+/**
+ * Returns the closure and module scopes of a class, excluding the global scope. Only the V8 inspector exposes
+ * them.
+ */
 function scopesOf(actorClass: ActorClass): ReadonlyArray<object> {
   const inspector = process.getBuiltinModule("node:inspector")
   const session: Session = new inspector.Session()

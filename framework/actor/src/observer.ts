@@ -1,40 +1,53 @@
-/** A command that its caller traces. */
+/** Describes a traced command to a `CommandObserver`. */
 export interface TracedCommand {
-  /** What it hangs below: the W3C traceparent of what sent it, and perhaps lines that only who traces reads. */
+  /** Trace context: the sender's W3C traceparent, optionally followed by lines that only the tracer reads. */
   readonly trace: string
   readonly type: string
   readonly member: string
   readonly key: string
-  /** Its position in the log; 0 where one replica executes, and it has none yet. */
+  /**
+   * The command's log position. 0 in modes where one replica executes, because no position is assigned yet.
+   */
   readonly seq: number
-  /** When the log took it, milliseconds since 1970; undefined where it did not go through the log. */
+  /**
+   * The time at which the log stored the command, in milliseconds since the Unix epoch. Undefined if it
+   * bypassed the log.
+   */
   readonly orderedMs: number | undefined
-  /** Where one replica executes: whether what it comes to is recorded. */
+  /** Set in modes where one replica executes: `"command"` if the result is stored, `"query"` if not. */
   readonly kind?: "command" | "query"
 }
 
-/** Watches commands that are traced while they run. It changes nothing of what they come to. */
+/** Hooks for tracing commands while they run. An observer never affects outcomes. */
 export interface Observer {
   begin(command: TracedCommand): Observation
-  /** A batch at this position of the log begins to be executed, whoever traces any of it. `orderedMs` is as in a `TracedCommand`. */
+  /**
+   * Called before the batch at log position `seq` executes, whether or not it is traced. For `orderedMs`, see
+   * `TracedCommand`.
+   */
   batchBegins?(seq: number, orderedMs: number): void
-  /** That batch was executed: the bytes of all its outcomes, and how many there are. They stay as they are. */
+  /**
+   * Called after a batch has executed, with its encoded outcomes and their count. The bytes may be retained.
+   */
   batchEnds?(outcomes: Uint8Array, count: number): void
-  /** Calls this once, at once: a command that nobody traces, and that is not guarded. */
+  /**
+   * Runs a command that is neither traced nor under the determinism guard. Must call `command` once,
+   * synchronously.
+   */
   unseen<Result>(command: () => Result): Result
 }
 
-/** One command that runs. */
+/** The tracing state of one running command. */
 export interface Observation {
-  /** Names what is told of it, for whoever traces; undefined where nothing is. No two replicas have the same. */
+  /** The id of the command's span, unique across replicas. Undefined if no span is recorded. */
   readonly span: string | undefined
-  /** Calls this once, at once, in the context of the command. */
+  /** Calls `command` once, synchronously, inside the command's trace context. */
   run<Result>(command: () => Result): Result
-  /** The bytes of what it came to. */
+  /** Ends the observation with the command's encoded outcome. */
   end(outcome: Uint8Array): void
 }
 
-/** Whether whoever sent it wants to see it: decided once, at the root. */
+/** Whether the traceparent's sampled flag is set. The root of the trace decides this once. */
 export function isSampled(trace: string): boolean {
   return (Number.parseInt(trace.slice(53, 55), 16) & 1) === 1
 }

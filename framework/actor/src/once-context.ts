@@ -4,7 +4,7 @@ import type { ActorContext } from "./context.ts"
 import type { ExecutedActor, Execution, ExecutorOptions } from "./execution.ts"
 import type { KeyedCall } from "./idempotency.ts"
 
-/** Where a command stands that runs once. */
+/** Locates a command within an `ExecutionRequest`. */
 interface Place {
   readonly execution: Execution
   readonly target: ExecutedActor
@@ -12,7 +12,10 @@ interface Place {
   readonly keyed: KeyedCall | undefined
 }
 
-/** What a command that runs once may know. */
+/**
+ * The `ActorContext` in modes where a single replica executes a command. Uses that replica's clock and
+ * randomness.
+ */
 export class OnceContext implements ActorContext {
   readonly #options: ExecutorOptions
   readonly #of: Place
@@ -31,7 +34,7 @@ export class OnceContext implements ActorContext {
     return this.#live().clock()
   }
 
-  /** There is no position in a log. */
+  /** Always 0: the command has no log position. */
   get seq(): number {
     this.#live()
     return 0
@@ -54,7 +57,8 @@ export class OnceContext implements ActorContext {
   get id(): string {
     this.#live()
     const { execution, target, index, keyed } = this.#of
-    // whoever asks again is another client, and the primary may have died after it had used the outside world
+    // Derive the id from the key: a retry may come from another client, after the primary did external I/O
+    // and crashed.
     if (keyed !== undefined) return digest(encode([target.type, target.key, keyed.key]))
     return `${execution.client}/${execution.session}/${execution.number + index}`
   }

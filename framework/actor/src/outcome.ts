@@ -8,12 +8,15 @@ import {
   writeThrew,
 } from "@lockstep/core"
 
-/** Bytes of one command's outcome, at most. */
+/** Maximum size of one command's encoded outcome. */
 export const RESULT_BYTES_MAX = 1024 * 1024
-/** How far an outcome that is too large is written: one text that stands in it a million times could fill all memory. */
+/**
+ * Encoding an oversized outcome stops at this size. A string referenced a million times could otherwise
+ * exhaust memory.
+ */
 const WRITTEN_BYTES_MAX = 4 * RESULT_BYTES_MAX
 
-/** The result of a command is too large. */
+/** Writes a `ResultTooLarge` refusal. `"more"` means that encoding stopped before the size was known. */
 export function writeTooLarge(writer: ByteWriter, size: number | "more"): void {
   const bytes = size === "more" ? `more than ${WRITTEN_BYTES_MAX}` : size
   writeRefused(
@@ -23,7 +26,10 @@ export function writeTooLarge(writer: ByteWriter, size: number | "more"): void {
   )
 }
 
-/** Writes what a command returned, if that is data. What is no data throws where a getter of the actor's own does. */
+/**
+ * Writes a command's return value, or a refusal if it is too large or not plain data. Rethrows other errors,
+ * such as one from a getter in the value.
+ */
 export function writeOutcome(writer: ByteWriter, value: unknown): void {
   const start = writer.length
   writer.bound(WRITTEN_BYTES_MAX)
@@ -39,7 +45,10 @@ export function writeOutcome(writer: ByteWriter, value: unknown): void {
   }
 }
 
-/** Writes what a command threw. `"uncaught"`: it is no refusal that its author meant, but most likely a bug. */
+/**
+ * Writes the outcome for an error that a command threw. Returns `"uncaught"` if it is not an ActorError,
+ * which most likely indicates a bug.
+ */
 export function writeThrown(writer: ByteWriter, error: unknown): "refusal" | "uncaught" {
   const start = writer.length
   writer.bound(WRITTEN_BYTES_MAX)
@@ -62,7 +71,10 @@ export function writeThrown(writer: ByteWriter, error: unknown): "refusal" | "un
   }
 }
 
-/** By its tag: a module that was bundled, or installed with a copy of Lockstep of its own, throws errors of another class. */
+/**
+ * Also matches by tag: a module with its own bundled or installed copy of Lockstep throws a different
+ * ActorError class.
+ */
 function isActorError(error: unknown): error is ActorError {
   return (
     error instanceof ActorError || (error instanceof Error && "_tag" in error && error._tag === "ActorError")

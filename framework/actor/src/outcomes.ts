@@ -9,29 +9,29 @@ import {
 import type { Answers, KeyedCall } from "./idempotency.ts"
 import { RESULT_BYTES_MAX, writeOutcome, writeThrown, writeTooLarge } from "./outcome.ts"
 
-/** What the commands of one execution come to, one after the other, as bytes in one place. */
+/** Accumulates the encoded outcomes of one execution's commands, in order, in a single buffer. */
 export class Outcomes {
-  /** The client that will read them. */
+  /** The id of the client that will read the outcomes. Determines their format. */
   client = ""
   readonly #writer = new ByteWriter(1024)
-  /** Where each of them ends. */
+  /** The end offset of each outcome. */
   #ends: Array<number> = []
-  /** What stands in the place of those that were undone. */
+  /** Refusals that replace the outcomes of undone commands, by command index. */
   readonly #undone = new Map<number, Buffer>()
-  /** Commands that are not undone with the others. */
+  /** Indexes of the commands that `undo` must skip. */
   readonly #kept = new Set<number>()
 
-  /** The bytes of the last one, until the next. */
+  /** A view of the last outcome, valid until the next write. */
   get last(): Buffer {
     return this.#writer.view().subarray(this.#ends.at(-2) ?? 0)
   }
 
-  /** Bytes of all of them. */
+  /** Total size of all outcomes, in bytes. */
   get length(): number {
     return this.#writer.length
   }
 
-  /** The next command returned this. Throws what a getter of it throws, and nothing is written. */
+  /** Appends a return value. If a getter in the value throws, rethrows and appends nothing. */
   returned(value: unknown): void {
     const start = this.#writer.length
     try {
@@ -43,7 +43,10 @@ export class Outcomes {
     this.#end(start)
   }
 
-  /** The next command threw this. `"uncaught"`: most likely a bug. */
+  /**
+   * Appends a thrown error. Returns `"uncaught"` if it is not an ActorError, which most likely indicates a
+   * bug.
+   */
   threw(error: unknown): "refusal" | "uncaught" {
     const start = this.#writer.length
     const kind = writeThrown(this.#writer, error)
@@ -51,14 +54,17 @@ export class Outcomes {
     return kind
   }
 
-  /** The next command was not executed. */
+  /** Appends a refusal for a command that was not executed. */
   refused(reason: Refusal, detail: string): void {
     writeRefused(this.#writer, reason, detail)
     this.#ends.push(this.#writer.length)
     this.downgradeLast()
   }
 
-  /** The next command may have been executed before: whether it was, and then what it came to stands here. */
+  /**
+   * Appends the cached outcome, or a refusal, if the call's idempotency key was used before. Returns whether
+   * it was.
+   */
   repeated(answers: Answers | undefined, call: KeyedCall, nowMs: number): boolean {
     if (answers?.write(this.#writer, call, nowMs) !== true) return false
     this.#ends.push(this.#writer.length)
@@ -66,14 +72,14 @@ export class Outcomes {
     return true
   }
 
-  /** The last command failed, and was rolled back. */
+  /** Marks the last outcome, a failure, as rolled back. */
   markUndone(): void {
     this.#ends.pop()
     markUndone(this.#writer, this.#ends.at(-1) ?? 0)
     this.#ends.push(this.#writer.length)
   }
 
-  /** Puts the last outcome into a format that the client reads. */
+  /** Rewrites the last outcome in a format that the client can read. */
   downgradeLast(): void {
     const start = this.#ends.at(-2) ?? 0
     if (isReturnedAt(this.#writer, start)) return
@@ -81,12 +87,15 @@ export class Outcomes {
     this.#ends[this.#ends.length - 1] = this.#writer.length
   }
 
-  /** What this command did stays, whatever is undone. */
+  /** Protects this command's outcome from `undo`. */
   keep(index: number): void {
     this.#kept.add(index)
   }
 
-  /** What this command did was undone. (Nothing, where it was not executed.) */
+  /**
+   * Replaces the outcome of an undone command by a refusal. Does nothing if the command has no outcome yet or
+   * is protected by `keep`.
+   */
   undo(index: number, reason: Refusal, detail: string): void {
     if (index >= this.#ends.length || this.#kept.has(index)) return
     const writer = new ByteWriter(256)
@@ -94,7 +103,7 @@ export class Outcomes {
     this.#undone.set(index, writer.take())
   }
 
-  /** All of them, as bytes that stay. Empty afterwards. */
+  /** Returns a copy of all outcomes and clears the buffer. */
   take(): Buffer {
     const all = this.#undone.size === 0 ? this.#writer.take() : this.#withoutUndone()
     this.#writer.reset()

@@ -1,7 +1,8 @@
 /**
- * A field that instances of the class keep and nobody else can read, such as `#balance`: it would be missing from every
- * checkpoint. JavaScript has no way to ask, so the text of the class, and of those that it extends, is read: declarations
- * as they stand, and what compilers make of them for older targets. Static ones and #private methods are no state.
+ * Returns the name of a private instance field of the class, such as `#balance`, which checkpoints could not
+ * read. JavaScript has no reflection for these, so this scans the source of the class and its superclasses,
+ * for both native declarations and compilers' downlevelled forms. Static fields and #private methods are not
+ * state and are ignored.
  */
 export function findPrivateField(actorClass: new () => object): string | undefined {
   for (let at: unknown = actorClass; isClass(at); at = Object.getPrototypeOf(at)) {
@@ -20,7 +21,7 @@ function declaredIn(text: string): string | undefined {
   for (const { 0: token, groups = {} } of text.matchAll(TOKEN)) {
     if (token === "{") depth++
     else if (token === "}") depth--
-    // in a method's body, and in the classes that may stand there, names are used: declarations stand at the top
+    // Only depth 1 declares fields. Deeper matches are in method bodies or nested classes.
     else if (groups["field"] !== undefined && depth === 1) return groups["field"]
     else if (groups["key"] !== undefined || groups["helped"] !== undefined)
       return groups["key"] ?? groups["helped"]
@@ -28,20 +29,23 @@ function declaredIn(text: string): string | undefined {
   return undefined
 }
 
-/** Comments, texts and regular expressions are tokens too: what looks like a declaration inside of them is none. */
+/**
+ * Also matches comments, strings and regular expressions, so that their contents are not mistaken for
+ * declarations.
+ */
 const TOKEN = new RegExp(
   [
     /\/\*[^]*?\*\//, // a comment
     /\/\/[^\n]*/,
-    /"(?:\\[^]|[^"\\\n])*"/, // a text
+    /"(?:\\[^]|[^"\\\n])*"/, // a string
     /'(?:\\[^]|[^'\\\n])*'/,
-    /`(?:\\[^]|[^`\\])*`/, // also what stands between a template that is inside of a template, and its end
+    /`(?:\\[^]|[^`\\])*`/, // a template; nested ones match in pieces
     /(?<=(?:[(,=:[!&|?{};+\-*%~^<>]|\breturn|\bcase|\btypeof)\s*)\/(?:\\.|\[(?:\\.|[^\]\\\n])*\]|[^/\\\n])+\//, // a regular expression
     /[{}]/,
     /\bstatic\s+#[\p{ID_Continue}$]+/u,
-    /\.\s*#[\p{ID_Continue}$]+/u, // a use
+    /\.\s*#[\p{ID_Continue}$]+/u, // a field access
     /(?<field>#[\p{ID_Continue}$]+)(?!\s*\(|\s+in\b|[\p{ID_Continue}$])/u,
-    /(?<![.\w$])(?<key>[\w$]+)\.set\(this, /, // TypeScript, and anyone's WeakMap
+    /(?<![.\w$])(?<key>[\w$]+)\.set\(this, /, // TypeScript's output, or a hand-written WeakMap
     /\b(?:__privateAdd|_classPrivateFieldInitSpec|_class_private_field_init)\(this, (?<helped>[\w$]+), /, // esbuild, Babel and Oxc, SWC
   ]
     .map(({ source }) => source)

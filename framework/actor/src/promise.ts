@@ -1,4 +1,4 @@
-/** Whether a command returned something to wait for. */
+/** Whether the value is a promise or another thenable. */
 export function isThenable(value: unknown): value is PromiseLike<unknown> {
   return (
     (typeof value === "object" || typeof value === "function") &&
@@ -8,7 +8,9 @@ export function isThenable(value: unknown): value is PromiseLike<unknown> {
   )
 }
 
-/** Nobody waits for what an async command promises, and its rejection must not end the process. */
+/**
+ * Marks a promise that will never be awaited as handled, so that its rejection does not crash the process.
+ */
 export function ignore(promise: PromiseLike<unknown>): void {
   if (promise instanceof Promise) void promise.catch(() => undefined)
 }

@@ -3,12 +3,13 @@ import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { Member } from "./actor-class.ts"
 import { ignore, isThenable } from "./promise.ts"
 
-// What a schema makes may be an instance of a class, and only data is sent. So its fields are sent, and replicas have the schema make the
-// instance of them again. A call with such arguments has one more than there are schemas: a list of their places.
+// A schema may output class instances, but only plain data can be sent. The client therefore sends an
+// instance's fields, and replicas run the schema to rebuild (rehydrate) it. Such a call has one extra
+// argument: the indexes of the arguments to rehydrate.
 
 /**
- * The arguments as data, with the places of those that schemas make again. Undefined where a schema would not make the same again, or anything else
- * is no data.
+ * Converts class instances in the arguments to plain data, and appends the list of their indexes. Returns
+ * undefined if a schema would not rebuild an equal instance, or if any other value cannot be encoded.
  */
 export function toRemake(
   schemas: ReadonlyArray<StandardSchemaV1>,
@@ -17,7 +18,7 @@ export function toRemake(
   try {
     const data = args.map((value) => fieldsOf(value, { values: VALUES_MAX }))
     const places = [...args.keys()].filter((place) => data[place] !== args[place])
-    const sent = decode(encode(data)) as ReadonlyArray<unknown> // a list, as it was
+    const sent = decode(encode(data)) as ReadonlyArray<unknown> // an array was encoded
     const isSame = places.every((place) => {
       const again = remake(schemas[place], sent[place])
       return again !== undefined && isAlike(again.value, args[place])
@@ -29,7 +30,9 @@ export function toRemake(
   }
 }
 
-/** Whether a call has one argument more than there are schemas, and that says which ones to make again. */
+/**
+ * Whether the call has an extra argument, after those with schemas, that lists the arguments to rehydrate.
+ */
 export function isToRemake(schemas: Member["args"], args: ReadonlyArray<unknown>): boolean {
   const places = schemas && args[schemas.length]
   return (
@@ -41,7 +44,10 @@ export function isToRemake(schemas: Member["args"], args: ReadonlyArray<unknown>
   )
 }
 
-/** Runs the method on the actor. The arguments are those that were sent, and the context. */
+/**
+ * Calls the method on the actor, rehydrating arguments and dehydrating the result. `args` holds the arguments
+ * as sent, plus the context.
+ */
 export function callMethod(member: Member, actor: object, args: Array<unknown>): unknown {
   const { args: schemas, returns, implementation } = member
   if (schemas !== undefined && args.length > schemas.length && isToRemake(schemas, args)) {
@@ -59,13 +65,19 @@ export function callMethod(member: Member, actor: object, args: Array<unknown>):
     : toReturn(returns, result)
 }
 
-/** The result as data, of which the caller's schema makes the instances again. As it was, where it would not. */
+/**
+ * Converts class instances in a result to plain data for the client's schema to rebuild. Returns the result
+ * unchanged if the schema could not rebuild them.
+ */
 function toReturn(schema: StandardSchemaV1, result: unknown): unknown {
   if (!hasInstance(result, { values: VALUES_MAX })) return result
   return toRemake([schema], [result])?.[0] ?? result
 }
 
-/** Undefined where the schema refuses, throws or has to wait: a replica does not. */
+/**
+ * Runs the schema on plain data and returns its output. Returns undefined if the schema rejects the data,
+ * throws, or is asynchronous: a replica cannot wait.
+ */
 export function remake(
   schema: StandardSchemaV1 | undefined,
   data: unknown,
@@ -76,32 +88,33 @@ export function remake(
     else if (result !== undefined && (result.issues ?? []).length === 0 && "value" in result)
       return { value: result.value }
   } catch {
-    // it was not made for such data
+    // A schema that throws counts as rejecting the data.
   }
   return undefined
 }
 
 /**
- * Zod's own way to validate: by the standard one it tries without waiting first, and then nobody handles what an asynchronous check rejects, which would end
- * the process of a replica that was sent a forged call.
+ * Validates through Zod's internal API if available. Zod's Standard Schema adapter tries a synchronous run
+ * first and leaves the rejection of an asynchronous check unhandled, so a forged call could crash the
+ * replica.
  */
 function validate(schema: StandardSchemaV1 | undefined, data: unknown) {
-  const { _zod: zod } = (schema ?? {}) as Described // read with care: any library may have made it
+  const { _zod: zod } = (schema ?? {}) as Described // all fields are optional
   return typeof zod?.run === "function"
     ? zod.run({ value: data, issues: [] }, { async: true })
     : schema?.["~standard"].validate(data)
 }
 
-/** How many more values are looked at: an object that stands at many places is met at each. */
+/** The number of values that a traversal may still visit. A shared object counts once per reference. */
 interface Left {
   values: number
 }
 const VALUES_MAX = 1_000_000
 
-/** The same value where it has no instance of a class in it; otherwise a copy, in which their fields are plain objects. */
+/** Returns a copy with class instances replaced by plain objects, or the value itself if it contains none. */
 function fieldsOf(value: unknown, left: Left, depth = 0): unknown {
   if (typeof value !== "object" || value === null) return value
-  // a field is a level, and so is its pair of name and value
+  // Each object level takes two steps: the [name, value] pair and the value.
   if (depth > 2 * DEPTH_MAX || left.values-- <= 0) throw new Unsupported("it", "is cyclic, or too large")
   if (value instanceof Date || value instanceof Uint8Array) return value
   const parts = partsOf(value)
@@ -110,11 +123,14 @@ function fieldsOf(value: unknown, left: Left, depth = 0): unknown {
     return value
   if (Array.isArray(value)) return fields
   if (value instanceof Set) return new Set(fields)
-  const entries = fields as ReadonlyArray<readonly [string, unknown]> // pairs remain pairs
+  const entries = fields as ReadonlyArray<readonly [string, unknown]> // partsOf returned pairs
   return value instanceof Map ? new Map(entries) : Object.fromEntries(entries)
 }
 
-/** Quickly, because most results have none. What is too deep or too large, the encoder refuses. */
+/**
+ * Whether the value contains a class instance. A fast path, since most results do not. The encoder rejects
+ * values that are too deep or too large.
+ */
 function hasInstance(value: unknown, left: Left, depth = 0): boolean {
   if (typeof value !== "object" || value === null || depth > DEPTH_MAX || left.values-- <= 0) return false
   const inside = (item: unknown): boolean => hasInstance(item, left, depth + 1)
@@ -124,15 +140,15 @@ function hasInstance(value: unknown, left: Left, depth = 0): boolean {
     case null:
       return Object.values(value).some(inside)
     case Map.prototype:
-      return [...(value as ReadonlyMap<unknown, unknown>)].some(inside) // by its prototype
+      return [...(value as ReadonlyMap<unknown, unknown>)].some(inside) // checked by prototype
     case Set.prototype:
-      return [...(value as ReadonlySet<unknown>)].some(inside) // by its prototype
+      return [...(value as ReadonlySet<unknown>)].some(inside) // checked by prototype
     default:
       return !(value instanceof Date || value instanceof Uint8Array)
   }
 }
 
-/** Prototypes of what is sent as it is. */
+/** Prototypes of the containers that can be sent without conversion. */
 const CONTAINERS: ReadonlySet<unknown> = new Set([
   null,
   Object.prototype,
@@ -150,18 +166,18 @@ function isAlike(one: unknown, other: unknown): boolean {
   return parts.length === others.length && parts.every((part, i) => isAlike(part, others[i]))
 }
 
-/** The items of a collection, or the fields of an object, by name. */
+/** Returns the items of a collection, or an object's [name, value] pairs sorted by name. */
 function partsOf(value: object): ReadonlyArray<unknown> {
   if (Array.isArray(value) || value instanceof Map || value instanceof Set) return [...value]
   return Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1))
 }
 
 /**
- * What a schema takes, where that is an object that cannot be sent, nor made again by the schema: so no call could ever have it. By what Effect
- * and Zod say of their schemas; of others nobody knows.
+ * Returns the name of the class that a schema expects, if its instances can be neither sent nor rehydrated,
+ * so that no call could succeed. Only Effect and Zod schemas expose this information.
  */
 export function unsendable(schema: StandardSchemaV1): string | undefined {
-  const { ast, _zod: zod } = schema as Described // read with care: any library may have made it
+  const { ast, _zod: zod } = schema as Described // all fields are optional
   const [, name] = /^effect\/schema\/(\w+)$/.exec(String(ast?.annotations?.representation?.id)) ?? []
   if (name !== undefined && ast?._tag === "Declaration" && EFFECTS_OWN.has(name)) return name
   const wanted = zod?.def?.type === "custom" ? zod.bag?.Class : undefined

@@ -3,28 +3,34 @@ import type { PastCall } from "./call.ts"
 import type { Answers } from "./idempotency.ts"
 import type { UndoLog } from "./undo-log.ts"
 
-/** An actor's place in memory. */
+/** An actor in memory, with its bookkeeping for checkpoints, idempotency and rollback. */
 export class Resident {
-  /** Where it is found by its key. */
+  /** The map that contains this actor under its key. */
   readonly home: Map<string, Resident>
   readonly key: string
-  /** Itself, or what stands for it: one that sleeps, or that is frozen. */
+  /** The actor instance, or an `EncodedActor` or `FrozenActor` in its place. */
   actor: object
-  /** Of calls with an idempotency key, once there was one. */
+  /** Cached outcomes. Undefined until a call with an idempotency key arrives. */
   answers: Answers | undefined = undefined
-  /** Whether the next checkpoint is to hold it anew, or the one that is under way, which has not taken its row yet. */
+  /**
+   * `"touched"`: the next checkpoint must store the actor. `"owed"`: the checkpoint in progress has yet to
+   * take its row.
+   */
   change: "none" | "touched" | "owed" = "none"
-  /** The last checkpoint that held it, and what it counted for then; 0 before the first. */
+  /**
+   * Position of the last checkpoint that stored the actor, and the actor's estimated memory size then. Both
+   * are 0 before the first.
+   */
   keptSeq = 0
   keptBytes = 0
-  /** Where commands are checked: the state that the last one left. */
+  /** The encoded state after the last command. Only set with `"checked"` determinism. */
   left: Buffer | undefined
-  /** With `onError: "rollback"`. Dropped whenever the actor is encoded as a row. */
+  /** Only set with `onError: "rollback"`. Dropped whenever the actor is encoded as a row. */
   undo: UndoLog<PastCall> | undefined = undefined
 
   constructor(home: Map<string, Resident>, key: string, actor: object) {
     this.home = home
-    this.key = ownText(key) // or the whole entry would be kept with it
+    this.key = ownText(key) // a sliced string would retain the whole log entry
     this.actor = actor
   }
 }

@@ -1,11 +1,11 @@
 import type { Resident } from "./resident.ts"
 
-/** What an actor in memory takes beside its state, about: objects, its place in a map and in here, its key. */
+/** Estimated memory per actor beyond its state: wrapper objects, map and queue entries, and its key. */
 export const OVERHEAD_BYTES = 320
 
 /**
- * Which actors are in memory although they are on the shelf too, in the order in which a checkpoint last held them, and how large
- * they are: those that have not been needed for longest leave first.
+ * Tracks the in-memory actors that a checkpoint also stores, and their total size. Evicts the least recently
+ * checkpointed first, which approximates least recently used.
  */
 export class Residents {
   readonly #bytesMax: number
@@ -16,7 +16,7 @@ export class Residents {
     this.#bytesMax = bytesMax
   }
 
-  /** The checkpoint at this position holds this actor, with so many bytes. */
+  /** Records that the checkpoint at `seq` stores this actor in a row of `bytes` bytes. */
   kept(resident: Resident, bytes: number, seq: number): void {
     this.#forget(resident)
     resident.keptBytes = bytes + OVERHEAD_BYTES
@@ -25,7 +25,10 @@ export class Residents {
     this.#bytes += resident.keptBytes
   }
 
-  /** Makes room: lets go of actors that the checkpoint at this position, or an earlier one, holds. `leave` says whether one may go. */
+  /**
+   * Evicts actors stored by the checkpoint at `seq` or earlier, until the total is within the limit.
+   * `tryEvict` removes an actor from memory, or returns false to keep it.
+   */
   evict(seq: number, leave: (resident: Resident) => boolean): void {
     for (const resident of this.#kept) {
       if (this.#bytes <= this.#bytesMax || resident.keptSeq > seq) return

@@ -12,29 +12,34 @@ import { guard } from "./guard.ts"
 import { Answers } from "./idempotency.ts"
 import { checkVersion, migrate, MigrationFailed } from "./migration.ts"
 
-/** The state of one actor, as a checkpoint keeps it. */
+/** The state of one actor as stored in a checkpoint. */
 export interface ActorRow {
   readonly type: string
   readonly key: string
-  /** The version of its class, and its canonical state. */
+  /** The class version followed by the canonical state. */
   readonly bytes: Uint8Array
 }
 
-/** Actors of the last checkpoint that need not be in memory. */
+/** Reads actor rows from the last checkpoint, so that the actors need not stay in memory. */
 export interface ActorShelf {
-  /** The row of an actor, if the checkpoint has one. Throws Malformed for one that is damaged. */
+  /**
+   * Returns the actor's row, or undefined if the checkpoint has none. Throws Malformed if the row is damaged.
+   */
   read(type: string, key: string): Uint8Array | undefined
   rows(): Iterable<ActorRow>
 }
 
-/** An actor that was in a row. */
+/** An actor decoded from its row, with its idempotency cache. */
 export interface Awake {
-  /** Itself, in its class's version; or why there is none, which is the same on every replica. */
+  /**
+   * The instance, migrated to the class's current version, or a `FrozenActor` whose reason is the same on
+   * every replica.
+   */
   readonly actor: object
   readonly answers: Answers | undefined
 }
 
-/** An actor of a checkpoint that no command has needed yet. */
+/** An actor that is held as its encoded row until a command needs it. */
 export class Asleep {
   readonly bytes: Uint8Array
 
@@ -57,15 +62,20 @@ export class Asleep {
   }
 }
 
-/** A reason names where in the state something is, and a key in a map may be megabytes long: each refusal repeats it. */
+/**
+ * Limits a frozen actor's reason, which every refusal repeats. The reason includes a state path, and a Map
+ * key in it may be megabytes long.
+ */
 const REASON_LENGTH_MAX = 1000
 
-/** An actor whose state was not made of data when a checkpoint was taken, or could not be migrated. It refuses everything. */
+/** Stands in for an actor whose state could not be checkpointed or migrated. Every call to it is refused. */
 export class Frozen {
   readonly reason: string
-  /** Its row in the checkpoint that it came from. It stays that one: a build with a corrected migration can still read it. */
+  /**
+   * The actor's original row, kept unchanged so that a build with a corrected migration can still read it.
+   */
   readonly row: Uint8Array | undefined
-  /** What went wrong with a migration, for the operator's log. */
+  /** The error that caused the freeze, such as a migration's, for the operator's log. */
   readonly error: unknown
 
   constructor(reason: string, from: { readonly row?: Uint8Array; readonly error?: unknown } = {}) {
@@ -75,15 +85,15 @@ export class Frozen {
   }
 }
 
-/** Whether this build can read the row. Throws WrongBuild where it cannot. */
+/** Throws WrongBuild if this build cannot read the row's class version. */
 export function checkRow(definition: ActorDefinition, bytes: Uint8Array): void {
   const reader = new ByteReader(bytes)
   const version = reader.varint()
-  // a frozen actor has no state that a migration could be asked for
+  // A frozen row has no state, so it needs no migration.
   checkVersion(definition, reader.byte() === FROZEN ? Math.max(version, definition.version) : version)
 }
 
-/** The canonical state of a live actor; or why it has none. */
+/** Returns the canonical encoding of an actor's state, or `Unsupported` if it cannot be encoded. */
 export function stateOf(instance: object, met?: Set<object>): Buffer | Unsupported {
   try {
     return encodeState(instance, "state", met)
@@ -97,7 +107,7 @@ const LIVE = 0
 const FROZEN = 1
 const row = new ByteWriter(1024)
 
-/** The row of an actor; or why its state has none. */
+/** Encodes an actor as a row. Returns `Unsupported` if its state cannot be encoded. */
 export function rowOf(version: number, { actor, answers }: Awake): Uint8Array | Unsupported {
   if (actor instanceof Frozen) return frozenRow(version, actor)
   row.reset()
@@ -112,7 +122,10 @@ export function rowOf(version: number, { actor, answers }: Awake): Uint8Array | 
   }
 }
 
-/** The row of an actor that refuses everything. */
+/**
+ * Returns the row of a frozen actor: its original row if it has one, otherwise a row that holds only the
+ * reason.
+ */
 export function frozenRow(version: number, frozen: Frozen): Uint8Array {
   if (frozen.row !== undefined) return frozen.row
   row.reset()
@@ -122,12 +135,15 @@ export function frozenRow(version: number, frozen: Frozen): Uint8Array {
   return row.take()
 }
 
-/** An actor in this state. */
+/** Creates an actor instance from its encoded state. */
 export function revive(definition: ActorDefinition, state: Buffer): object {
   return withFields(definition, decodeState(state))
 }
 
-/** It is constructed, silently, because its #private methods need that; then its fields are replaced. */
+/**
+ * Creates an actor instance with these fields. Runs the constructor first, because #private methods require
+ * it, then replaces the fields.
+ */
 export function withFields(
   definition: ActorDefinition,
   fields: { readonly [field: string]: Canonical },
@@ -136,7 +152,7 @@ export function withFields(
   const [own, names] = [Object.keys(instance), Object.keys(fields)]
   if (own.length === names.length && own.every((name, i) => name === names[i]))
     return Object.assign(instance, fields)
-  // the order of the fields is part of the state
+  // Field order is part of the state.
   for (const name of own) Reflect.deleteProperty(instance, name)
   return Object.defineProperties(instance, Object.getOwnPropertyDescriptors(fields))
 }

@@ -4,13 +4,13 @@ import type { ConvergingState } from "./converging-state.ts"
 import { guard } from "./guard.ts"
 import { Asleep, stateOf, withFields } from "./row.ts"
 
-/** Returns a new instance of an actor in the state that it had before a command. */
+/** Returns a new instance of an actor with the state from before a command. */
 export type Restore = () => object
 
 /**
- * Savepoints for one batch of commands that run once, and so cannot be repeated after a failure. Converging
- * state undoes its operations. Plain state returns to its row; only a command that follows another one on the
- * same actor needs a copy.
+ * Savepoints for one batch in modes where a single replica executes, so a rollback cannot replay commands.
+ * CRDT state undoes its operations. Plain state is decoded from its row again, and is copied only if an
+ * earlier command of the batch ran on the same actor.
  */
 export class Savepoints {
   readonly #state: ConvergingState | undefined
@@ -22,12 +22,18 @@ export class Savepoints {
     this.#writer = writer
   }
 
-  /** The rest of the batch is postponed, so that copying does not stall the replica. */
+  /**
+   * True once the copy budget is spent. The rest of the batch is then postponed, so that copying does not
+   * stall the replica.
+   */
   get isFull(): boolean {
     return this.#copiedValues > COPIED_VALUES_MAX
   }
 
-  /** `row`: the actor's row, if no call has run on it since. */
+  /**
+   * Sets a savepoint and returns a function that restores it. Pass `row` if no call has run on the actor
+   * since it was loaded.
+   */
   take(definition: ActorDefinition, actor: object, row: Uint8Array | undefined): Restore | Unsupported {
     const state = this.#state
     if (state !== undefined) {
@@ -40,7 +46,7 @@ export class Savepoints {
       const fields = this.#copyFields(actor, new Set(), 0)
       return () => withFields(definition, fields)
     } catch (cause) {
-      const problem = stateOf(actor) // the encoder names the place
+      const problem = stateOf(actor) // the encoder's error includes the path
       return problem instanceof Unsupported
         ? problem
         : new Unsupported("state", "cannot be copied", { cause })
@@ -53,7 +59,10 @@ export class Savepoints {
     return fields
   }
 
-  /** Copies containers and shares strings, which is far cheaper than encoding. Throws unless it is a tree of data. */
+  /**
+   * Copies containers and shares strings, which is far cheaper than encoding. Throws unless the value is a
+   * tree of plain data.
+   */
   #copy(value: Canonical, met: Set<object>, depth: number): Canonical {
     this.#copiedValues++
     return typeof value === "object" && value !== null ? this.#copyContainer(value, met, depth) : value

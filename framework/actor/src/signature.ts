@@ -1,6 +1,9 @@
 import type { ActorContext } from "./context.ts"
 
-/** A function that may be overloaded, as its overloads in their order. Where there are fewer than eight, the first one is repeated. */
+/**
+ * A function's overloads as eight `[parameters, result]` pairs, in order. With fewer than eight, the first
+ * overload is repeated.
+ */
 export type Overloads<Method> = Method extends {
   (...args: infer Args1): infer Result1
   (...args: infer Args2): infer Result2
@@ -23,7 +26,7 @@ export type Overloads<Method> = Method extends {
     ]
   : never
 
-/** The parameters that a caller gives: without the context at the end. */
+/** The parameters that a client passes: the method's parameters without a trailing context. */
 export type WithoutContext<Parameters extends ReadonlyArray<unknown>> = Parameters extends readonly [
   ...infer Front,
   infer Last,
@@ -39,7 +42,7 @@ export type WithoutContext<Parameters extends ReadonlyArray<unknown>> = Paramete
         : Parameters
       : Parameters
 
-type IsContext<Value> = 0 extends 1 & Value // any: a value like others
+type IsContext<Value> = 0 extends 1 & Value // `any` is an ordinary argument
   ? false
   : [ActorContext] extends [Value]
     ? [Value] extends [ActorContext]
@@ -48,8 +51,8 @@ type IsContext<Value> = 0 extends 1 & Value // any: a value like others
     : false
 
 /**
- * The parameters of all overloads as those of one function: of each place, what any of them takes there, and `undefined` where one is
- * shorter.
+ * Merges the parameters of all overloads into one list. Each position is the union of the overloads' types,
+ * with `undefined` if an overload is shorter.
  */
 export type Merged<Method> =
   Overloads<Method> extends [...infer Rest, infer Last] ? MergedWith<Rest, Given<Last>> : never

@@ -1,10 +1,10 @@
 import type { Member } from "./actor-class.ts"
 
-/** Measures how long commands take, and changes nothing of what they come to. */
+/** Measures how long commands take, without affecting their outcomes. */
 export interface Stopwatch {
-  /** A command begins to run. Undefined where nobody wants to know how long this one takes. */
+  /** Starts timing a command. Returns undefined if this command is not measured. */
   start(): Lap | undefined
 }
 
-/** A command has been run; these are the bytes of what it came to. */
+/** Stops timing a command. `outcome` is its encoded outcome. */
 export type Lap = (type: string, member: Member, outcome: Uint8Array) => void

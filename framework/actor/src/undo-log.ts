@@ -1,6 +1,6 @@
 /**
- * Lets a deterministic actor return to its state before a failed command, without a copy for each command:
- * it holds an earlier state and the calls since, which are executed again.
+ * Rolls a deterministic actor back to its state before a failed command, without a copy per command. Holds an
+ * earlier snapshot and the calls since, which a rollback replays.
  */
 export class UndoLog<Call> {
   readonly state: Buffer
@@ -12,23 +12,26 @@ export class UndoLog<Call> {
     this.#callsMax = Math.min(CALLS_MAX, CALLS_MIN + state.length / BYTES_PER_CALL)
   }
 
-  /** Whether a newer state should replace this log. */
+  /** Whether the log is full and should be replaced by a new snapshot. */
   get isDue(): boolean {
     return this.calls.length >= this.#callsMax
   }
 
-  /** Asks for a newer state before the next call, so that repeated failures do not repeat the same calls. */
+  /** Requests a new snapshot before the next call, so that repeated failures do not replay the same calls. */
   expire(): void {
     this.#callsMax = 1
   }
 
-  /** The actor's state cannot be encoded now. The log goes on, at most until the next checkpoint. */
+  /**
+   * Lets the log grow because the actor's state cannot be encoded right now. The next checkpoint drops the
+   * log at the latest.
+   */
   extend(): void {
     this.#callsMax = 2 * this.calls.length
   }
 }
 
-// A larger state is encoded less often, so the cost per call stays about the same.
+// A larger state is snapshotted less often, which keeps the cost per call roughly constant.
 const CALLS_MIN = 32
 const CALLS_MAX = 1024
 const BYTES_PER_CALL = 256

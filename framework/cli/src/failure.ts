@@ -1,16 +1,19 @@
-/** How the program ends, where that is not with 0. */
+/** Exit codes of the CLI, by kind of failure. */
 export const EXIT_CODES = {
   failed: 1,
-  /** Also a manifest that is wrong. */
+  /** Invalid arguments or an invalid manifest. */
   usage: 2,
-  /** Nothing was changed. */
+  /** A precondition failed, and nothing was changed. */
   refused: 3,
-  /** The same command goes on where this one ended. */
+  /** The command stopped partway. Running it again resumes the work. */
   unfinished: 4,
   diverged: 5,
 } as const
 
-/** Why a verb has not done what it was told: what happened and why, and what to type or do next. */
+/**
+ * An expected error of a subcommand. `message` describes the problem, `next` tells the user what to do, and
+ * `kind` selects the exit code.
+ */
 export class Failure extends Error {
   override readonly name = "Failure"
   readonly kind: keyof typeof EXIT_CODES
@@ -23,7 +26,6 @@ export class Failure extends Error {
   }
 }
 
-/** In words. */
 export function reasonOf(cause: unknown): string {
   return cause instanceof Error ? cause.message : String(cause)
 }

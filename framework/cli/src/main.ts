@@ -8,13 +8,16 @@ import { print, tell } from "./verb.ts"
 import { VERBS } from "./verbs.ts"
 
 const lockstep = Command.make("lockstep").pipe(
-  Command.withDescription("Develop, deploy and look at groups of replicas."),
+  Command.withDescription("Develop, deploy and inspect replica groups."),
   Command.withSubcommands(VERBS),
 )
 
-/** Yields the exit code. Help that was asked for is data; help after a mistake is not. */
+/**
+ * Runs the CLI and returns the exit code. Requested help goes to stdout; help after a usage error goes to
+ * stderr.
+ */
 async function run(args: ReadonlyArray<string>): Promise<number> {
-  const { version } = createRequire(import.meta.url)("../package.json") as { version: string } // our own
+  const { version } = createRequire(import.meta.url)("../package.json") as { version: string } // our package.json
   const said: Array<string> = []
   const log = (text: unknown = ""): void => void said.push(String(text))
   const builtIns = [GlobalFlag.Help, GlobalFlag.Version, GlobalFlag.Completions]
@@ -33,10 +36,10 @@ async function run(args: ReadonlyArray<string>): Promise<number> {
   return EXIT_CODES[kind]
 }
 
-// whoever reads has seen enough, as `head` does
+// the reader closed the pipe, as `head` does
 process.stdout.on("error", () => process.exit(0))
 const code = await run(process.argv.slice(2))
 await Promise.all(
   [process.stdout, process.stderr].map((stream) => new Promise((done) => stream.write("", done))),
 )
-process.exit(code) // whatever the actors' module has left open
+process.exit(code) // the actors module may have left handles open

@@ -3,30 +3,33 @@ import { Flag } from "effect/cli"
 
 export const manifestFlag = Flag.String("manifest").pipe(
   Flag.withAlias("f"),
-  Flag.withDescription("The file that says what runs (default: lockstep.yaml)"),
+  Flag.withDescription("Path of the deployment manifest (default: lockstep.yaml)"),
   Flag.withDefault("lockstep.yaml"),
 )
 
-/** The handler of a verb. It ends badly by throwing a `Failure`. */
+/** Wraps an async function as an Effect CLI handler. The function reports errors by throwing a `Failure`. */
 export function handler<Input>(
   run: (input: Input) => Promise<void>,
 ): (input: Input) => Effect.Effect<void, unknown> {
   return (input) => Effect.tryPromise({ try: () => run(input), catch: (cause) => cause })
 }
 
-/** For a verb that runs until it is told to end: from here on SIGINT and SIGTERM abort this, instead of the process. */
+/**
+ * Returns a signal for long-running subcommands. After this call, SIGINT and SIGTERM abort the signal instead
+ * of killing the process.
+ */
 export function interruption(): AbortSignal {
   const controller = new AbortController()
   for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => controller.abort())
   return controller.signal
 }
 
-/** What was asked for: to stdout. */
+/** Writes a line of the command's result to stdout. */
 export function print(text: string): void {
   process.stdout.write(`${text}\n`)
 }
 
-/** All else: to stderr. */
+/** Writes a line of progress or diagnostics to stderr. */
 export function tell(text: string): void {
   process.stderr.write(`${text}\n`)
 }

@@ -6,5 +6,8 @@ import { render, truncate } from "./render/command.ts"
 import { status } from "./status/command.ts"
 import { upgrade } from "./upgrade/command.ts"
 
-/** In the order in which they are needed. Each has a folder, whose `command.ts` says how it is called. */
+/**
+ * The subcommands, in the order in which a user needs them. Each is defined in the `command.ts` of its
+ * folder.
+ */
 export const VERBS = [dev, keys, render, apply, upgrade, status, doctor, truncate] as const

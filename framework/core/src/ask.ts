@@ -2,14 +2,14 @@ import { ByteReader, ByteWriter, Malformed } from "./bytes.ts"
 import { ClientId, SessionId } from "./ids.ts"
 
 /**
- * A client asks a replica to repeat its vote on a batch: because the vote was lost, or because the replica that should
- * have sent the bytes did not, or sent wrong ones. Nothing is executed again.
+ * A client's request that a replica resend its vote on a batch, because the vote was lost or the outcome
+ * bytes were missing or wrong. The batch is not executed again.
  */
 export interface Ask {
   readonly client: ClientId
   readonly session: SessionId
   readonly number: number
-  /** `"vote"`: outcomes that are long are not sent with it. */
+  /** `"bytes"` requests the outcomes too. With `"vote"`, the replica omits large outcomes. */
   readonly wants: "bytes" | "vote"
 }
 
@@ -26,7 +26,7 @@ export function encodeAsk(ask: Ask): Buffer {
 export function decodeAsk(bytes: Uint8Array): Ask {
   const reader = new ByteReader(bytes)
   const version = reader.byte()
-  if (version !== VERSION && version !== VOTE_ONLY) throw new Malformed("not a question of this version")
+  if (version !== VERSION && version !== VOTE_ONLY) throw new Malformed("unsupported vote request version")
   const ask: Ask = {
     client: reader.name(ClientId),
     session: SessionId(reader.varint()),
@@ -37,7 +37,10 @@ export function decodeAsk(bytes: Uint8Array): Ask {
   return ask
 }
 
-/** The client whom a question names. Those of all other modes begin with a version, a kind and the client, and must do so to be signed. */
+/**
+ * Returns the client id in a request to a replica, or undefined if the request is malformed. To be signable,
+ * requests of other modes must start with a version byte, a kind byte and the client id.
+ */
 export function askerOf(bytes: Uint8Array): ClientId | undefined {
   try {
     const reader = new ByteReader(bytes)
@@ -51,6 +54,6 @@ export function askerOf(bytes: Uint8Array): ClientId | undefined {
 }
 
 const VERSION = 0x41
-/** Replicas of earlier releases do not answer it. */
+/** Version byte of a vote-only request. Replicas of earlier releases ignore it. */
 const VOTE_ONLY = 0x42
 const writer = new ByteWriter(128)

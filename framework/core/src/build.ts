@@ -3,27 +3,31 @@ import type { Digest } from "./ids.ts"
 import { readDigest } from "./vote.ts"
 
 /**
- * What a replica executes with: the code of the classes with all that it imports, the framework's own rules, and the engine. Two
- * builds may make different things of one entry, so replicas execute an entry with one of them only.
+ * Identifies the code that a replica executes: the actor classes and their imports, the framework's execution
+ * rules, and the JavaScript engine. Two builds may produce different outcomes for the same entry, so each
+ * entry is executed by one build only.
  */
 export interface Build {
-  /** Of everything that may decide what a command comes to. */
+  /** A digest of everything that can affect a command's outcome. */
   readonly digest: Digest
-  /** Of the same without the engine. */
+  /** Like `digest`, but excluding the JavaScript engine. */
   readonly code: Digest
-  /** The classes, by type, in the order of their names. */
+  /** The actor classes, keyed and sorted by actor type. */
   readonly classes: ReadonlyMap<string, BuiltClass>
-  /** What it is made of, in words: `Node` is `24.21.0`, `Account.deposit` some digest. They say in what two builds differ. */
+  /**
+   * Named components, used to explain how two builds differ. For example, `Node` maps to `24.21.0` and
+   * `Account.deposit` to a digest.
+   */
   readonly parts: ReadonlyMap<string, string>
 }
 
-/** What a new actor of a class is. */
+/** The version of an actor class and the field names of a new instance. */
 export interface BuiltClass {
   readonly version: number
   readonly fields: ReadonlyArray<string>
 }
 
-/** Classes and parts in a build, at most. */
+/** Maximum number of classes, fields or parts in a build. */
 const ITEMS_MAX = 16_384
 
 export function writeBuild(writer: ByteWriter, { digest, code, classes, parts }: Build): void {
@@ -61,43 +65,49 @@ export function readBuild(reader: ByteReader): Build {
   return { digest, code, classes, parts }
 }
 
-/** A name that does not stand there yet: there is one way to write a build. */
+/** Reads a name and rejects duplicates, so that a build has only one encoding. */
 function readNew(reader: ByteReader, known: ReadonlyMap<string, unknown>): string {
   const name = reader.string()
-  if (known.has(name)) throw new Malformed(`a build names ${JSON.stringify(name.slice(0, 64))} twice`)
+  if (known.has(name)) throw new Malformed(`the build lists ${JSON.stringify(name.slice(0, 64))} twice`)
   return name
 }
 
 function readCount(reader: ByteReader): number {
   const count = reader.count()
-  if (count > ITEMS_MAX) throw new Malformed(`a build has more than ${ITEMS_MAX} classes, fields or parts`)
+  if (count > ITEMS_MAX) throw new Malformed(`the build has more than ${ITEMS_MAX} classes, fields or parts`)
   return count
 }
 
-/** In what two builds differ, in words: the engine first, because all else may follow from it. */
+/**
+ * Describes how two builds differ, one string per part. The engine comes first, since it may explain all
+ * other differences.
+ */
 export function differences(from: Build, to: Build): ReadonlyArray<string> {
   const names = new Set([...from.parts.keys(), ...to.parts.keys()])
   return [...names].flatMap((name) => {
     const [before, after] = [from.parts.get(name), to.parts.get(name)]
     if (before === after) return []
-    if (before === undefined) return `${name} is new`
-    if (after === undefined) return `${name} is gone`
-    // digests say nothing to people
+    if (before === undefined) return `${name} was added`
+    if (after === undefined) return `${name} was removed`
+    // Digests mean nothing to a reader, so show only the name.
     return /^[0-9a-f]{8,}$/.test(after) ? name : `${name} ${before} → ${after}`
   })
 }
 
 /**
- * The version of the rules by which a state machine turns log entries into outcomes and state. It is part of
- * every build. Since version 3, replicas validate arguments, queries create no actors, and an idempotency key
- * belongs to its caller and is remembered whenever changes stay.
+ * The version of the rules by which a state machine turns log entries into outcomes and state. Part of every
+ * build. In version 3, replicas validate arguments, queries create no actors, and an idempotency key belongs
+ * to its caller and is retained whenever the command's changes are kept.
  */
 export const SEMANTICS = 3
 
-/** The rules of logs that record no version. Version 1 differs only in calls that its clients cannot make. */
+/**
+ * The execution rules for logs that record no version. Also covers version 1, which differs only for calls
+ * that its clients cannot make.
+ */
 export const LEGACY_SEMANTICS = 2
 
-/** The version of the rules that this build executes with. */
+/** Returns the version of the execution rules that the build uses. */
 export function semanticsOf({ parts }: Build): number {
   return Number(parts.get("framework") ?? SEMANTICS)
 }

@@ -1,42 +1,50 @@
-// the global one is a getter of Node's, which costs every command a call
+// Node's global Buffer is a getter, which would cost a call per command.
 import { Buffer } from "node:buffer"
 
-/** The bytes are not what their format says. Thrown by decoders; the boundary that called them answers or counts it. */
+/**
+ * Thrown by a decoder when bytes do not match the expected format. The calling boundary replies with a
+ * refusal or counts the error.
+ */
 export class Malformed extends Error {
   readonly _tag = "Malformed"
   override readonly name = "Malformed"
 }
 
-/** More was to be written than {@link ByteWriter.bound} allows. */
+/** Thrown when a write would exceed the limit set by {@link ByteWriter.setLimit}. */
 export class TooLong extends Error {
   readonly _tag = "TooLong"
   override readonly name = "TooLong"
 }
 
-/** Some of the bytes of a buffer. Of many small ones a view each would take twice the memory, and longer to make. */
+/**
+ * A byte range within a buffer. For many small ranges, `subarray` views would take twice the memory and
+ * longer to create.
+ */
 export interface Slice {
   readonly buffer: Buffer
   readonly start: number
   readonly end: number
 }
 
-/** All of these bytes. */
+/** Returns a slice that covers all of `bytes`. */
 export function sliceOf(bytes: Uint8Array): Slice {
   return { buffer: asBuffer(bytes), start: 0, end: bytes.length }
 }
 
-/** A view of them. */
+/** Returns a view of the slice's bytes, without copying. */
 export function bytesOf({ buffer, start, end }: Slice): Buffer {
   return buffer.subarray(start, end)
 }
 
-/** Writes a growing run of bytes. One writer is reused for many values: `reset`, write, `take` or `view`. */
+/**
+ * A growable buffer for encoding. Reuse one writer for many values: `reset`, write, then `take` or `view`.
+ */
 export class ByteWriter {
   #buffer: Buffer
   #length = 0
-  /** Up to here there is room. */
+  /** Writes up to this offset need no check: the smaller of the buffer's size and the limit. */
   #room: number
-  /** Up to here there may be more. */
+  /** The offset beyond which writes throw {@link TooLong}. */
   #end = NO_END
 
   constructor(capacityBytes = 1024) {
@@ -45,8 +53,8 @@ export class ByteWriter {
   }
 
   /**
-   * So many bytes may follow from here on, about: more throw {@link TooLong}. Where nothing is said, any number. It depends on nothing but what is
-   * written, and so is the same on all replicas.
+   * Allows about `bytesMax` more bytes; further writes throw {@link TooLong}. Without an argument, removes
+   * the limit. The cutoff depends only on the bytes written, so it is the same on all replicas.
    */
   bound(bytesMax?: number): void {
     this.#end = bytesMax === undefined ? NO_END : this.#length + bytesMax
@@ -61,31 +69,34 @@ export class ByteWriter {
     this.#length = 0
   }
 
-  /** Forgets everything after `length`: undoes a value that turned out to be unwritable. */
+  /** Discards everything after `length`, for example a value that failed to encode. */
   truncate(length: number): void {
     this.#length = length
   }
 
-  /** The bytes so far, as a copy that stays. */
+  /** Returns a copy of the bytes written so far. */
   take(): Buffer {
     const [from, length] = [this.#buffer, this.#length]
     const copy = Buffer.allocUnsafe(length)
-    if (length < SHORT_COPY) for (let i = 0; i < length; i++) copy[i] = from[i] as number // inside the bounds
-    else from.copy(copy, 0, 0, length) // three times as quick as Buffer.from(view), which goes through a generic copy
+    if (length < SHORT_COPY) for (let i = 0; i < length; i++) copy[i] = from[i] as number // index is in bounds
+    else from.copy(copy, 0, 0, length) // three times as fast as Buffer.from(view)
     return copy
   }
 
-  /** The bytes from `start` on. They stay if nothing before them is written again: see {@link reset} and {@link truncate}. */
+  /**
+   * Returns the bytes from `start` on, without copying. They stay valid unless {@link reset} or
+   * {@link truncate} lets them be overwritten.
+   */
   since(start: number): Slice {
     return { buffer: this.#buffer, start, end: this.#length }
   }
 
-  /** The byte that was written at this index. */
+  /** Returns the byte written at `index`. */
   at(index: number): number {
     return this.#buffer[index] ?? 0
   }
 
-  /** The bytes so far, until the next write. */
+  /** Returns a view of the bytes written so far, valid until the next write. */
   view(): Buffer {
     return this.#buffer.subarray(0, this.#length)
   }
@@ -95,7 +106,7 @@ export class ByteWriter {
     this.#buffer[this.#length++] = value
   }
 
-  /** A whole number from 0 to 2^53 − 1, seven bits a byte, least significant first. */
+  /** Writes an integer from 0 to 2^53 − 1 as a varint: seven bits per byte, least significant first. */
   varint(value: number): void {
     this.#reserve(8)
     const buffer = this.#buffer
@@ -103,7 +114,7 @@ export class ByteWriter {
       buffer[this.#length++] = (value % 0x80) | 0x80
       value = Math.floor(value / 0x80)
     }
-    // most are smaller, and a shift takes a fraction of the time
+    // Most values fit in 31 bits, where shifts are much faster than division.
     let rest = value | 0
     for (; rest >= 0x80; rest >>= 7) buffer[this.#length++] = (rest & 0x7f) | 0x80
     buffer[this.#length++] = rest
@@ -119,7 +130,7 @@ export class ByteWriter {
     this.#length = this.#buffer.writeBigUInt64BE(value, this.#length)
   }
 
-  /** The same for a whole number from 0 to 2^53 − 1, which need not become a bigint for it. */
+  /** Like `uint64`, for an integer from 0 to 2^53 − 1. Avoids the conversion to bigint. */
   natural64(value: number): void {
     this.#reserve(8)
     const high = Math.floor(value / 0x1_0000_0000)
@@ -131,19 +142,19 @@ export class ByteWriter {
     this.#copy(bytes, 0, bytes.length)
   }
 
-  /** Length, then the bytes. */
+  /** Writes the length as a varint, then the bytes. */
   bytes(bytes: Uint8Array): void {
     this.varint(bytes.length)
     this.raw(bytes)
   }
 
-  /** As {@link bytes}. */
+  /** Like {@link bytes}, for a slice. */
   slice({ buffer, start, end }: Slice): void {
     this.varint(end - start)
     this.#copy(buffer, start, end)
   }
 
-  /** Length in bytes, then UTF-8. The string must be well formed. */
+  /** Writes the byte length as a varint, then the UTF-8 bytes. The string must be well formed. */
   string(text: string): void {
     const length = text.length
     if (length < SHORT) {
@@ -168,7 +179,7 @@ export class ByteWriter {
     this.#length += this.#buffer.write(text, this.#length, "utf8")
   }
 
-  /** ASCII text of a length that both sides know, such as a digest. */
+  /** Writes ASCII text without a length prefix, for fixed-length values such as a digest. */
   ascii(text: string): void {
     this.#reserve(text.length)
     this.#length += this.#buffer.write(text, this.#length, "latin1")
@@ -179,7 +190,7 @@ export class ByteWriter {
     this.#reserve(length)
     const [to, at] = [this.#buffer, this.#length]
     if (length >= SHORT_COPY) to.set(length === from.length ? from : from.subarray(start, end), at)
-    else for (let i = 0; i < length; i++) to[at + i] = from[start + i] as number // inside the bounds
+    else for (let i = 0; i < length; i++) to[at + i] = from[start + i] as number // index is in bounds
     this.#length = at + length
   }
 
@@ -196,12 +207,17 @@ export class ByteWriter {
   }
 }
 
-/** Reads what {@link ByteWriter} wrote, and throws {@link Malformed} for anything that it would not have written. */
+/**
+ * Reads values written by {@link ByteWriter}. Throws {@link Malformed} for bytes that the writer could not
+ * have produced.
+ */
 export class ByteReader {
   readonly #buffer: Buffer
   readonly #end: number
   #at: number
-  /** All bytes as text of one character per byte, where short texts are cut out of it. */
+  /**
+   * The whole buffer as a Latin-1 string, from which short strings are sliced. Set by `enableStringSlicing`.
+   */
   #text: string | undefined
 
   /** Reads the bytes from `start` (inclusive) to `end` (exclusive). */
@@ -221,7 +237,7 @@ export class ByteReader {
 
   byte(): number {
     if (this.#at >= this.#end) throw new Malformed("the bytes end too early")
-    return this.#buffer[this.#at++] as number // inside the bounds that were just checked
+    return this.#buffer[this.#at++] as number // bounds checked above
   }
 
   flag(): boolean {
@@ -232,7 +248,7 @@ export class ByteReader {
 
   varint(): number {
     const first = this.byte()
-    return first < 0x80 ? first : this.#longVarint(first & 0x7f) // most numbers are small
+    return first < 0x80 ? first : this.#longVarint(first & 0x7f) // most values fit in one byte
   }
 
   #longVarint(lowest: number): number {
@@ -251,7 +267,10 @@ export class ByteReader {
     throw new Malformed("a number is larger than 2^53 − 1")
   }
 
-  /** A count of items that each take at least one byte, so that a lie about it cannot make us allocate. */
+  /**
+   * Reads a count of items that take at least one byte each. Rejects counts above the remaining bytes, so a
+   * forged count cannot force a large allocation.
+   */
   count(): number {
     const count = this.varint()
     if (count > this.remaining) throw new Malformed("a count is larger than the bytes that follow")
@@ -266,7 +285,7 @@ export class ByteReader {
     return this.#buffer.readBigUInt64BE(this.#advance(8))
   }
 
-  /** A view of the next bytes: valid as long as the bytes that are read from. */
+  /** Reads `length` bytes as a view of the input, without copying. */
   raw(length: number): Buffer {
     const start = this.#advance(length)
     return this.#buffer.subarray(start, start + length)
@@ -277,8 +296,8 @@ export class ByteReader {
   }
 
   /**
-   * From here on, short texts are cut out of one text: that takes a third of the time, where there are many. Whoever keeps one of them for long
-   * must copy it, because all bytes are kept with it.
+   * Decodes the buffer once and slices later short strings out of it, which is three times as fast for many
+   * strings. A sliced string retains the whole buffer's text, so use {@link copyString} before keeping one.
    */
   cutTexts(): void {
     this.#text = this.#buffer.toString("latin1", 0, this.#end)
@@ -290,7 +309,8 @@ export class ByteReader {
     if (length < SHORT && isAscii(this.#buffer, start, this.#at))
       return this.#text?.slice(start, this.#at) ?? this.#buffer.toString("latin1", start, this.#at)
     const text = this.#buffer.toString("utf8", start, start + length)
-    // The decoder replaces invalid UTF-8 by U+FFFD, and two byte strings must never read as one text.
+    // Decoding replaces invalid UTF-8 by U+FFFD. Reject it: two different byte strings must never decode to
+    // the same text.
     if (
       text.includes("\uFFFD") &&
       Buffer.compare(Buffer.from(text, "utf8"), this.#buffer.subarray(start, start + length)) !== 0
@@ -299,13 +319,13 @@ export class ByteReader {
     return text
   }
 
-  /** A text that `make` accepts, such as an id. */
+  /** Reads a string and validates it with `make`, such as an id constructor. */
   name<Name>(make: (text: string) => Name): Name {
     const text = this.string()
     try {
       return make(text)
     } catch {
-      throw new Malformed(`${JSON.stringify(text.slice(0, 64))} is no ${make.name}`)
+      throw new Malformed(`${JSON.stringify(text.slice(0, 64))} is not a valid ${make.name}`)
     }
   }
 
@@ -314,12 +334,12 @@ export class ByteReader {
     return this.#buffer.toString("latin1", start, start + length)
   }
 
-  /** Bytes that were already read, again, in hexadecimal. */
+  /** Returns already-read bytes as hexadecimal. */
   hexAt(start: number, length: number): string {
     return this.#buffer.toString("hex", start, start + length)
   }
 
-  /** Bytes that were already read, from `start` on, as text of one character each. */
+  /** Returns the bytes from `start` to the current position as a Latin-1 string. */
   latin1Since(start: number): string {
     return this.#text?.slice(start, this.#at) ?? this.#buffer.toString("latin1", start, this.#at)
   }
@@ -342,26 +362,29 @@ export class ByteReader {
 
 const INT32_MAX = 0x7fff_ffff
 
-/** Two gigabytes. (A number that V8 keeps in the object itself, because it is looked at for every value.) */
+/** 2 GiB rather than Infinity: V8 stores a small integer inline, and the limit is read for every value. */
 const NO_END = INT32_MAX
 
-/** A loop beats a call into C++ for texts below this many characters: keys, names, ids of clients, which are most of the traffic. */
+/**
+ * Below this string length, a JavaScript loop beats a call into C++. Keys, names and client ids are that
+ * short, and make up most traffic.
+ */
 const SHORT = 64
 
-/** The same for copies of fewer bytes than this: most arguments are a few numbers. */
+/** Below this many bytes, a copy loop beats a call into C++. Most arguments are just a few numbers. */
 const SHORT_COPY = 32
 
 function isAscii(bytes: Buffer, start: number, end: number): boolean {
-  for (let i = start; i < end; i++) if ((bytes[i] as number) >= 0x80) return false // inside the bounds
+  for (let i = start; i < end; i++) if ((bytes[i] as number) >= 0x80) return false // index is in bounds
   return true
 }
 
-/** The same text, whatever it was cut out of. */
+/** Returns a copy of the string that does not retain a larger string that it was sliced from. */
 export function ownText(text: string): string {
   return Buffer.from(text, "utf8").toString("utf8")
 }
 
-/** The same bytes as a Buffer, whose methods are quicker than a DataView's. */
+/** Returns a Buffer view of the bytes, without copying. Buffer's methods are faster than DataView's. */
 export function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 }

@@ -6,14 +6,14 @@ import type { Canonical } from "./canonical/format.ts"
 export { Unsupported } from "./canonical/encoder.ts"
 export { type Canonical, DEPTH_MAX } from "./canonical/format.ts"
 
-// Canonical bytes: one value, one encoding; one encoding, one value. Votes compare digests of these bytes, so two
-// replicas that computed the same value must write the same bytes, and two that did not must not. −0, NaN, bigint,
-// undefined and ill-formed strings are all kept apart.
+// The canonical encoding maps values to bytes one-to-one. Votes compare digests of these bytes, so replicas
+// must write the same bytes exactly when they computed the same value. −0, NaN, bigint, undefined and
+// ill-formed strings all stay distinct.
 
 /**
- * The canonical bytes of an argument or a result. The keys of objects are sorted; a Buffer is a Uint8Array, an object
- * without a prototype is a plain one, and an array is its items, whatever other properties it has. Throws
- * {@link Unsupported}, and nothing else, whatever the value is.
+ * Returns the canonical encoding of an argument or a result. Object keys are sorted, a Buffer becomes a
+ * Uint8Array, an object without a prototype becomes a plain object, and an array loses any non-index
+ * properties. Throws only {@link Unsupported}, for any input.
  */
 export function encode(value: unknown, name = "value"): Buffer {
   scratch.reset()
@@ -22,7 +22,8 @@ export function encode(value: unknown, name = "value"): Buffer {
 }
 
 /**
- * As {@link encode}, for an array, beside what was encoded in this way before: short ones share a buffer, which is kept as long as any of them is.
+ * Like {@link encode}, for an array, but appends to a shared buffer instead of allocating. Any returned slice
+ * keeps that whole buffer alive.
  */
 export function encodeShared(values: ReadonlyArray<unknown>, name = "value"): Slice {
   if (shared.length >= SHARED_BYTES) shared = new ByteWriter(SHARED_BYTES)
@@ -36,7 +37,10 @@ export function encodeShared(values: ReadonlyArray<unknown>, name = "value"): Sl
   return shared.since(start)
 }
 
-/** As {@link encode}, at the end of `writer`, which may have a bound: then it throws TooLong, too. A failed value leaves the writer as it was. */
+/**
+ * Like {@link encode}, but appends to `writer`. Also throws TooLong if the writer has a limit. On failure,
+ * the writer is unchanged.
+ */
 export function encodeInto(writer: ByteWriter, value: unknown, name = "value"): void {
   const start = writer.length
   try {
@@ -48,9 +52,11 @@ export function encodeInto(writer: ByteWriter, value: unknown, name = "value"): 
 }
 
 /**
- * The canonical bytes of a state: the fields of an actor, or of a plain object. The keys of objects keep their order of
- * insertion, because an actor can observe it. What recovery could not restore is refused: an object that is reachable twice
- * would be two objects, a Buffer a Uint8Array. (That an object is frozen is not kept.) Throws {@link Unsupported}.
+ * Returns the canonical encoding of the fields of an actor or a plain object. Keys keep their insertion
+ * order, because an actor can observe it.
+ *
+ * Throws {@link Unsupported} for state that recovery could not restore exactly: an object reachable by two
+ * paths would become two objects, and a Buffer a Uint8Array. Whether an object is frozen is not preserved.
  */
 export function encodeState(state: object, name = "state", met = new Set<object>()): Buffer {
   scratch.reset()
@@ -58,7 +64,7 @@ export function encodeState(state: object, name = "state", met = new Set<object>
   return scratch.take()
 }
 
-/** As {@link encodeState}, at the end of `writer`; a failed state leaves the writer as it was. */
+/** Like {@link encodeState}, but appends to `writer`. On failure, the writer is unchanged. */
 export function encodeStateInto(
   writer: ByteWriter,
   state: object,
@@ -74,7 +80,9 @@ export function encodeStateInto(
   }
 }
 
-/** The value that has these bytes. Throws {@link Malformed} for bytes that {@link encode} does not write. */
+/**
+ * Decodes a canonical value. Throws {@link Malformed} for bytes that {@link encode} could not have produced.
+ */
 export function decode(bytes: Uint8Array): Canonical {
   const reader = new ByteReader(bytes)
   const value = readValue(reader, "value", 0)
@@ -82,12 +90,15 @@ export function decode(bytes: Uint8Array): Canonical {
   return value
 }
 
-/** As {@link decode}, of the next value of `reader`. */
+/** Like {@link decode}, but reads the next value from `reader`. */
 export function decodeFrom(reader: ByteReader): Canonical {
   return readValue(reader, "value", 0)
 }
 
-/** The fields that have these bytes. Throws {@link Malformed} for bytes that {@link encodeState} does not write. */
+/**
+ * Decodes the fields of a state. Throws {@link Malformed} for bytes that {@link encodeState} could not have
+ * produced.
+ */
 export function decodeState(bytes: Uint8Array): { readonly [key: string]: Canonical } {
   const reader = new ByteReader(bytes)
   const state = readFields(reader)
@@ -102,7 +113,10 @@ const scratch = new ByteWriter(4096)
 const SHARED_BYTES = 16 * 1024
 let shared = new ByteWriter(SHARED_BYTES)
 
-/** The error with the name of the whole value in front of its path. A value has no code that is run, unless it cheats. */
+/**
+ * Prefixes an encoding error's path with the root value's name. Any other error came from code inside the
+ * value, such as a Proxy, and becomes `Unsupported`.
+ */
 function named(cause: unknown, name: string): Unsupported | TooLong {
   if (cause instanceof TooLong) return cause
   if (cause instanceof Unsupported) return new Unsupported(`${name}${cause.path}`, cause.reason)

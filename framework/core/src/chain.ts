@@ -3,14 +3,17 @@ import { digest } from "./digest.ts"
 import type { Entry } from "./entry.ts"
 import type { Digest } from "./ids.ts"
 
-/** The chain before the first entry. It binds the log's own id, so a log that was deleted and made again is another log. */
+/**
+ * Returns the hash chain's value before the first entry. It depends on the log's id, so a deleted and
+ * recreated log has a different chain.
+ */
 export function genesis(logId: string): Digest {
   return digest(`lockstep log ${logId}`)
 }
 
 /**
- * chain(s) = H(chain(s−1) ‖ seq ‖ time ‖ source ‖ payload). Two replicas with the same chain have seen the same bytes of the
- * same writers at the same times in the same order, all the way from the first entry.
+ * Extends the hash chain by one entry: chain(s) = H(chain(s−1) ‖ seq ‖ time ‖ source ‖ payload). Two replicas
+ * with the same chain have read identical entries, in the same order, since the start of the log.
  */
 export function extend(chain: Digest, entry: Entry): Digest {
   link.reset()

@@ -1,21 +1,23 @@
 import { createPublicKey, type KeyObject, sign, verify } from "node:crypto"
 
 /**
- * An authority's word that an Ed25519 key is a holder's: its signature, the public key, and the holder's name, which is `operator`,
- * `replica-<name>` or `caller-<name>`.
+ * Issues a credential in which the authority certifies that an Ed25519 key belongs to `holder`. Layout:
+ * signature, public key, holder name. The holder is `operator`, `replica-<name>` or `caller-<name>`.
  */
 export function issueCredential(authority: KeyObject, holder: string, key: KeyObject): Buffer {
   const claim = Buffer.concat([Buffer.from(publicKeyOf(key), "base64url"), Buffer.from(holder)])
   return Buffer.concat([sign(null, Buffer.concat([PURPOSE, claim]), authority), claim])
 }
 
-/** What a credential says. */
+/** The holder name and public key that a credential certifies. */
 export interface Identity {
   readonly holder: string
   readonly key: KeyObject
 }
 
-/** Undefined where the authority with this public key has not issued it. */
+/**
+ * Returns the credential's identity, or undefined if it was not issued by the authority with this public key.
+ */
 export function identityIn(credential: Buffer, authority: string): Identity | undefined {
   const [signature, claim] = [credential.subarray(0, SIGNATURE_BYTES), credential.subarray(SIGNATURE_BYTES)]
   if (claim.length <= KEY_BYTES) return undefined
@@ -23,7 +25,7 @@ export function identityIn(credential: Buffer, authority: string): Identity | un
   return { holder: claim.toString("utf8", KEY_BYTES), key: keyOf(claim.toString("base64url", 0, KEY_BYTES)) }
 }
 
-/** The public half of a key, in base64url. */
+/** Returns the public half of a key, in base64url. */
 export function publicKeyOf(key: KeyObject): string {
   return key.export({ format: "jwk" }).x ?? ""
 }

@@ -1,13 +1,19 @@
 import crypto from "node:crypto"
 import type { Digest } from "./ids.ts"
 
-/** Not imported by its name: that is a syntax error on old Nodes, which are to be told that they are old. */
+/**
+ * Node's one-shot hash function. A named import would be a syntax error on old Node versions, before the
+ * version check could report them.
+ */
 export const { hash } = crypto
 
-/** Characters of a digest. */
+/** Length of a hexadecimal digest, in characters. */
 export const DIGEST_LENGTH = 64
 
-/** SHA-256, in hexadecimal: asking node:crypto for bytes instead takes three times as long for small inputs. */
+/**
+ * Returns the SHA-256 digest in hexadecimal. For small inputs, node:crypto takes three times as long to
+ * return a Buffer.
+ */
 export function digest(bytes: Uint8Array | string): Digest {
-  return hash("sha256", bytes, "hex") as Digest // SHA-256 in hexadecimal is what a Digest is
+  return hash("sha256", bytes, "hex") as Digest // a Digest is hexadecimal SHA-256
 }

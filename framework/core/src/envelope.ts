@@ -6,22 +6,22 @@ import { readSchema, type Schema, writeSchema } from "./schema.ts"
 import { readDigest } from "./vote.ts"
 
 /**
- * What a client puts into the log: one entry's payload. A batch carries the commands that one client issued in one turn
- * of its event loop; batching is what makes throughput. Nothing about an entry is in headers.
+ * The decoded payload of one log entry. Most are batches: the commands that one client issued in one event
+ * loop turn, grouped for throughput. Entries carry no information in message headers.
  */
 export type Envelope = Opening | Batch | Attestation | Reconfiguration | Upgrade | Runs | Waiver | ModeEntry
 
-/** Opens a session: its id is the seq of this entry. */
+/** A client's request to open a session. The session's id is the seq of this entry. */
 export interface Opening {
   readonly _tag: "Opening"
   readonly client: ClientId
-  /** Tells this attempt from others of the same client. */
+  /** Distinguishes this attempt from the same client's other attempts. */
   readonly number: number
 }
 
 /**
- * What a replica says of its own state after entry `seq`, in the log itself: so all replicas hear it at one position, and "f+1
- * replicas agree" is an event that they all see alike.
+ * A replica's claim about its state after entry `seq`. It is written to the log, so all replicas learn at the
+ * same position that f+1 of them agree.
  */
 export interface Attestation {
   readonly _tag: "Attestation"
@@ -29,52 +29,61 @@ export interface Attestation {
   readonly epoch: Epoch
   readonly seq: number
   readonly chain: Digest
-  /** Of the whole state: actors, sessions, and what else the next entry can observe. */
+  /** A digest of the whole state: actors, sessions, and everything else that the next entry can observe. */
   readonly state: Digest
-  /** Whether the replica has it on its own disk. */
+  /** Whether the replica has persisted this state on its own disk. */
   readonly durable: boolean
 }
 
-/** An operator states the group's next roster. It takes effect at its own position, or not at all. */
+/** An operator's proposal of the group's next roster. Takes effect at its own log position, or not at all. */
 export interface Reconfiguration {
   readonly _tag: "Reconfiguration"
   readonly roster: Roster
 }
 
-/** An operator states which versions of the classes execute what follows. It takes effect at its own position, or not at all. */
+/**
+ * An operator's proposal of the class versions that execute later entries. Takes effect at its own log
+ * position, or not at all.
+ */
 export interface Upgrade {
   readonly _tag: "Upgrade"
   readonly schema: Schema
 }
 
-/** A replica says with which build it runs, or that it ends. The last word of each replica counts. */
+/**
+ * A replica's announcement of the build that it runs, or that it is shutting down. Only each replica's latest
+ * announcement counts.
+ */
 export interface Runs {
   readonly _tag: "Runs"
   readonly replica: ReplicaId
   readonly build: Build
-  /** The process is to end: it answers nothing that others could not vouch for. */
+  /** The replica is shutting down, and answers only entries that other replicas can vouch for. */
   readonly isLeaving: boolean
-  /** The replica has read such a word of every voter since it began to read the log. */
+  /** The replica has read an announcement from every voter since it started reading the log. */
   readonly knowsAll: boolean
-  /** The last entry that it had read: a word that was overtaken by a later one counts no more. */
+  /**
+   * The seq of the last entry that the replica had read. Used to ignore an announcement that a newer one
+   * overtook.
+   */
   readonly seen: number
 }
 
 /**
- * An operator gives up the build that is stated: too few replicas have it left to vouch for what may have been answered up to `answered`, and
- * that is executed again by the build that takes over.
+ * An operator's decision to abandon the active build, because too few replicas still run it to vouch for the
+ * results up to seq `answered`. The next build executes those entries again.
  */
 export interface Waiver {
   readonly _tag: "Waiver"
   readonly answered: number
 }
 
-/** What only the replicas of one mode write, and understand. */
+/** An entry that only the replicas of one replication mode write and decode. */
 export interface ModeEntry {
   readonly _tag: "ModeEntry"
-  /** No two modes use one number. Those of the primary-backup mode are 5 and 6; what is below 9 is taken. */
+  /** The entry kind, unique across modes. Primary-backup uses 5 and 6; all numbers below 9 are taken. */
   readonly kind: number
-  /** Not yet decoded: it may be malformed. */
+  /** The undecoded body. May be malformed. */
   readonly body: Buffer
 }
 
@@ -82,13 +91,19 @@ export interface Batch {
   readonly _tag: "Batch"
   readonly client: ClientId
   readonly session: SessionId
-  /** The number of the first command; the others follow without gaps. The same number is never executed twice. */
+  /**
+   * The sequence number of the first command; the others follow consecutively. A number is never executed
+   * twice.
+   */
   readonly number: number
-  /** Every number of this session below it is settled: its outcome may be forgotten. */
+  /**
+   * The client has settled all of this session's commands below this number, so replicas may discard their
+   * outcomes.
+   */
   readonly settledBelow: number
-  /** What commands of this batch hang below, where their callers trace them. No protocol reads these texts, and nothing of them is voted on. */
+  /** Trace contexts of the batch's traced commands. Protocols never read them, and they are not voted on. */
   readonly traces: ReadonlyArray<string>
-  /** The methods that commands of this batch name. */
+  /** The distinct methods that the batch's commands call. */
   readonly methods: ReadonlyArray<MethodName>
   readonly commands: ReadonlyArray<Command>
 }
@@ -98,13 +113,16 @@ export interface MethodName {
   readonly member: string
 }
 
-/** One command of a batch. Its arguments stay where they are in the batch's bytes: a view of each would cost more than to read it. */
+/**
+ * One command of a batch. Its arguments are kept as offsets into the batch's bytes, because creating a view
+ * per command costs more than decoding it.
+ */
 export class Command {
   /** Index into the batch's `methods`. */
   readonly method: number
-  /** Whoever keeps it must copy it: see {@link ownText}. */
+  /** The actor's key. May retain the whole batch in memory, so use {@link copyString} before storing it. */
   readonly key: string
-  /** Index into the batch's `traces`, or −1. */
+  /** Index into the batch's `traces`, or −1 if the command is not traced. */
   readonly trace: number
   readonly #bytes: Buffer
   readonly #start: number
@@ -119,31 +137,34 @@ export class Command {
     this.#end = end
   }
 
-  /** Canonical bytes of the array of arguments. Not yet decoded: they may be malformed. */
+  /** The canonical encoding of the argument array. May be malformed. */
   get args(): Buffer {
     return this.#bytes.subarray(this.#start, this.#end)
   }
 
-  /** Reads them. */
+  /** Returns a reader over the encoded arguments. */
   readArgs(): ByteReader {
     return new ByteReader(this.#bytes, this.#start, this.#end)
   }
 }
 
-/** What a command of the batch hangs below, where its caller traces it. */
+/** Returns the command's trace context, or undefined if it is not traced. */
 export function traceWithin({ traces }: Batch, { trace }: Command): string | undefined {
-  // an array that is asked for its item −1 looks for a property of that name: a fifth of what a replica did for a command
+  // Avoid `traces[-1]`: it is a slow named-property lookup, measured at a fifth of a replica's time per
+  // command.
   return trace < 0 ? undefined : traces[trace]
 }
 
-/** Characters of an actor's key, at most. */
+/** Maximum length of an actor's key, in characters. */
 export const KEY_LENGTH_MAX = 256
-/** Characters of the name of a type or a method, at most: refusals repeat it. */
+/**
+ * Maximum length of an actor type or method name, in characters. Bounded because refusals repeat the name.
+ */
 export const NAME_LENGTH_MAX = 128
-/** Bytes that a batch may need beside its commands, at most (ids, numbers; not methods and traces). */
+/** Upper bound on a batch's header (ids and numbers). Excludes commands, method names and trace contexts. */
 export const HEADER_BYTES_MAX = 128
 
-/** Gathers commands into one batch. */
+/** Accumulates commands and encodes them as one batch. */
 export class BatchWriter {
   readonly #commands = new ByteWriter(4096)
   readonly #names = new ByteWriter(256)
@@ -159,7 +180,7 @@ export class BatchWriter {
     return this.#count
   }
 
-  /** Bytes of the sealed batch, at most. */
+  /** Upper bound on the size of the sealed batch. */
   get sizeBytes(): number {
     return HEADER_BYTES_MAX + this.#names.length + this.#traces.length + this.#commands.length
   }
@@ -172,7 +193,7 @@ export class BatchWriter {
     this.#count++
   }
 
-  /** The entry's payload. The writer is empty afterwards. */
+  /** Returns the encoded batch and resets the writer. */
   seal(header: {
     readonly client: ClientId
     readonly session: SessionId
@@ -209,7 +230,7 @@ export class BatchWriter {
   }
 
   #methodIndex(type: string, member: string): number {
-    const last = this.#lastMethod // mostly the same one again
+    const last = this.#lastMethod // consecutive commands usually call the same method
     if (last?.type === type && last.member === member) return last.index
     const index = this.#indexOf(type, member)
     this.#lastMethod = { type, member, index }
@@ -275,7 +296,7 @@ export function encodeUpgrade(schema: Schema): Buffer {
   return payload.take()
 }
 
-/** `write` writes the body. */
+/** Encodes a mode-specific entry. The `write` callback appends its body. */
 export function encodeModeEntry(kind: number, write: (writer: ByteWriter) => void): Buffer {
   payload.reset()
   payload.byte(VERSION)
@@ -304,19 +325,25 @@ export function encodeWaiver(answered: number): Buffer {
   return payload.take()
 }
 
-/** Throws {@link Malformed} for bytes that no client of this version writes. The arguments are checked when they are used. */
+/**
+ * Decodes an entry's payload. Throws {@link Malformed} for bytes that this version could not have written.
+ * Command arguments are validated later, when they are used.
+ */
 export function decodeEnvelope(bytes: Uint8Array): Envelope {
   const buffer = asBuffer(bytes)
   const reader = new ByteReader(buffer)
   const version = reader.byte()
-  if (version !== VERSION) throw new Malformed(`envelope version ${version} is not ${VERSION}`)
+  if (version !== VERSION) throw new Malformed(`unsupported envelope version ${version}, expected ${VERSION}`)
   const kind = reader.byte()
   const envelope = readKind(kind, reader, buffer)
   reader.end()
   return envelope
 }
 
-/** "L" and a version: anything else on the subject is not ours. */
+/**
+ * The first byte of every envelope (ASCII "L"). A message that starts with another byte is not a Lockstep
+ * entry.
+ */
 const VERSION = 0x4c
 const Kind = {
   Opening: 0,
@@ -373,7 +400,7 @@ function readOpening(reader: ByteReader): Opening {
   return { _tag: "Opening", client: reader.name(ClientId), number: reader.varint() }
 }
 
-/** From so many commands on, it is worth while to read a batch's bytes as one text. */
+/** From this many commands on, slicing keys out of one string is faster than decoding each key. */
 const MANY = 8
 
 function readBatch(reader: ByteReader, bytes: Buffer): Batch {
@@ -381,15 +408,15 @@ function readBatch(reader: ByteReader, bytes: Buffer): Batch {
   const session = SessionId(reader.varint())
   const number = reader.varint()
   const settledBelow = reader.varint()
-  if (settledBelow > number) throw new Malformed("a batch says that it is settled itself")
+  if (settledBelow > number) throw new Malformed("the batch's settledBelow is above its first command number")
   const traces: Array<string> = []
   for (let left = reader.count(); left > 0; left--) traces.push(reader.string())
   const methods: Array<MethodName> = []
   for (let left = reader.count(); left > 0; left--)
     methods.push({ type: readName(reader), member: readName(reader) })
   const count = reader.count()
-  if (count === 0) throw new Malformed("a batch without commands")
-  if (number + count > Number.MAX_SAFE_INTEGER) throw new Malformed("a number is larger than 2^53 − 1")
+  if (count === 0) throw new Malformed("the batch has no commands")
+  if (number + count > Number.MAX_SAFE_INTEGER) throw new Malformed("a command number exceeds 2^53 − 1")
   if (count >= MANY) reader.cutTexts()
   const commands: Array<Command> = []
   for (let i = 0; i < count; i++) {
@@ -399,8 +426,10 @@ function readBatch(reader: ByteReader, bytes: Buffer): Batch {
     const length = reader.varint()
     const start = reader.position
     reader.skip(length)
-    if (method >= methods.length || trace >= traces.length) throw new Malformed("a command names nothing")
-    if (key.length === 0 || key.length > KEY_LENGTH_MAX) throw new Malformed("a key is empty or too long")
+    if (method >= methods.length || trace >= traces.length)
+      throw new Malformed("a command's method or trace index is out of range")
+    if (key.length === 0 || key.length > KEY_LENGTH_MAX)
+      throw new Malformed("an actor key is empty or too long")
     commands.push(new Command(method, key, trace, bytes, start, reader.position))
   }
   return { _tag: "Batch", client, session, number, settledBelow, traces, methods, commands }
@@ -408,6 +437,7 @@ function readBatch(reader: ByteReader, bytes: Buffer): Batch {
 
 function readName(reader: ByteReader): string {
   const name = reader.string()
-  if (name.length === 0 || name.length > NAME_LENGTH_MAX) throw new Malformed("a name is empty or too long")
+  if (name.length === 0 || name.length > NAME_LENGTH_MAX)
+    throw new Malformed("an actor type or method name is empty or too long")
   return name
 }

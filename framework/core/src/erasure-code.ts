@@ -1,33 +1,38 @@
 import { Malformed } from "./bytes.ts"
 import { addProducts, invertMatrix, type Matrix, multiplyMatrices, power } from "./galois-field.ts"
 
-/** Shards of one code, at most. */
+/** Maximum number of data and parity shards combined. */
 export const SHARDS_MAX = 255
 
 /**
- * Reed–Solomon: `data` + `parity` shards, any `data` of which restore the bytes. With one data shard every shard is a copy.
- * The matrix is Vandermonde's, multiplied by the inverse of its own top square, so that the data shards are the bytes
- * themselves, one piece after the other, and any square of its rows can still be inverted (Plank 1997, corrected by Plank and
- * Ding 2003). It is the one that Backblaze's and Klaus Post's libraries use: they read these shards.
+ * A Reed–Solomon code with `data` + `parity` shards, any `data` of which restore the input. With one data
+ * shard, every shard is a full copy.
  *
- * It repairs what is missing, and notices nothing that is wrong: compare what it restores with a digest of that.
+ * The encoding matrix is a Vandermonde matrix multiplied by the inverse of its top square. The code is
+ * therefore systematic (data shards are consecutive pieces of the input), and any `data` rows are invertible
+ * (Plank 1997, corrected by Plank and Ding 2003). Backblaze's and Klaus Post's libraries use the same matrix
+ * and can read these shards.
+ *
+ * The code repairs missing shards but does not detect corrupt ones. Verify the restored bytes against a
+ * digest.
  */
 export class ErasureCode {
   readonly data: number
   readonly parity: number
-  /** What makes shard i of the data shards: the identity, then the parity. */
+  /**
+   * The encoding matrix: row i computes shard i from the data shards. Identity rows come first, then parity
+   * rows.
+   */
   readonly #rows: Matrix
 
   constructor(options: { readonly data: number; readonly parity: number }) {
     const { data, parity } = options
     if (!Number.isSafeInteger(data) || data < 1)
-      throw new RangeError(`data must be a whole number from 1, not ${String(data)}`)
+      throw new RangeError(`\`data\` must be a positive integer, got ${String(data)}`)
     if (!Number.isSafeInteger(parity) || parity < 0)
-      throw new RangeError(`parity must be a whole number from 0, not ${String(parity)}`)
+      throw new RangeError(`\`parity\` must be a non-negative integer, got ${String(parity)}`)
     if (data + parity > SHARDS_MAX)
-      throw new RangeError(
-        `a code has at most ${SHARDS_MAX} shards, not ${data} of data and ${parity} of parity`,
-      )
+      throw new RangeError(`\`data\` (${data}) plus \`parity\` (${parity}) must be at most ${SHARDS_MAX}`)
     this.data = data
     this.parity = parity
     const vandermonde = Array.from({ length: data + parity }, (_, row) =>
@@ -37,8 +42,8 @@ export class ErasureCode {
   }
 
   /**
-   * The shards, all of one length: first the data, then the parity. Data shards are what the bytes and their end mark are cut
-   * into, so that the bytes can be read, and their length is known, without a header. A copy needs no end mark.
+   * Splits the bytes into equally long shards: data first, then parity. The data shards hold the input
+   * followed by an end marker, so its length needs no header. With one data shard, no marker is added.
    */
   encode(bytes: Uint8Array): ReadonlyArray<Buffer> {
     if (this.data === 1) return this.#rows.map(() => Buffer.from(bytes)) // every coefficient is one
@@ -49,23 +54,25 @@ export class ErasureCode {
   }
 
   /**
-   * The bytes, from any `data` shards by their index; from those of the lowest indices where there are more. Throws
-   * {@link Malformed} where there are too few, or where they are none that `encode` makes.
+   * Restores the bytes from any `data` shards, keyed by shard index. Given more, uses the lowest indexes.
+   * Throws {@link Malformed} if there are too few shards, or if `encode` could not have produced them.
    */
   decode(shards: ReadonlyMap<number, Uint8Array>): Buffer {
     const given = [...shards].toSorted(([a], [b]) => a - b)
     for (const [index] of given)
       if (!Number.isInteger(index) || index < 0 || index >= this.#rows.length)
-        throw new Malformed(`a code of ${this.#rows.length} shards has no shard ${index}`)
+        throw new Malformed(
+          `shard index ${index} is out of range for a code with ${this.#rows.length} shards`,
+        )
     if (given.length < this.data)
-      throw new Malformed(`${given.length} shards are there, and it takes ${this.data} to restore the bytes`)
+      throw new Malformed(`decoding needs ${this.data} shards, but only ${given.length} are available`)
     const length = given[0]?.[1].length ?? 0
     if (given.some(([, shard]) => shard.length !== length)) throw new Malformed("the shards differ in length")
     const restored = this.#restore(given.slice(0, this.data))
     return this.data === 1 ? restored : unmark(restored, this.data)
   }
 
-  /** The data shards, one after the other. Only those that are missing are computed. */
+  /** Returns the concatenated data shards, computing only the missing ones. */
   #restore(given: ReadonlyArray<readonly [index: number, shard: Uint8Array]>): Buffer {
     const known = new Map(given)
     const shards = given.map(([, shard]) => shard)
@@ -82,17 +89,17 @@ export class ErasureCode {
   }
 }
 
-/** The sum of the shards, each as often as its factor says. */
+/** Returns the linear combination of the shards with these coefficients. */
 function combine(factors: Uint8Array, shards: ReadonlyArray<Uint8Array>): Buffer {
   const sum = Buffer.alloc(shards[0]?.length ?? 0)
   for (const [i, shard] of shards.entries()) addProducts(sum, factors[i] ?? 0, shard)
   return sum
 }
 
-/** Ends the bytes. Zeros pad, so the last byte that is none is the mark. */
+/** The end marker. Padding is zeros, so the marker is the last non-zero byte. */
 const END = 0x80
 
-/** The bytes, an end mark and zeros up to a multiple of `pieces`. */
+/** Appends the end marker, then pads with zeros to a multiple of `pieces`. */
 function mark(bytes: Uint8Array, pieces: number): Buffer {
   const marked = Buffer.alloc(Math.ceil((bytes.length + 1) / pieces) * pieces)
   marked.set(bytes)
@@ -103,6 +110,8 @@ function mark(bytes: Uint8Array, pieces: number): Buffer {
 function unmark(marked: Buffer, pieces: number): Buffer {
   const end = marked.findLastIndex((byte) => byte !== 0)
   if (marked[end] !== END || marked.length - end > pieces)
-    throw new Malformed("the restored bytes have no end mark: a shard is wrong, or of another code")
+    throw new Malformed(
+      "the decoded bytes have no end marker: a shard is corrupt or was encoded with other parameters",
+    )
   return marked.subarray(0, end)
 }

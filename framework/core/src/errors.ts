@@ -2,34 +2,43 @@ import type { Canonical } from "./canonical.ts"
 import type { ReplicaId } from "./ids.ts"
 import type { Outcome } from "./outcome.ts"
 
-/** Whether the command changed, or will change, the actor: `"no"` is a promise, `"unknown"` an admission. */
+/**
+ * Whether a failed command changed, or may still change, the actor. `"no"` is a guarantee; `"unknown"` means
+ * that either is possible.
+ */
 export type Effect = "no" | "yes" | "unknown"
 
-/** An unsettled command, by which the client that issued it can wait for it again. It is never executed twice. */
+/** Identifies an unsettled command, so that its client can wait for it again without executing it twice. */
 export interface CommandId {
   readonly partition: number
   readonly session: number
   readonly number: number
 }
 
-/** What one replica said of a command. */
+/** One replica's reply to a command, as reported in an error. */
 export interface Testimony {
   readonly replica: ReplicaId
-  /** Position in the log that it executed the command at. */
+  /** The log position at which the replica executed the command. */
   readonly seq: number
-  /** Digest of the outcomes of the whole batch. */
+  /** The digest of the outcomes of the whole batch. */
   readonly digest: string
-  /** Its outcome of this command, where it sent the bytes. */
+  /** The replica's outcome for this command. Undefined if the replica sent only the digest. */
   readonly outcome: Outcome | undefined
 }
 
-/** Every error that a call can end with. `_tag` names it, `tookEffect` says what became of the command. */
+/**
+ * The base class of all errors that a call can fail with. `_tag` identifies the error, and `tookEffect` says
+ * whether the command changed the actor.
+ */
 export abstract class LockstepError extends Error {
   abstract readonly _tag: string
   abstract readonly tookEffect: Effect
 }
 
-/** The call is wrong: no such actor or method, or an argument that its schema refuses. Fix the call. Nothing was executed. */
+/**
+ * The call is invalid: the actor type or method is unknown, or an argument failed validation. Nothing was
+ * executed. Fix the call.
+ */
 export class InvalidArgument extends LockstepError {
   readonly _tag = "InvalidArgument"
   override readonly name = "InvalidArgument"
@@ -44,7 +53,7 @@ export class InvalidArgument extends LockstepError {
   }
 }
 
-/** The method's `allow` list does not name this caller. Nothing was executed. */
+/** The caller is not in the method's `allow` list. Nothing was executed. */
 export class Forbidden extends LockstepError {
   readonly _tag = "Forbidden"
   override readonly name = "Forbidden"
@@ -59,7 +68,10 @@ export class Forbidden extends LockstepError {
   }
 }
 
-/** A bound was reached, or the log takes no entries. Nothing was executed. Slow down, then try again. */
+/**
+ * A capacity limit was reached, or the log is not accepting entries. Nothing was executed. Back off, then
+ * retry.
+ */
 export class Overloaded extends LockstepError {
   readonly _tag = "Overloaded"
   override readonly name = "Overloaded"
@@ -68,24 +80,24 @@ export class Overloaded extends LockstepError {
 
   constructor(
     detail: string,
-    advice = "The command was not executed; try again later, or with fewer calls at once",
+    advice = "The command was not executed; retry later, or reduce the number of concurrent calls",
   ) {
     super(`${detail}. ${advice}.`)
     this.detail = detail
   }
 }
 
-/** What a call is told that a client has not sent, because it is closed, or was closed first. */
+/** Returns the error for a call that was not sent because the client was closed. */
 export function clientClosed(): Overloaded {
   return new Overloaded(
     "The client was closed before it sent the command",
-    "Nothing was executed; make the call with a client that is open",
+    "Nothing was executed; connect a new client and repeat the call",
   )
 }
 
 /**
- * So few replicas are in sync that the class's mode refuses to acknowledge a write. Nothing was executed. Try again when an operator, or the
- * replicas themselves, have brought some back.
+ * Too few replicas are in sync for the class's mode to accept a write. Nothing was executed. Retry once more
+ * replicas have recovered or been restarted.
  */
 export class NotEnoughReplicas extends LockstepError {
   readonly _tag = "NotEnoughReplicas"
@@ -101,21 +113,21 @@ export class NotEnoughReplicas extends LockstepError {
 
 interface Undecided {
   readonly detail: string
-  /** Equal votes that a decision takes. */
+  /** The number of matching replies needed to decide the command. */
   readonly needed: number
   readonly testimonies: ReadonlyArray<Testimony>
-  /** Where a quorum of disks decides, and no votes: those that are known to have the command. */
+  /** In modes with write quorums instead of votes: the replicas known to have stored the command. */
   readonly holders?: ReadonlyArray<ReplicaId>
-  /** Replicas that were not heard in time. */
+  /** Replicas that did not reply in time. */
   readonly missing: ReadonlyArray<ReplicaId>
-  /** Undefined where the command was never sent. */
+  /** Undefined if the command was never sent. */
   readonly command: CommandId | undefined
 }
 
 abstract class UndecidedError extends LockstepError {
   readonly needed: number
   readonly testimonies: ReadonlyArray<Testimony>
-  /** Where a quorum of disks decides: the replicas that are known to have the command. */
+  /** In modes with write quorums instead of votes: the replicas known to have stored the command. */
   declare readonly holders?: ReadonlyArray<ReplicaId>
   readonly missing: ReadonlyArray<ReplicaId>
   readonly command: CommandId | undefined
@@ -131,24 +143,25 @@ abstract class UndecidedError extends LockstepError {
 }
 
 /**
- * Too few replicas gave the same answer in time; more may come back. Either the command is in the log (`seq` says where): then
- * it is executed once, or not at all if its session was evicted before, and without a quorum nobody can say. Or it was never
- * sent, because too few replicas confirmed a session for it. In both cases `client.retry(error)` settles it, and never
- * executes it twice.
+ * Too few replicas sent matching replies before the deadline; more may still recover.
+ *
+ * If `seq` is set, the command is in the log. It executes once, or not at all if its session was evicted
+ * first, and only a quorum can tell which. Otherwise the command was never sent, because too few replicas
+ * confirmed a session. In both cases, `client.retry(error)` settles the command without executing it twice.
  */
 export class NoQuorum extends UndecidedError {
   readonly _tag = "NoQuorum"
   override readonly name = "NoQuorum"
   readonly tookEffect: "no" | "unknown"
-  /** Position of the command in the log; undefined where it was never sent. */
+  /** The command's position in the log. Undefined if it was never sent. */
   readonly seq: number | undefined
 
   constructor(undecided: Undecided & { readonly seq: number | undefined }) {
     super(
       undecided,
       undecided.seq === undefined
-        ? "The command was not executed; retry(error) sends it."
-        : "The command is in the log; retry(error) waits for its answer again, and never executes it twice.",
+        ? "The command was not executed; call client.retry(error) to send it."
+        : "The command is in the log; call client.retry(error) to wait for its result without executing it twice.",
     )
     this.seq = undecided.seq
     this.tookEffect = undecided.seq === undefined ? "no" : "unknown"
@@ -156,8 +169,8 @@ export class NoQuorum extends UndecidedError {
 }
 
 /**
- * So many replicas gave different answers that no answer can win any more: more than f of them are wrong. Call someone;
- * `testimonies` says who answered what.
+ * The replicas' results differ so much that none can reach a quorum, so more than f replicas are faulty.
+ * Alert an operator. `testimonies` lists each replica's reply.
  */
 export class Diverged extends UndecidedError {
   readonly _tag = "Diverged"
@@ -167,14 +180,14 @@ export class Diverged extends UndecidedError {
   constructor(undecided: Undecided) {
     super(
       undecided,
-      "More replicas are faulty than the group can mask: an operator must look; do not trust either answer.",
+      "More replicas are faulty than the group can tolerate. Do not trust any of these results; an operator must investigate.",
     )
   }
 }
 
 /**
- * Nobody can say whether the command was ordered: the log did not confirm it in time. Look at the actor's state, or
- * `client.retry(error)`, which settles the same command without executing it twice.
+ * The command was sent but not confirmed in time, so it may or may not take effect. Check the actor's state,
+ * or call `client.retry(error)`, which settles the same command without executing it twice.
  */
 export class OutcomeUnknown extends UndecidedError {
   readonly _tag = "OutcomeUnknown"
@@ -183,13 +196,16 @@ export class OutcomeUnknown extends UndecidedError {
 
   constructor(
     undecided: Undecided,
-    advice = "It may or may not take effect; retry(error) settles it without executing it twice.",
+    advice = "The command may or may not take effect; call client.retry(error) to settle it without executing it twice.",
   ) {
     super(undecided, advice)
   }
 }
 
-/** The replicas no longer remember this client's earlier commands, so they cannot tell whether this one was executed. */
+/**
+ * The replicas have evicted this client's session, so they cannot tell whether the command was executed.
+ * Check the actor's state before repeating it.
+ */
 export class SessionExpired extends LockstepError {
   readonly _tag = "SessionExpired"
   override readonly name = "SessionExpired"
@@ -197,28 +213,31 @@ export class SessionExpired extends LockstepError {
 
   constructor(target: string) {
     super(
-      `${target}: the session that issued this command was evicted, so nobody knows whether it was executed. Look at the actor's state before you issue it again.`,
+      `${target}: the client's session was evicted, so it is unknown whether the command was executed. Check the actor's state before repeating the command.`,
     )
   }
 }
 
-/** What is to be said of a refusal. */
+/** The constructor options of an {@link ActorError}. */
 interface Refusing<Code, Data> {
   readonly code: Code
   readonly data?: Data
   readonly message?: string
-  /** Default: `"yes"`. Only replicas can know that it took none. */
+  /** Default: `"yes"`. Only the replicas can establish `"no"`. */
   readonly tookEffect?: "yes" | "no"
 }
 
 /**
- * What an actor throws to refuse a command, and what its caller catches: the outcome that f+1 replicas agreed on. Replicas
- * vote on `code` and `data`; the message is for people and stays where it was written.
+ * An application error. An actor throws it to reject a command, and the caller catches it. Replicas vote on
+ * `code` and `data`; the message is not sent to the caller.
  */
 export class ActorError<Code extends string = string, Data = unknown> extends LockstepError {
   readonly _tag = "ActorError"
   override readonly name = "ActorError"
-  /** `"yes"`: what the command had changed before it threw stays changed. `"no"`: the replicas did not execute it, or have undone it. */
+  /**
+   * `"yes"`: changes that the command made before it threw were kept. `"no"`: the command was not executed,
+   * or was rolled back.
+   */
   readonly tookEffect: "yes" | "no"
   readonly code: Code
   readonly data: Data
@@ -230,18 +249,22 @@ export class ActorError<Code extends string = string, Data = unknown> extends Lo
     super(given.message ?? given.code)
     this.tookEffect = given.tookEffect ?? "yes"
     this.code = given.code
-    this.data = given.data as Data // undefined where the class of error has no data
+    this.data = given.data as Data // undefined for errors without data
   }
 }
 
-/** By a symbol that all copies have: the name of a class of errors, on itself. */
+/**
+ * The key under which an error class stores its name. A registered symbol, so all copies of Lockstep share
+ * it.
+ */
 const NAME = Symbol.for("lockstep/error")
 
 type ErrorClass = abstract new (...args: never) => Error
 
 /**
- * Lets `instanceof` hold for errors of the same class in another copy of Lockstep: a module that was bundled, or installed with a copy of its own, has
- * classes of its own. They are known by the names given here. What users derive from them is recognised as before, by the class itself.
+ * Makes `instanceof` match these error classes across copies of Lockstep, such as a copy bundled with an
+ * actor module. Classes are matched by the names given here. User-defined subclasses are still matched by
+ * identity.
  */
 export function recogniseCopies(classes: Readonly<Record<string, ErrorClass>>): void {
   for (const [name, errorClass] of Object.entries(classes))
@@ -260,7 +283,10 @@ function hasInstance(this: ErrorClass, value: unknown): boolean {
   return false
 }
 
-/** Its own: a derived class inherits `hasInstance`, and is not what it is derived from. */
+/**
+ * Returns the class's own registered name. A subclass inherits `hasInstance`, but must not match instances of
+ * its parent.
+ */
 function nameOf(errorClass: object): unknown {
   return Object.getOwnPropertyDescriptor(errorClass, NAME)?.value
 }
@@ -278,21 +304,21 @@ recogniseCopies({
   ActorError,
 })
 
-/** The data of an {@link ActorError}, as it arrives. */
+/** The `data` of an {@link ActorError} as the caller receives it. */
 export type ActorErrorData = Canonical
 
 function told(undecided: Undecided): string {
   const said = undecided.testimonies.map(
     ({ replica, seq, digest, outcome }) =>
-      // The digest is of the whole batch: replicas that agree on this command may differ on another one.
+      // The digest covers the whole batch: replicas that agree on this command may differ on another.
       `${replica} answered ${outcome === undefined ? "" : `${describe(outcome)} `}(digest ${digest.slice(0, 12)}) at ${seq}`,
   )
-  const silent = undecided.missing.map((replica) => `${replica} was not heard`)
+  const silent = undecided.missing.map((replica) => `${replica} did not reply`)
   if (undecided.holders !== undefined) {
-    const all = [...undecided.holders.map((replica) => `${replica} has it`), ...silent]
-    return `The quorum is ${undecided.needed}${all.length === 0 ? "" : `: ${all.join(", ")}`}.`
+    const all = [...undecided.holders.map((replica) => `${replica} stored the command`), ...silent]
+    return `Needed a quorum of ${undecided.needed}${all.length === 0 ? "" : `: ${all.join(", ")}`}.`
   }
-  return `${undecided.needed} equal votes are needed: ${[...said, ...silent].join(", ") || "no replica was heard"}.`
+  return `Needed ${undecided.needed === 1 ? "1 reply" : `${undecided.needed} matching replies`}: ${[...said, ...silent].join(", ") || "no replica replied"}.`
 }
 
 function describe(outcome: Outcome): string {
@@ -314,7 +340,7 @@ function show(value: Canonical): string {
   return text.length <= 60 ? text : `${text.slice(0, 57)}…`
 }
 
-/** What JSON would leave out or list byte by byte. */
+/** Converts the values that JSON would reject, omit, or list byte by byte. */
 function legible(item: unknown): unknown {
   if (typeof item === "bigint") return `${item}n`
   if (item instanceof Map) return { Map: [...item] }

@@ -1,10 +1,10 @@
 /**
- * What is under way, by number: a map of few entries, which leave about in the order in which they came.
+ * A small array-backed map from numbers to values, for in-flight items that leave in roughly insertion order.
  *
- * A Map holds the same. But V8 gives one that entries come to and go from a new table again and again, and each old table points to the next one
- * and to all that was in it. Once a collection of young objects has moved one of them to the old ones, it keeps all later tables alive, with every
- * call that ever waited in them, until all of memory is collected: almost a third of a client's processor time with 4,096 calls open. An array
- * points to nothing that has left it.
+ * A Map would work, but V8 keeps reallocating the table of a Map with churn, and each old table points to the
+ * next one and to its entries. Once a table is promoted to the old generation, it keeps all later tables and
+ * their calls alive until a full collection. That cost almost a third of a client's CPU time with 4,096 open
+ * calls. An array holds no references to removed items.
  */
 export class FifoMap<Value> {
   readonly #numbers: Array<number> = []
@@ -28,7 +28,7 @@ export class FifoMap<Value> {
     }
   }
 
-  /** Yields whether it was there. */
+  /** Removes the entry. Returns whether it existed. */
   delete(number: number): boolean {
     const at = this.#numbers.indexOf(number)
     if (at === -1) return false
@@ -37,7 +37,7 @@ export class FifoMap<Value> {
     return true
   }
 
-  /** Forgets the oldest. */
+  /** Removes and returns the oldest value. */
   shift(): Value | undefined {
     this.#numbers.shift()
     return this.#values.shift()
@@ -48,12 +48,12 @@ export class FifoMap<Value> {
     this.#values.length = 0
   }
 
-  /** As they are now: what changes meanwhile does not change them. */
+  /** Returns a snapshot of the keys, so the map may change during iteration. */
   keys(): ReadonlyArray<number> {
     return [...this.#numbers]
   }
 
-  /** As they are now. */
+  /** Returns a snapshot of the values. */
   values(): ReadonlyArray<Value> {
     return [...this.#values]
   }

@@ -1,17 +1,17 @@
-/** A string or number that cannot be passed where another kind of id is wanted. */
+/** A branded string or number, so that the compiler rejects one kind of id in place of another. */
 type Brand<Base, Name extends string> = Base & { readonly "~brand": Name }
 
-/** The name of a replica group: one service and all its replicas. Also a token of NATS subjects. */
+/** The name of a replica group (one service and all its replicas). Used as a token in NATS subjects. */
 export type GroupName = Brand<string, "GroupName">
-/** One replica of a group, by a name that its operator chose. Also a token of NATS subjects. */
+/** The operator-chosen name of one replica in a group. Used as a token in NATS subjects. */
 export type ReplicaId = Brand<string, "ReplicaId">
-/** One client process, by a random name of its own. Also a token of NATS subjects. */
+/** The random id of one client. Used as a token in NATS subjects. */
 export type ClientId = Brand<string, "ClientId">
-/** The index of a totally ordered log within a group, from 0. */
+/** The zero-based index of one of a group's totally ordered logs. */
 export type Partition = Brand<number, "Partition">
-/** A session of a client in one partition: the log position that opened it. */
+/** Identifies a client's session in one partition: the log position of the entry that opened it. */
 export type SessionId = Brand<number, "SessionId">
-/** One membership of a group, counted from 1. */
+/** The version number of a group's roster, starting at 1. */
 export type Epoch = Brand<number, "Epoch">
 /** A SHA-256 digest in lower-case hexadecimal (64 characters). */
 export type Digest = Brand<string, "Digest">
@@ -28,11 +28,11 @@ export const Epoch = (number: number): Epoch => natural("epoch", number) as Epoc
 function subjectToken(what: string, name: string): string {
   if (typeof name === "string" && SUBJECT_TOKEN.test(name)) return name
   throw new TypeError(
-    `${what} ${JSON.stringify(name)} must be 1 to 64 letters, digits, "-" or "_": it becomes a token of a NATS subject`,
+    `Invalid ${what} ${JSON.stringify(name)}. Use 1 to 64 letters, digits, "-" or "_", because it becomes part of a NATS subject.`,
   )
 }
 
 function natural(what: string, value: number): number {
   if (Number.isSafeInteger(value) && value >= 0) return value
-  throw new TypeError(`${what} ${String(value)} must be a whole number that is not negative`)
+  throw new TypeError(`${what} must be a non-negative integer, got ${String(value)}`)
 }

@@ -1,4 +1,7 @@
-/** Something that a correct Lockstep never does. A bug, so it crashes: it is not an error that a caller handles. */
+/**
+ * An internal assertion failed, which indicates a bug in Lockstep. Meant to crash the process, not to be
+ * handled.
+ */
 export class InvariantViolated extends Error {
   override readonly name = "InvariantViolated"
 }

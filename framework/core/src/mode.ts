@@ -1,25 +1,38 @@
 /**
- * A way to replicate, as a class's decorator names it. Only data: what a mode does is in the replication package, which
- * extends this.
+ * A replication mode, as passed to `@Replicated`. Data only: the replication package extends this type and
+ * implements the behaviour.
  */
 export interface Mode {
-  /** The folder of the replication package that implements it. */
+  /** The name of the folder in the replication package that implements the mode. */
   readonly kind: string
-  /** How many replicas must execute a class of this mode, at least. */
+  /** The minimum number of replicas that must host a class with this mode. */
   readonly replicas: number
   readonly traits: Traits
 }
 
-/** What distinguishes modes to everything around them: nobody else asks which one it is. */
+/**
+ * The properties in which replication modes differ. Code outside a mode branches on these, never on the
+ * mode's kind.
+ */
 export interface Traits {
   /**
-   * Who executes a command. `"all"`: every replica, so it must be synchronous, and nothing but its arguments, state and context may decide what it comes
-   * to. `"primary"`, `"any"`: one replica, the primary or whichever is asked, and the others are given what it came to.
+   * The replicas that execute a command.
+   *
+   * - `"all"`: every replica. The command must be synchronous and depend only on its arguments, state and
+   *   context.
+   * - `"primary"`: the primary, which replicates the result to the others.
+   * - `"any"`: the replica that receives the request, which replicates the result to the others.
    */
   readonly executes: "all" | "primary" | "any"
-  /** Whose word a caller takes for what a command came to: that of enough replicas which say the same, of the primary, or of enough that hold it. */
+  /**
+   * The evidence that a client needs to accept an outcome: enough matching votes, the primary's reply, or a
+   * quorum of replicas that stored it.
+   */
   readonly decides: "votes" | "primary" | "quorum"
-  /** What a query may be asked to see: everything that was answered before it, all but the last so many milliseconds, or whatever is there. */
+  /**
+   * The consistency levels that a query may request. `"linearizable"` sees every completed command,
+   * `"bounded"` may be stale by a given number of milliseconds, and `"eventual"` may be arbitrarily stale.
+   */
   readonly reads: ReadonlyArray<Consistency>
 }
 

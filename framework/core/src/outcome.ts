@@ -1,12 +1,17 @@
 import { asBuffer, ByteReader, type ByteWriter, Malformed } from "./bytes.ts"
 import { type Canonical, decodeFrom, encodeInto, Unsupported } from "./canonical.ts"
 
-/** What a command came to, at one log position: the same on every correct replica, and what replicas vote on. `isUndone`: the command failed, and left no change. */
+/**
+ * The result of a command at one log position. Replicas vote on it, and it is identical on all correct
+ * replicas. `isUndone` marks a failed command that left no changes.
+ */
 export type Outcome =
   | { readonly _tag: "Returned"; readonly value: Canonical }
-  /** The actor threw. Code and data are voted on; messages and stacks are not, they differ between builds. */
+  /**
+   * The actor threw. Only the code and data are voted on, because messages and stacks differ between builds.
+   */
   | { readonly _tag: "Threw"; readonly code: string; readonly data: Canonical; readonly isUndone?: true }
-  /** The framework refused, by a rule that every replica applies alike. */
+  /** The framework refused the command, by a rule that every replica applies identically. */
   | { readonly _tag: "Refused"; readonly reason: Refusal; readonly detail: string; readonly isUndone?: true }
 
 const REFUSALS = [
@@ -27,7 +32,7 @@ const REFUSALS = [
 
 export type Refusal = (typeof REFUSALS)[number]
 
-/** Throws `Unsupported` (and writes nothing) for a value without canonical bytes. */
+/** Writes a `Returned` outcome. Throws `Unsupported`, writing nothing, if the value cannot be encoded. */
 export function writeReturned(writer: ByteWriter, value: unknown): void {
   const start = writer.length
   writer.byte(Kind.Returned)
@@ -39,7 +44,10 @@ export function writeReturned(writer: ByteWriter, value: unknown): void {
   }
 }
 
-/** Throws `Unsupported` (and writes nothing) for data without canonical bytes, and for a code that is no text after all. */
+/**
+ * Writes a `Threw` outcome. Throws `Unsupported`, writing nothing, if `data` cannot be encoded or `code` is
+ * not a string.
+ */
 export function writeThrew(writer: ByteWriter, code: string, data: unknown): void {
   if (typeof code !== "string") throw new Unsupported("code", `is a ${typeof code}, and not a text`)
   const start = writer.length
@@ -59,7 +67,7 @@ export function writeRefused(writer: ByteWriter, reason: Refusal, detail: string
   writer.string(detail.toWellFormed())
 }
 
-/** The outcomes of a batch's commands, in order. Throws `Malformed`. */
+/** Decodes the outcomes of a batch's commands, in order. Throws `Malformed`. */
 export function decodeOutcomes(bytes: Uint8Array, count: number): ReadonlyArray<Outcome> {
   const reader = new ByteReader(bytes)
   const outcomes: Array<Outcome> = []
@@ -68,7 +76,7 @@ export function decodeOutcomes(bytes: Uint8Array, count: number): ReadonlyArray<
   return outcomes
 }
 
-/** The bytes of each of them, in order: views. Throws `Malformed`. */
+/** Splits a batch's encoded outcomes into one view per command. Throws `Malformed`. */
 export function splitOutcomes(bytes: Uint8Array, count: number): ReadonlyArray<Buffer> {
   const whole = asBuffer(bytes)
   const reader = new ByteReader(bytes)
@@ -82,31 +90,34 @@ export function splitOutcomes(bytes: Uint8Array, count: number): ReadonlyArray<B
   return parts
 }
 
-/** Whether these are the bytes of an outcome that is a command's result: most are, and need not be decoded to know that. */
+/** Whether an encoded outcome is `Returned`, the common case. Does not decode it. */
 export function isReturned(bytes: Uint8Array): boolean {
   return bytes[0] === Kind.Returned
 }
 
-/** Whether these are the bytes of an outcome whose command was executed to its end, though its result may have been refused. */
+/**
+ * Whether an encoded outcome belongs to a command that ran to completion, even if its result was too large or
+ * could not be encoded.
+ */
 export function isExecuted(bytes: Uint8Array): boolean {
   const reason = bytes[0] === Kind.Refused ? REFUSALS[bytes[1] ?? 0] : undefined
   return reason === undefined || reason === "ResultTooLarge" || reason === "ResultUnsupported"
 }
 
-/** Whether the outcome that begins at `start` is a result. */
+/** Whether the outcome written at offset `start` is `Returned`. */
 export function isReturnedAt(writer: ByteWriter, start: number): boolean {
   return writer.at(start) === Kind.Returned
 }
 
 /**
- * Whether an idempotency key remembers this outcome of a command that ran: always if its changes stay, and
- * also if it threw. After any other failure, the corrected command may use the same key.
+ * Whether this outcome of an executed command is cached under its idempotency key: true if its changes were
+ * kept, or if it threw. After any other failure, a corrected command may reuse the key.
  */
 export function isRemembered(bytes: Uint8Array): boolean {
   return bytes[0] !== Kind.Undone || bytes[1] === Kind.Threw
 }
 
-/** Marks the last outcome, a failure that begins at `start`, as having left no change. */
+/** Marks the last outcome, a failure written at offset `start`, as having left no changes. */
 export function markUndone(writer: ByteWriter, start: number): void {
   const failure = cut(writer, start)
   writer.byte(Kind.Undone)
@@ -114,8 +125,8 @@ export function markUndone(writer: ByteWriter, start: number): void {
 }
 
 /**
- * Rewrites the last outcome, which begins at `start`, in format 1 unless the client reads format 2. Format 2
- * adds the mark of undone commands and the refusal `Forbidden`.
+ * Rewrites the last outcome, at offset `start`, in format 1 unless the client reads format 2. Format 2 adds
+ * the undone marker and the `Forbidden` refusal.
  */
 export function downgradeOutcome(writer: ByteWriter, start: number, client: string | undefined): void {
   if (client !== undefined && readsFormat2(client)) return
@@ -124,7 +135,10 @@ export function downgradeOutcome(writer: ByteWriter, start: number, client: stri
     writer.view()[start + 1] = REFUSALS.indexOf("InvalidArgument")
 }
 
-/** A client says so in its id, because replicas of earlier releases accept any id but no new field. A group in memory has the client `memory`. */
+/**
+ * Whether the client reads outcome format 2. Clients signal this in their id, because replicas of earlier
+ * releases accept any id but no new field. The in-memory group's client is `memory`.
+ */
 function readsFormat2(client: string): boolean {
   return /(_\d+|\bmemory)$/.test(client)
 }
@@ -148,15 +162,15 @@ function readFailure(kind: number, reader: ByteReader): Exclude<Outcome, { reado
   switch (kind) {
     case Kind.Threw: {
       const code = decodeFrom(reader)
-      if (typeof code !== "string") throw new Malformed("the code of an error is a text")
+      if (typeof code !== "string") throw new Malformed("the error code in an outcome is not a string")
       return { _tag: "Threw", code, data: decodeFrom(reader) }
     }
     case Kind.Refused: {
       const reason = REFUSALS[reader.byte()]
-      if (reason === undefined) throw new Malformed("no such refusal")
+      if (reason === undefined) throw new Malformed("unknown refusal reason in an outcome")
       return { _tag: "Refused", reason, detail: reader.string() }
     }
     default:
-      throw new Malformed(`no outcome is of kind ${kind}`)
+      throw new Malformed(`unknown outcome kind ${kind}`)
   }
 }

@@ -1,7 +1,10 @@
 import { digest } from "./digest.ts"
 import { Partition } from "./ids.ts"
 
-/** The partition that an actor belongs to, for good: by a hash that is the same in every version and on every machine. */
+/**
+ * Returns the partition that an actor permanently belongs to. The hash is stable across releases and
+ * machines.
+ */
 export function partitionOf(
   actor: { readonly type: string; readonly key: string },
   partitions: number,

@@ -4,8 +4,9 @@ import { readSchema, type Schema, writeSchema } from "./schema.ts"
 import { readDigest } from "./vote.ts"
 
 /**
- * What a replica tells its peers from time to time: the chain at a position that it has executed. Equal logs have equal
- * chains; so a replica that hears of other chains from more peers than can be wrong knows that its log has forked.
+ * A replica's periodic report to its peers, with its hash chain at a position that it has executed. Equal
+ * logs have equal chains, so a replica knows that its log has forked if more than f peers report a different
+ * chain.
  */
 export interface PeerReport {
   readonly group: GroupName
@@ -13,13 +14,19 @@ export interface PeerReport {
   readonly partition: Partition
   readonly replica: ReplicaId
   readonly seq: number
-  /** What it executes with. Peers do not need it; an operator does, before anything was stated. */
+  /**
+   * The class versions that the replica executes with. Only for operators, who need them before the log
+   * records any schema.
+   */
   readonly schema: Schema
-  /** What it computed was wrong once, and it has begun anew: its votes are not counted until others attest what it has. Peers do not need it; an operator does. */
+  /**
+   * The replica computed a wrong result and reset its state. Its votes do not count until other replicas
+   * attest that state. Only for operators.
+   */
   readonly onProbation: boolean
-  /** The mode that it was started with, in words, as far as all replicas must go by the same. */
+  /** A description of the replica's mode settings that must be equal on all replicas. */
   readonly setting: string
-  /** It follows no roster with fewer voters. Peers do not need it; an operator does. */
+  /** The replica ignores rosters with fewer voters than this. Only for operators. */
   readonly votersMin: number
   readonly chain: Digest
 }
@@ -43,7 +50,7 @@ export function encodePeerReport(report: PeerReport): Buffer {
 /** Throws {@link Malformed}. */
 export function decodePeerReport(bytes: Uint8Array): PeerReport {
   const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("not a peer's report of this version")
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported peer report version")
   const report = {
     group: reader.name(GroupName),
     epoch: Epoch(reader.varint()),

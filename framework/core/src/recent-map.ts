@@ -1,14 +1,14 @@
 /**
- * A map that forgets what was not used for longest, so that all that it holds weighs no more than a bound, about: what was used last, up to half of that, it never
- * forgets. It has two generations, so that an entry need not move each time that it is used: a Map whose entries come and go keeps them alive until all of memory is
- * collected.
+ * An approximate LRU cache with a limit on total weight. The most recently used entries, up to half the
+ * limit, are never evicted. Uses two generations instead of reinserting on every access, because a Map with
+ * churn keeps removed entries alive until a full garbage collection.
  */
 export class RecentMap<Key, Value extends object> {
   readonly #generationMax: number
   readonly #weigh: (value: Value) => number
   #young = new Map<Key, Value>()
   #old = new Map<Key, Value>()
-  /** Of all that was put into the young generation. */
+  /** Total weight added to the young generation. */
   #weight = 0
 
   constructor(weightMax: number, weigh: (value: Value) => number) {
@@ -24,7 +24,7 @@ export class RecentMap<Key, Value extends object> {
     return old
   }
 
-  /** Also says that the value weighs something else than before. */
+  /** Stores the value. Call it again whenever the value's weight changes. */
   set(key: Key, value: Value): void {
     this.#young.set(key, value)
     this.#weight += this.#weigh(value)

@@ -2,56 +2,67 @@ import { type ByteReader, type ByteWriter, Malformed } from "./bytes.ts"
 import { Epoch, ReplicaId } from "./ids.ts"
 
 /**
- * One membership of a group. It is stated whole, never as a change: so what an operator wrote is what there is, whatever was
- * there before.
+ * The membership of a group in one epoch. Always written in full, never as a delta, so its meaning does not
+ * depend on earlier rosters.
  */
 export interface Roster {
-  /** Counts the memberships of a group, from 1. Every vote names it: votes of two memberships never add up. */
+  /**
+   * The roster's version, starting at 1. Every vote includes it, so votes from different rosters are never
+   * counted together.
+   */
   readonly epoch: Epoch
-  /** Their votes and attestations count. */
+  /** The replicas whose votes and attestations count. */
   readonly voters: ReadonlyArray<ReplicaId>
-  /** They execute everything, and say nothing: a voter is replaced by one of them without a wait. */
+  /** The replicas that execute everything but do not vote. A standby can replace a voter without delay. */
   readonly standbys: ReadonlyArray<ReplicaId>
-  /** Who voted in the epoch before, for modes in which actors move with the roster. It stands in the copy beside the log, and not in the log. */
+  /**
+   * The previous epoch's voters, for modes that rebalance actors when the roster changes. Stored only in the
+   * roster's copy in the stream metadata, not in the log.
+   */
   readonly previous?: ReadonlyArray<ReplicaId>
 }
 
-/** The end of the subject that an operator's entries are published on: permissions let nobody else write there. */
+/**
+ * The last token of the NATS subject for operator entries. Server permissions prevent anyone else from
+ * publishing there.
+ */
 export const OPERATOR = "operator"
-/** Names in a roster, at most. */
+/** Maximum number of replicas in a roster. */
 export const ROSTER_NAMES_MAX = 64
 
-/** The membership that a group is made with. */
+/** Returns a new group's first roster: epoch 1, without standbys. */
 export function genesisRoster(voters: ReadonlyArray<ReplicaId>): Roster {
   return { epoch: Epoch(1), voters, standbys: [] }
 }
 
 /**
- * Why a roster that the log states does not follow the current one; undefined where it does, and takes effect at its position.
- * All replicas decide alike: nothing but the log is asked. The epoch is what makes it a compare-and-set: of two operators who
- * saw the same roster, the one whose entry comes first has changed it, and the other one has not.
+ * Returns the reason to reject a roster entry, or undefined if the roster takes effect at its position.
+ * Depends only on the log, so all replicas decide alike. The epoch makes the change a compare-and-set: if two
+ * operators change the same roster, only the first entry succeeds.
  */
 export function objectionTo(
   next: Roster,
   stated: {
     readonly source: string
     readonly current: Roster
-    /** How many voters a decision needs. */
+    /** The number of voters that a decision needs. */
     readonly quorum: number
   },
 ): string | undefined {
   const { source, current, quorum } = stated
   const names = [...next.voters, ...next.standbys]
   if (source !== OPERATOR) return `${source} is not an operator`
-  if (next.epoch !== current.epoch + 1) return `epoch ${next.epoch} does not follow ${current.epoch}`
-  if (new Set(names).size < names.length) return "a name stands in it twice"
-  if (names.length > ROSTER_NAMES_MAX) return `it has ${names.length} names, more than ${ROSTER_NAMES_MAX}`
+  if (next.epoch !== current.epoch + 1)
+    return `the new roster has epoch ${next.epoch}, expected ${current.epoch + 1}`
+  if (new Set(names).size < names.length) return "the new roster lists a replica twice"
+  if (names.length > ROSTER_NAMES_MAX)
+    return `the new roster has ${names.length} replicas, more than the maximum of ${ROSTER_NAMES_MAX}`
   if (next.voters.length < quorum)
-    return `it has ${next.voters.length} voters, and a decision needs ${quorum}`
+    return `the new roster has ${next.voters.length} voters, but a decision needs ${quorum}`
   return undefined
 }
 
-/** Whether two rosters name the same replicas, in whatever order. */
+/** Whether two rosters have the same voters and the same standbys, in any order. */
 export function isSameMembership(a: Omit<Roster, "epoch">, b: Omit<Roster, "epoch">): boolean {
   return isSameSet(a.voters, b.voters) && isSameSet(a.standbys, b.standbys)
 }
@@ -71,7 +82,7 @@ export function readRoster(reader: ByteReader): Roster {
 
 function readNames(reader: ByteReader): ReadonlyArray<ReplicaId> {
   const count = reader.count()
-  if (count > ROSTER_NAMES_MAX) throw new Malformed(`a roster has more than ${ROSTER_NAMES_MAX} names`)
+  if (count > ROSTER_NAMES_MAX) throw new Malformed(`the roster has more than ${ROSTER_NAMES_MAX} replicas`)
   return Array.from({ length: count }, () => reader.name(ReplicaId))
 }
 

@@ -1,25 +1,27 @@
 import { type ByteReader, type ByteWriter, Malformed } from "./bytes.ts"
 import { OPERATOR } from "./roster.ts"
 
-/** What a group's entries are executed with: the version of every class that it hosts. */
+/** The version of every actor class with which a group executes its entries. */
 export interface Schema {
   /**
-   * Counts what operators have stated, from 0. With 0 nothing was: replicas begin with the versions of their own builds. Number 1
-   * says what has been executed since the first entry, and every later one what is executed from its own position on.
+   * The number of schemas that operators have written to the log. With 0, replicas use the versions of their
+   * own builds. Schema 1 applies retroactively from the first entry; each later one applies from its own
+   * position.
    */
   readonly number: number
-  /** By type. Stated whole, never as a change. */
+  /** Class versions by actor type. Always complete, never a delta. */
   readonly versions: ReadonlyMap<string, number>
 }
 
-/** Classes in a schema, at most. */
+/** Maximum number of classes in a schema. */
 export const SCHEMA_TYPES_MAX = 1024
-/** Characters of the name of a class, at most, as its definition allows them. */
+/** Maximum length of an actor type name, in characters. Matches the limit in class definitions. */
 const TYPE_LENGTH_MAX = 128
 
 /**
- * Why a schema that the log states does not follow the current one; undefined where it does, and takes effect at its position. All
- * replicas decide alike, whatever their builds are: nothing but the log is asked. The number is what makes it a compare-and-set.
+ * Returns the reason to reject a schema entry, or undefined if the schema takes effect at its position.
+ * Depends only on the log, so all replicas decide alike regardless of their builds. The schema number makes
+ * the change a compare-and-set.
  */
 export function objectionToSchema(
   next: Schema,
@@ -27,20 +29,23 @@ export function objectionToSchema(
 ): string | undefined {
   const { source, current } = stated
   if (source !== OPERATOR) return `${source} is not an operator`
-  if (next.number !== current.number + 1) return `number ${next.number} does not follow ${current.number}`
-  if (next.versions.size === 0) return "it names no class"
+  if (next.number !== current.number + 1)
+    return `the new schema has number ${next.number}, expected ${current.number + 1}`
+  if (next.versions.size === 0) return "the new schema lists no classes"
   for (const [type, version] of next.versions)
-    if (version < 1) return `version ${version} of ${type} is not a whole number from 1`
-  if (current.number === 0) return undefined // nobody but the replicas themselves knows what was before
+    if (version < 1) return `the version of ${type} must be a positive integer, got ${version}`
+  if (current.number === 0) return undefined // the log records no earlier versions to compare with
   for (const [type, version] of current.versions) {
     const after = next.versions.get(type)
-    if (after === undefined) return `it leaves out ${type}, of which there may be actors`
-    if (after < version) return `${type} would go back from version ${version} to ${after}`
+    if (after === undefined) return `the new schema omits ${type}, which may have stored actors`
+    if (after < version) return `the new schema would downgrade ${type} from version ${version} to ${after}`
   }
-  return isSameVersions(current.versions, next.versions) ? "it changes nothing" : undefined
+  return isSameVersions(current.versions, next.versions)
+    ? "the new schema is identical to the current one"
+    : undefined
 }
 
-/** Whether both name the same classes in the same versions. */
+/** Whether both maps have the same classes with the same versions. */
 export function isSameVersions(a: Schema["versions"], b: Schema["versions"]): boolean {
   return a.size === b.size && [...a].every(([type, version]) => b.get(type) === version)
 }
@@ -48,7 +53,7 @@ export function isSameVersions(a: Schema["versions"], b: Schema["versions"]): bo
 export function writeSchema(writer: ByteWriter, { number, versions }: Schema): void {
   writer.varint(number)
   writer.varint(versions.size)
-  // replicas attest it, and may have been given their classes in any order
+  // Sort, because replicas attest these bytes and may list their classes in any order.
   for (const [type, version] of [...versions].toSorted(([a], [b]) => (a < b ? -1 : 1))) {
     writer.string(type)
     writer.varint(version)
@@ -59,13 +64,13 @@ export function writeSchema(writer: ByteWriter, { number, versions }: Schema): v
 export function readSchema(reader: ByteReader): Schema {
   const number = reader.varint()
   const count = reader.count()
-  if (count > SCHEMA_TYPES_MAX) throw new Malformed(`a schema has more than ${SCHEMA_TYPES_MAX} classes`)
+  if (count > SCHEMA_TYPES_MAX) throw new Malformed(`the schema has more than ${SCHEMA_TYPES_MAX} classes`)
   const versions = new Map<string, number>()
   let last = ""
   for (let left = count; left > 0; left--) {
     const type = reader.string()
-    if (type <= last) throw new Malformed("the classes of a schema are not in their order")
-    if (type.length > TYPE_LENGTH_MAX) throw new Malformed("the name of a class is too long")
+    if (type <= last) throw new Malformed("the schema's classes are not sorted by name")
+    if (type.length > TYPE_LENGTH_MAX) throw new Malformed("a class name in the schema is too long")
     versions.set(type, reader.varint())
     last = type
   }

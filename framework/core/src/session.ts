@@ -3,45 +3,53 @@ import { ClientId, type Digest, SessionId } from "./ids.ts"
 import { invariant } from "./invariant.ts"
 import { readDigest } from "./vote.ts"
 
-/** The answer to one batch, as it was first executed: a repeated batch gets this, and is not executed. */
+/**
+ * The result of a batch's first execution. A retry of the batch gets this result and is not executed again.
+ */
 export interface Answer {
   readonly seq: number
   readonly chain: Digest
   readonly session: SessionId
-  /** Of the first command. */
+  /** The sequence number of the batch's first command. */
   readonly number: number
   readonly count: number
-  /** The bytes of all outcomes. */
+  /** The encoded outcomes of all commands in the batch. */
   readonly outcomes: Buffer
 }
 
-/** What the session table says of a batch that arrives. */
+/** The session table's verdict on an incoming batch: new, a duplicate, or invalid. */
 export type Admission =
-  /** Never executed: execute it, then `record` its answer. */
+  /** The batch is new. Execute it, then `record` its result. */
   | { readonly _tag: "Fresh" }
   | { readonly _tag: "Answered"; readonly answer: Answer }
-  /** Executed, and the client said that it knows the answer. */
+  /** The batch was executed, and the client has acknowledged its result. */
   | { readonly _tag: "Settled" }
-  /** The session, or the answer, is no longer kept: it may have been executed. */
+  /** The session or the result was evicted. The batch may have been executed. */
   | { readonly _tag: "Expired" }
-  /** Shares numbers with another batch without being the same: a broken client. */
+  /** The batch's command numbers overlap those of a different batch, which indicates a broken client. */
   | { readonly _tag: "Overlapping" }
 
 export interface SessionLimits {
-  /** Sessions per partition, at most. The one that was idle for the longest stretch of the log goes first. */
+  /** Maximum number of sessions per partition. The least recently used, by log position, is evicted first. */
   readonly sessionsMax: number
-  /** Bytes of outcomes that are kept for one session, about: with more, nothing is executed for it until its client says which of them it has. */
+  /**
+   * Approximate limit on the outcome bytes retained per session. Above it, the session's commands are
+   * postponed until the client acknowledges results.
+   */
   readonly answerBytesMax: number
-  /** Answers that are kept for one session, at most. The oldest go first. */
+  /** Maximum number of batch results retained per session. The oldest is evicted first. */
   readonly answersMax: number
-  /** Bytes that answers of all sessions take in memory, at most, about. Those of the session that was idle the longest go first. */
+  /**
+   * Approximate limit on the memory for all sessions' results. Results of the least recently used session are
+   * evicted first.
+   */
   readonly answerBytesTotalMax: number
 }
 
-/** What an answer takes in memory beside the bytes of its outcomes, about. */
+/** Estimated memory per batch result, excluding its outcome bytes. */
 const ANSWER_OVERHEAD_BYTES = 384
 
-/** With so many bytes of outcomes a batch ends: what is behind that is postponed. */
+/** Once a batch's outcomes reach this size, its remaining commands are postponed. */
 export const BATCH_OUTCOME_BYTES = 1024 * 1024
 
 export const SESSION_LIMITS: SessionLimits = {
@@ -52,14 +60,15 @@ export const SESSION_LIMITS: SessionLimits = {
 }
 
 /**
- * Exactly once: who executed what, and what came of it. Part of the replicated state, so it is bounded by log position and
- * never by a clock. (Ongaro, Consensus: Bridging Theory and Practice, section 6.3.)
+ * Provides exactly-once execution by recording each session's executed batches and their results. Part of the
+ * replicated state, so eviction depends on log positions and never on a clock. (Ongaro, Consensus: Bridging
+ * Theory and Practice, section 6.3.)
  */
 export class SessionTable {
   readonly #limits: SessionLimits
-  /** In order of last use. */
+  /** Sessions, least recently used first. */
   readonly #sessions = new Map<SessionId, Session>()
-  /** Sessions that are not as they were when changes were taken last; undefined: nobody takes them. */
+  /** Sessions changed since the last `takeChanges()`. Undefined if changes are not tracked. */
   #changed: Set<SessionId> | undefined
   #answerBytes = 0
 
@@ -71,12 +80,14 @@ export class SessionTable {
     return this.#sessions.size
   }
 
-  /** From now on changes are noted, for checkpoints. */
+  /** Starts tracking changed sessions, for checkpoints. */
   noteChanges(): void {
     this.#changed ??= new Set()
   }
 
-  /** What became of each session that changed since this was called last: its bytes, or undefined where it was evicted. */
+  /**
+   * Returns the sessions changed since the last call: each one's encoding, or undefined if it was evicted.
+   */
   takeChanges(): ReadonlyMap<SessionId, Buffer | undefined> {
     const changes = new Map<SessionId, Buffer | undefined>()
     for (const id of this.#changed ?? []) changes.set(id, this.#sessions.get(id)?.encode())
@@ -84,7 +95,7 @@ export class SessionTable {
     return changes
   }
 
-  /** Puts back sessions of a checkpoint, in any order. Throws Malformed. */
+  /** Restores sessions from a checkpoint, given in any order. Throws Malformed. */
   restore(sessions: ReadonlyMap<SessionId, Uint8Array>): void {
     const restored = [...sessions].map(([id, bytes]) => [id, Session.decode(bytes)] as const)
     restored.sort(([, a], [, b]) => a.usedAtSeq - b.usedAtSeq)
@@ -94,7 +105,10 @@ export class SessionTable {
     }
   }
 
-  /** Takes in what another replica knows of a session, where several execute. Throws Malformed. */
+  /**
+   * Merges another replica's copy of a session, in modes where several replicas execute its batches. Throws
+   * Malformed.
+   */
   join(id: SessionId, bytes: Uint8Array): void {
     const other = Session.decode(bytes)
     const session = this.#sessions.get(id)
@@ -106,9 +120,12 @@ export class SessionTable {
     this.#answerBytes += joined.memoryBytes - before
   }
 
-  /** Opens a session whose id is the seq of the entry that asked for it. */
+  /**
+   * Opens a session whose id is the seq of its opening entry. Evicts the least recently used session if the
+   * table is full.
+   */
   open(session: SessionId, client: ClientId): void {
-    invariant(!this.#sessions.has(session), "a log position opens at most one session")
+    invariant(!this.#sessions.has(session), "a log position must open at most one session")
     this.#sessions.set(session, new Session(client, session))
     this.#changed?.add(session)
     if (this.#sessions.size <= this.#limits.sessionsMax) return
@@ -120,7 +137,10 @@ export class SessionTable {
     }
   }
 
-  /** Looks up a batch of entry `seq`, and notes that its session is in use. `settledBelow` lets answers go. */
+  /**
+   * Classifies the batch in entry `seq`, marks its session as used, and discards the results below
+   * `settledBelow`.
+   */
   admit(
     batch: {
       readonly client: ClientId
@@ -144,7 +164,7 @@ export class SessionTable {
     return admission
   }
 
-  /** What `admit` would say. Changes nothing. */
+  /** Classifies a batch like `admit`, without changing anything. */
   look(batch: {
     readonly client: ClientId
     readonly session: SessionId
@@ -158,7 +178,8 @@ export class SessionTable {
   }
 
   /**
-   * After how many bytes of outcomes the rest of a batch is to be postponed, because its session keeps all that it may: 0 where that is so already.
+   * Returns the outcome bytes that a batch may produce before its remaining commands are postponed. 0 if the
+   * session is already at its limit.
    */
   room({ session, settledBelow }: { readonly session: SessionId; readonly settledBelow: number }): number {
     const unsettled = this.#sessions.get(session)?.unsettledBytes(settledBelow) ?? 0
@@ -167,14 +188,14 @@ export class SessionTable {
 
   record(answer: Answer): void {
     const session = this.#sessions.get(answer.session)
-    invariant(session !== undefined, "an answer is recorded in the session that admitted it")
+    invariant(session !== undefined, "a result must be recorded in the session that admitted its batch")
     const before = session.memoryBytes
     session.record(answer, this.#limits)
     this.#answerBytes += session.memoryBytes - before
     if (this.#answerBytes > this.#limits.answerBytesTotalMax) this.#makeRoom()
   }
 
-  /** The answers of idle sessions go first. */
+  /** Evicts results, least recently used session first, until total memory is within the limit. */
   #makeRoom(): void {
     for (const [id, session] of this.#sessions) {
       if (session.answers.size > 0) this.#changed?.add(id)
@@ -187,13 +208,16 @@ export class SessionTable {
     }
   }
 
-  /** The kept answer, if there is one. Changes nothing: asking is not a part of the replicated history. */
+  /**
+   * Returns a batch's retained result, if any. Changes nothing, because lookups are not part of the
+   * replicated history.
+   */
   find(client: ClientId, session: SessionId, number: number): Answer | undefined {
     const found = this.#sessions.get(session)
     return found !== undefined && found.client === client ? found.answers.get(number) : undefined
   }
 
-  /** Whether this position opened a session of this client that is still kept. */
+  /** Whether the session exists and belongs to this client. */
   isOpen(client: ClientId, session: SessionId): boolean {
     return this.#sessions.get(session)?.client === client
   }
@@ -201,18 +225,18 @@ export class SessionTable {
 
 class Session {
   readonly client: ClientId
-  /** By the number of the batch's first command, in order of execution. */
+  /** Retained results by the batch's first command number, in execution order. */
   readonly answers = new Map<number, Answer>()
-  /** Executed ranges at or above the floor whose answers were dropped for want of room: first number → count. */
+  /** Executed batches at or above the floor whose results were evicted: first command number → count. */
   readonly #dropped = new Map<number, number>()
-  /** Every number below it is settled: the client said so. */
+  /** The client has settled all command numbers below this. */
   #floor = 0
-  /** Every number below it may have been executed: nobody knows any more. */
+  /** Command numbers below this may have been executed, but their records were evicted. */
   #expiredBelow = 0
-  /** One more than the largest executed number. */
+  /** One more than the highest executed command number. */
   #next = 0
   answerBytes = 0
-  /** The entry that used it last. */
+  /** The seq of the last entry that used this session. */
   usedAtSeq: number
 
   constructor(client: ClientId, usedAtSeq: number) {
@@ -289,7 +313,7 @@ class Session {
     if (this.answers.size > limits.answersMax) this.drop(limits)
   }
 
-  /** Bytes of outcomes that are kept beside those which go once this floor is known here. */
+  /** Returns the outcome bytes that would remain after `settle(floor)`. */
   unsettledBytes(floor: number): number {
     let bytes = this.answerBytes
     if (floor <= this.#floor) return bytes
@@ -309,7 +333,9 @@ class Session {
     for (const [number, count] of this.#dropped) if (number + count <= floor) this.#dropped.delete(number)
   }
 
-  /** What either knows: an answer counts, unless the client has it. */
+  /**
+   * Merges another copy of this session: keeps the results of both, except those that the client has settled.
+   */
   join(other: Session): void {
     for (const answer of other.answers.values()) {
       if (this.answers.has(answer.number)) continue
@@ -327,7 +353,10 @@ class Session {
     this.settle(floor)
   }
 
-  /** The oldest answer goes. That it was executed is remembered: by its number, and where those are too many, by a bound. */
+  /**
+   * Evicts the oldest result but records that its batch was executed. If there are too many such records, the
+   * oldest is absorbed into `#expiredBelow`.
+   */
   drop(limits: SessionLimits): void {
     for (const [number, answer] of this.answers) {
       this.answers.delete(number)

@@ -6,10 +6,11 @@ import { digest } from "./digest.ts"
 import type { ReplicaId } from "./ids.ts"
 import { OPERATOR } from "./roster.ts"
 
-// In a signed group every entry, and every question to a replica, is: "S", the credential's length, the credential, a signature, the payload.
-// The signature covers the log's id, where the message goes, and the payload, which names client, session and number.
+// In a signed group, every entry and every request to a replica has this layout: "S", credential length,
+// credential, signature, payload. The signature covers the log's id, the destination, and the payload, which
+// includes the client, session and command number.
 
-/** Signs what one holder sends to one partition. */
+/** Signs the entries and requests that one credential holder sends to one partition. */
 export class Signer {
   readonly #logId: string
   readonly #secret: KeyObject
@@ -39,13 +40,14 @@ export class Signer {
 }
 
 /**
- * Yields the payload of what is signed by the one whom it names, and no bytes otherwise: to every protocol that is garbage. The verdict depends
- * on the message alone, so it is the same on all replicas, and at every replay.
+ * Verifies signed entries and requests. Returns the payload if the claimed sender signed it, and otherwise
+ * empty bytes, which every protocol rejects as malformed. The verdict depends only on the message, so it is
+ * the same on all replicas and on every replay.
  */
 export class Verifier {
   readonly #logId: string
   readonly #authority: string
-  /** By credential. Genuine ones only, so that no flood fills it. */
+  /** Cache of verified credentials. Invalid ones are not cached, so a flood of them cannot fill it. */
   readonly #known = new Map<string, Identity>()
 
   constructor(log: { readonly logId: string; readonly authority: string }) {
@@ -80,13 +82,16 @@ export class Verifier {
   }
 }
 
-/** In a signed group a client's id is `<caller>--<anything>`. Undefined for other ids. */
+/**
+ * Extracts the caller name from a client id of the form `<caller>--<suffix>`, as used in signed groups.
+ * Returns undefined for other ids.
+ */
 export function callerOf(client: string): string | undefined {
   const end = client.lastIndexOf("--")
   return end > 0 ? client.slice(0, end) : undefined
 }
 
-/** Who alone may write entries of this source. */
+/** Returns the only credential holder that may write entries with this source. */
 export function holderOf(source: string): string | undefined {
   if (source === OPERATOR) return OPERATOR
   if (source.startsWith("replica.")) return source.replace(".", "-")

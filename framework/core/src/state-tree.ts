@@ -1,26 +1,31 @@
 import { digest, hash } from "./digest.ts"
 import type { Digest } from "./ids.ts"
 
-/** Rows are spread over so many buckets by a hash of their ids, so that a change costs the digest of its bucket. */
+/** Number of buckets. Rows are assigned by a hash of their id, so a change rehashes only one bucket. */
 export const BUCKETS = 4096
-/** Buckets whose digests are digested together, so that the root does not cost all of them. */
+/**
+ * Bucket digests are combined in groups of this size, so that updating the root does not rehash all of them.
+ */
 const GROUP = 64
 
 /**
- * The digest of a state that consists of many rows, such that a change costs what changed and not the size of the state.
- * Two sets of rows have one root if, and only if, they are equal; each bucket can be checked against it by itself. It keeps
- * 64 bytes of each row, and nothing else of it: neither its id nor its bytes.
+ * A Merkle tree over a set of rows. Updating the root digest costs time in proportion to the changes, not to
+ * the size of the state. Two sets of rows have the same root exactly if they are equal, and each bucket can
+ * be verified on its own. Stores only 64 bytes per row: the hashes of its id and of its bytes.
  */
 export class StateTree {
   readonly #buckets: Array<Bucket | undefined> = Array.from({ length: BUCKETS })
   readonly #digests: Array<Digest> = Array.from({ length: BUCKETS }, () => EMPTY)
   readonly #groups: Array<Digest> = [...EMPTY_GROUPS]
-  /** Buckets that changed since their digests were taken, and those whose digests are not in their groups' yet. */
+  /**
+   * `#stale`: buckets whose digest is out of date. `#fresh`: buckets whose new digest is not yet in their
+   * group's digest.
+   */
   readonly #stale = new Set<number>()
   readonly #fresh = new Set<number>()
   #size = 0
 
-  /** Rows. */
+  /** Number of rows. */
   get size(): number {
     return this.#size
   }
@@ -30,13 +35,13 @@ export class StateTree {
     return this.#buckets[indexOf(name)]?.find(name) !== undefined
   }
 
-  /** Whether the row of this id has these bytes. */
+  /** Whether the row with this id has exactly these bytes. */
   holds(id: string, bytes: Uint8Array): boolean {
     const name = sha256(id)
     return this.#buckets[indexOf(name)]?.find(name)?.equals(sha256(bytes)) === true
   }
 
-  /** Whether that changed anything. */
+  /** Inserts or updates a row. Returns whether the tree changed. */
   set(id: string, bytes: Uint8Array): boolean {
     const name = sha256(id)
     const index = indexOf(name)
@@ -47,7 +52,7 @@ export class StateTree {
     return true
   }
 
-  /** Whether there was such a row. */
+  /** Removes a row. Returns whether it existed. */
   delete(id: string): boolean {
     const name = sha256(id)
     const index = indexOf(name)
@@ -57,7 +62,10 @@ export class StateTree {
     return true
   }
 
-  /** Takes the digests of so many of the buckets that changed, so that what asks for them has less to do. Yields whether none are left. */
+  /**
+   * Rehashes up to `bucketsMax` changed buckets, to spread the work ahead of a digest request. Returns true
+   * if none remain.
+   */
   refresh(bucketsMax = Number.POSITIVE_INFINITY): boolean {
     let left = bucketsMax
     for (const index of this.#stale) {
@@ -69,7 +77,7 @@ export class StateTree {
     return true
   }
 
-  /** The digest of each bucket. */
+  /** Returns the digest of every bucket, by bucket index. */
   bucketDigests(): ReadonlyArray<Digest> {
     this.refresh()
     const groups = new Set([...this.#fresh].map((index) => Math.floor(index / GROUP)))
@@ -78,7 +86,7 @@ export class StateTree {
     return this.#digests
   }
 
-  /** The buckets that changed since digests were taken last, with their digests now. */
+  /** Returns the new digests of the buckets that changed since digests were last requested. */
   takeChanges(): ReadonlyMap<number, Digest> {
     this.refresh()
     const changed = [...this.#fresh]
@@ -86,36 +94,36 @@ export class StateTree {
     return new Map(changed.map((index) => [index, digests[index] ?? EMPTY]))
   }
 
-  /** The digest of all rows. */
+  /** Returns the root digest over all rows. */
   root(): Digest {
     this.bucketDigests()
     return digest(this.#groups.join(""))
   }
 }
 
-/** The bucket that a row belongs to, for good. */
+/** Returns the index of the bucket that a row permanently belongs to. */
 export function bucketOf(id: string): number {
   return indexOf(sha256(id))
 }
 
-/** The digest of a bucket that holds these rows. */
+/** Returns the digest of a bucket that contains exactly these rows. */
 export function bucketDigest(rows: ReadonlyMap<string, Uint8Array>): Digest {
   const bucket = new Bucket()
   for (const [id, bytes] of rows) bucket.set(sha256(id), sha256(bytes))
   return bucket.digest()
 }
 
-/** The root over buckets that have these digests. */
+/** Computes a state tree's root digest from its bucket digests. */
 export function rootOf(buckets: ReadonlyArray<Digest>): Digest {
   return digest(EMPTY_GROUPS.map((_, group) => groupDigest(buckets, group)).join(""))
 }
 
-/** The rows of a bucket: for each the hash of its id and the hash of its bytes, one behind the other, sorted. */
+/** The rows of one bucket, as a sorted, packed array of (id hash, content hash) records. */
 class Bucket {
   #records = Buffer.alloc(RECORD)
   #length = 0
 
-  /** The hash of the bytes of the row that has this name. */
+  /** Returns the content hash of the row whose id hash is `name`. */
   find(name: Buffer): Buffer | undefined {
     const at = this.#place(name)
     return this.#isAt(at, name) ? this.#records.subarray(at + HASH, at + RECORD) : undefined
@@ -152,7 +160,7 @@ class Bucket {
     return this.#length === 0 ? EMPTY : digest(this.#records.subarray(0, this.#length))
   }
 
-  /** Where the record of this name is, or would be. */
+  /** Returns the offset at which the record for this id hash is, or would be inserted. */
   #place(name: Buffer): number {
     let [low, high] = [0, this.#length / RECORD]
     while (low < high) {
@@ -172,7 +180,7 @@ class Bucket {
 const HASH = 32
 const RECORD = 2 * HASH
 
-/** By way of a text: asking node:crypto for bytes takes twice as long. */
+/** Hashes via a string, because node:crypto takes twice as long to return a Buffer. */
 function sha256(bytes: Uint8Array | string): Buffer {
   return Buffer.from(hash("sha256", bytes, "binary"), "latin1")
 }

@@ -1,20 +1,20 @@
 import type { ReplicaId } from "./ids.ts"
 
-/** Where a vote stands. */
+/** The state of the voting on one batch. */
 export type Standing =
   | { readonly _tag: "Waiting" }
-  /** This many replicas, or more, made this same statement. */
+  /** Enough replicas voted for this statement. */
   | { readonly _tag: "Decided"; readonly statement: string }
-  /** Whatever the replicas say that can still say something, no camp can become large enough. */
+  /** No statement can reach the quorum, however the remaining replicas vote. */
   | { readonly _tag: "Impossible" }
 
 /**
- * Counts the votes on one batch. Decides at `needed` equal statements of distinct replicas: with needed = f+1, at least one
- * of them is from a correct replica.
+ * Counts the votes on one batch. Decides once `needed` distinct replicas vote for the same statement. With
+ * needed = f+1, at least one of them is correct.
  *
- * A correct replica has one thing to say of one position of the log; a second, different statement about it is equivocation
- * and changes nothing. But a batch that was sent twice may stand at two positions, and the answer at the later one supersedes
- * the first (it can differ: that the first answer is no longer kept).
+ * A correct replica makes one statement per log position. A second, different one is equivocation and is
+ * ignored. However, a resent batch may appear at two positions, and the later vote supersedes the earlier
+ * one. The two can differ if the first result was evicted in between.
  */
 export class Tally {
   readonly #needed: number
@@ -32,7 +32,7 @@ export class Tally {
     return this.#standing
   }
 
-  /** What each replica said last, in order of arrival. */
+  /** Each replica's latest statement, in order of arrival. */
   get votes(): ReadonlyMap<ReplicaId, string> {
     return this.#votes
   }
@@ -42,7 +42,10 @@ export class Tally {
     return this.#replicas.filter((replica) => !this.#votes.has(replica))
   }
 
-  /** `position` is where in the log the statement says that the batch stands. */
+  /**
+   * Counts a vote. `position` is the batch's log position according to the statement. Returns `"stranger"` if
+   * the replica is not a voter.
+   */
   add(
     replica: ReplicaId,
     statement: string,
@@ -54,7 +57,7 @@ export class Tally {
     const before = this.#positions.get(replica)
     if (before !== undefined && position < before) return "superseded"
     if (before === position) return "equivocated"
-    // once it is decided, nothing that is said later undoes it
+    // A decision is final.
     if (before !== undefined && this.#standing._tag === "Decided") return "superseded"
     this.#votes.set(replica, statement)
     this.#positions.set(replica, position)
@@ -76,7 +79,10 @@ export class Tally {
     return equal
   }
 
-  /** How many may come to say this: those who do, those who are silent, and those who spoke of an earlier position. */
+  /**
+   * Returns the most votes that the statement could get: its current votes, plus replicas that have not voted
+   * or voted on an earlier position.
+   */
   #couldReach(statement: string, position: number): number {
     let possible = this.#replicas.length - this.#votes.size
     for (const [replica, other] of this.#votes)

@@ -3,8 +3,8 @@ import { DIGEST_LENGTH } from "./digest.ts"
 import { ClientId, type Digest, Epoch, GroupName, Partition, ReplicaId, SessionId } from "./ids.ts"
 
 /**
- * All that a replica says about one entry. Two votes are equal only if all of it is: f+1 equal ones prove the outcomes,
- * and that these replicas agree on the whole log up to here (`chain`).
+ * The content of a replica's vote on one entry. Two votes match only if all fields are equal. f+1 matching
+ * votes prove the outcomes, and through `chain` that these replicas agree on the whole log up to this entry.
  */
 export interface Statement {
   readonly group: GroupName
@@ -14,36 +14,45 @@ export interface Statement {
   readonly chain: Digest
   readonly client: ClientId
   readonly session: SessionId
-  /** The number of the batch's first command. */
+  /** The sequence number of the batch's first command. */
   readonly number: number
-  /** Commands in the batch; 0 for the opening of a session. */
+  /** The number of commands in the batch; 0 for the opening of a session. */
   readonly count: number
-  /** Of the bytes of all outcomes. */
+  /** The digest of the batch's encoded outcomes. */
   readonly outcomes: Digest
 }
 
-/** One replica's statement, and perhaps a part of the outcomes' bytes. */
+/** One vote message: a replica's statement and, optionally, one part of the encoded outcomes. */
 export interface Vote {
   readonly replica: ReplicaId
-  /** The statement's bytes, as text of one character per byte: equal texts are equal statements. */
+  /** The encoded statement as a Latin-1 string, so that statements can be compared with `===`. */
   readonly statement: string
-  /** The outcomes' bytes come in `parts` parts, of which this is `part`; there are none where `parts` is 0. */
+  /**
+   * The number of parts that the outcomes are split into; 0 if the vote carries none. This message holds part
+   * number `part`.
+   */
   readonly parts: number
   readonly part: number
   readonly bytes: Buffer
-  /** Beside what is voted on, and believed of nobody. */
+  /** Span ids for tracing. Not voted on, and not trusted. */
   readonly spans: VoteSpans | undefined
 }
 
-/** Where a replica tells of commands that are traced, by their index in the batch: ids that mean something to whoever traces. */
+/**
+ * The ids of a replica's spans for traced commands, by the command's index in the batch. Only the tracer
+ * interprets them.
+ */
 export type VoteSpans = ReadonlyMap<number, string>
 
-/** Commands of one batch whose spans a vote names, at most. */
+/** Maximum number of span ids in one vote. */
 export const VOTE_SPANS_MAX = 1024
-/** Characters of the id of a span, at most. */
+/** Maximum length of a span id, in characters. */
 export const SPAN_ID_LENGTH_MAX = 32
 
-/** Bytes of outcomes in one message, at most. {@link splitVote} cuts them further for smaller servers. */
+/**
+ * Maximum outcome bytes in one vote message. {@link splitVote} splits further for servers with a lower
+ * payload limit.
+ */
 export const PART_BYTES_MAX = 512 * 1024
 
 export function encodeStatement(statement: Statement): Buffer {
@@ -65,7 +74,7 @@ export function encodeStatement(statement: Statement): Buffer {
 /** Throws {@link Malformed}. */
 export function decodeStatement(text: string): Statement {
   const reader = new ByteReader(Buffer.from(text, "latin1"))
-  if (reader.byte() !== VERSION) throw new Malformed("not a statement of this version")
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported vote statement version")
   const statement: Statement = {
     group: reader.name(GroupName),
     epoch: Epoch(reader.varint()),
@@ -82,7 +91,10 @@ export function decodeStatement(text: string): Statement {
   return statement
 }
 
-/** The messages of one vote: one, or several where the outcomes' bytes are many, or one without any. */
+/**
+ * Encodes a vote as one message, or as several if the outcomes are large. If `outcomes` is undefined, the
+ * vote carries only the statement.
+ */
 export function encodeVote(
   replica: ReplicaId,
   statement: Uint8Array,
@@ -102,11 +114,12 @@ export function encodeVote(
 }
 
 /**
- * Cuts one message of {@link encodeVote} into messages of at most `bytesMax`, in the same format. Returns it
- * unchanged if it is no vote, or if its statement leaves no room.
+ * Splits one message from {@link encodeVote} into messages of at most `bytesMax`, in the same format. Returns
+ * the message unchanged if it is not a vote, or if its statement leaves too little space.
  *
  * Each part of a long vote becomes the same number of smaller parts, the last of which may be empty. Part
- * sizes are powers of two, so two copies of a vote with equally many parts are cut at the same offsets.
+ * sizes are powers of two, so two copies of a vote with the same number of parts are split at the same
+ * offsets.
  */
 export function splitVote(message: Uint8Array, bytesMax: number): ReadonlyArray<Uint8Array> {
   const vote = bytesMax >= 2 * PART_BYTES_MAX ? undefined : voteIn(message)
@@ -121,7 +134,7 @@ export function splitVote(message: Uint8Array, bytesMax: number): ReadonlyArray<
     const header = { replica, statement, parts: vote.parts * count, part: vote.part * count + index }
     const piece = bytes.subarray(index * size, (index + 1) * size)
     const traced = encodePart({ ...header, spans: index === 0 ? vote.spans : undefined }, piece)
-    // Tracing must not cost a call its answer.
+    // Drop the span ids if they do not fit: tracing must not make a call fail.
     return traced.length <= bytesMax ? traced : encodePart({ ...header, spans: undefined }, piece)
   })
 }
@@ -135,29 +148,33 @@ function voteIn(message: Uint8Array): Vote | undefined {
   }
 }
 
-/** Throws {@link Malformed}. The bytes are a view of `bytes`. */
+/** Decodes a vote message. The returned `bytes` are a view of the input. Throws {@link Malformed}. */
 export function decodeVote(bytes: Uint8Array): Vote {
   const reader = new ByteReader(bytes)
   const version = reader.byte()
-  if (version !== VERSION && version !== TRACED) throw new Malformed("not a vote of this version")
+  if (version !== VERSION && version !== TRACED) throw new Malformed("unsupported vote version")
   const replica = reader.name(ReplicaId)
   const statement = reader.ascii(reader.varint())
   const parts = reader.varint()
   const part = reader.varint()
   const isTooLong = parts * Math.max(bytes.length, PART_BYTES_MIN) > VOTE_BYTES_MAX
-  if (isTooLong || (parts === 0 ? part !== 0 : part >= parts)) throw new Malformed("no such part")
+  if (isTooLong || (parts === 0 ? part !== 0 : part >= parts))
+    throw new Malformed("the vote's part number is out of range, or the vote is too large")
   const spans = version === TRACED ? readSpans(reader) : undefined
   if (parts === 0) reader.end()
   return { replica, statement, parts, part, bytes: reader.raw(reader.remaining), spans }
 }
 
 const VERSION = 0x56
-/** A vote that names spans. The others, which are most, have no byte more than they need. */
+/**
+ * The version byte of a vote with span ids. A separate version keeps untraced votes, the majority, free of
+ * overhead.
+ */
 const TRACED = 0x57
-/** Bounds the memory that the parts of one faulty vote can take. */
+/** Limits the memory that the parts of one faulty vote can take. */
 const VOTE_BYTES_MAX = 64 * 1024 * 1024
 const PART_BYTES_MIN = 1024
-/** The version, two lengths and two part numbers. */
+/** Space for the version byte, two lengths, the part count and the part number. */
 const FRAMING_BYTES_MAX = 16
 const NOTHING = new Uint8Array(0)
 const writer = new ByteWriter(1024)
@@ -183,7 +200,7 @@ interface PartHeader {
   readonly spans: VoteSpans | undefined
 }
 
-/** In the order of the commands. */
+/** Writes the span ids, which must be in command order. */
 function writeSpans(spans: VoteSpans): void {
   writer.varint(spans.size)
   for (const [index, id] of spans) {
@@ -194,15 +211,15 @@ function writeSpans(spans: VoteSpans): void {
 
 function readSpans(reader: ByteReader): VoteSpans {
   const count = reader.count()
-  if (count === 0 || count > VOTE_SPANS_MAX) throw new Malformed("a vote names no spans, or too many")
+  if (count === 0 || count > VOTE_SPANS_MAX) throw new Malformed("a traced vote has no span ids, or too many")
   const spans = new Map<number, string>()
   let next = 0
   for (let left = count; left > 0; left--) {
     const index = reader.varint()
     const id = reader.string()
-    if (index < next) throw new Malformed("the spans of a vote are not in the order of the commands")
+    if (index < next) throw new Malformed("the vote's span ids are not in command order")
     if (id.length === 0 || id.length > SPAN_ID_LENGTH_MAX)
-      throw new Malformed("the id of a span is empty or too long")
+      throw new Malformed("a span id is empty or too long")
     spans.set(index, id)
     next = index + 1
   }
@@ -212,7 +229,7 @@ function readSpans(reader: ByteReader): VoteSpans {
 /** Throws {@link Malformed}. */
 export function readDigest(reader: ByteReader): Digest {
   const text = reader.ascii(DIGEST_LENGTH)
-  if (!DIGEST.test(text)) throw new Malformed("not a digest")
+  if (!DIGEST.test(text)) throw new Malformed("expected a digest of 64 hexadecimal characters")
   return text as Digest // just checked
 }
 

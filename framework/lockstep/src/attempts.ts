@@ -2,40 +2,52 @@ import { isDeepStrictEqual } from "node:util"
 import { Diverged, LockstepError, NoQuorum, OutcomeUnknown, SessionExpired } from "@lockstep/core"
 import { type Client, isAnswered } from "@lockstep/runtime"
 
-/** How a call ends of which nobody knows yet whether it takes effect. */
+/** Errors after which the command may or may not take effect. */
 type Undecided = NoQuorum | OutcomeUnknown | Diverged
 
-/** What an Effect does to an actor whenever it is run. */
+/** The command that an Effect sends to an actor each time it runs. */
 export interface Commanded {
   readonly client: Client
-  /** The class, the actor's key and the method. */
+  /** The actor class, the actor key and the method name. */
   readonly callee: ReadonlyArray<unknown>
-  /** By which the actor recognises it. */
+  /** Key with which the actor deduplicates the command. */
   readonly idempotencyKey?: string | undefined
   readonly args: ReadonlyArray<unknown>
   readonly send: () => Promise<unknown>
 }
 
-/** Interrupted runs of one Effect that are remembered, at most: the oldest are those that nobody has run again. */
+/**
+ * Maximum number of interrupted runs remembered per Effect. The oldest are dropped, since no retry has
+ * claimed them.
+ */
 const INTERRUPTED_MAX = 1024
 
-/** Whose run ended with this error. */
+/** Maps an error to the attempts of the Effect that failed with it. */
 const ended = new WeakMap<LockstepError, Attempts>()
 
-/** What `Effect.retry` provides to each attempt, and all that is begun in it: a new object, with the failure that the attempt is made for. */
+/**
+ * Metadata that `Effect.retry` provides to an attempt and everything started in it. Each attempt gets a new
+ * object, whose `input` is the failure being retried.
+ */
 export interface Retrying {
   readonly input: unknown
 }
 
-/** Counts interruptions, and says how many there were when an attempt made its first call. What was interrupted since is no reason of it. */
+/**
+ * Total number of interruptions. `interruptionsAtStart` records this count at an attempt's first call,
+ * because a later interruption cannot have caused that attempt.
+ */
 let interruptions = 0
 const begun = new WeakMap<Retrying, number>()
-/** Attempts that were told that nobody will ever know. Other calls in them are calls of their own. */
+/**
+ * Retry attempts that have already been failed with SessionExpired. Further calls in such an attempt are new
+ * commands.
+ */
 const told = new WeakSet<Retrying>()
 
 /**
- * The runs of one Effect that is a command. Where one was sent, and nobody heard what it came to, the next run waits for that one: another command
- * would be executed besides.
+ * Tracks the runs of one command Effect. If a run sent the command but got no result, the next run waits for
+ * that command. Sending another would execute it twice.
  */
 export class Attempts {
   readonly #command: Commanded
@@ -56,7 +68,7 @@ export class Attempts {
     }
   }
 
-  /** Nobody waits for this run any more. */
+  /** Records a run whose fiber was interrupted, so that a retry can wait for it. */
   interrupted(run: Promise<unknown>): void {
     this.#interrupted.push({ run, nth: ++interruptions })
     if (this.#interrupted.length > INTERRUPTED_MAX) void this.#interrupted.shift()
@@ -66,7 +78,7 @@ export class Attempts {
     const { client, idempotencyKey, send } = this.#command
     const error = originOf(retrying.input)
     const before = error && ended.get(error)
-    // a program that is run again makes its Effects anew
+    // A retried program creates new Effects, so match the command by value.
     if (error !== undefined && before !== undefined && before.#isSame(this.#command)) {
       if (isUndecided(error) && before.#take(error)) return client.retry(error)
       if (error instanceof SessionExpired && idempotencyKey === undefined && !told.has(retrying)) {
@@ -76,11 +88,11 @@ export class Attempts {
     }
     const left = [...this.#undecided].findLast((one) => this.#take(one))
     if (left !== undefined) return client.retry(left)
-    const isInterrupted = retrying.input instanceof Error && error === undefined // such as by a timeout
+    const isInterrupted = retrying.input instanceof Error && error === undefined // for example by a timeout
     return (isInterrupted ? this.#takeInterrupted(retrying) : undefined) ?? send()
   }
 
-  /** The last one that was interrupted before the attempt began. */
+  /** Removes and returns the latest run that was interrupted before this retry attempt began. */
   #takeInterrupted(retrying: Retrying): Promise<unknown> | undefined {
     const since = begun.get(retrying) ?? interruptions
     begun.set(retrying, since)
@@ -97,7 +109,10 @@ export class Attempts {
     )
   }
 
-  /** Whether there is still something to wait for, and nobody else does. */
+  /**
+   * Claims an undecided command for this run. Returns false if it already has a result or another run has
+   * claimed it.
+   */
   #take(error: Undecided): boolean {
     return this.#undecided.delete(error) && !isAnswered(error)
   }
@@ -107,7 +122,7 @@ function isUndecided(error: unknown): error is Undecided {
   return error instanceof NoQuorum || error instanceof OutcomeUnknown || error instanceof Diverged
 }
 
-/** What a call ended with, also where that was made the cause of another error. */
+/** Finds the LockstepError in a failure's `cause` chain. */
 function originOf(failure: unknown): LockstepError | undefined {
   let error = failure
   for (let depth = 0; depth < 8 && error instanceof Error; depth++) {

@@ -9,5 +9,5 @@ export {
 } from "@lockstep/runtime"
 export { endWithUs, type Server, startServer } from "@lockstep/nats"
 
-// classes that are imported after this are held to what replicas in production hold them to
+// Classes imported after this point get the same determinism guard as on a production replica.
 guardProcess()

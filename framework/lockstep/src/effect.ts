@@ -30,7 +30,7 @@ import {
 } from "effect"
 import { Attempts, type Retrying } from "./attempts.ts"
 
-/** Every way in which a call can end without a value. */
+/** All errors with which an actor call can fail. */
 export type CallError =
   | InvalidArgument
   | Forbidden
@@ -43,14 +43,18 @@ export type CallError =
   | ActorError
 
 /**
- * The client of one actor: its methods, returning Effects with typed errors. A call is sent each time that its Effect is run, but for one case:
- * where a command ended undecided (NoQuorum, OutcomeUnknown, Diverged), the next run of the same Effect waits for that command, and sends no other. So
- * `deposit(1).pipe(Effect.retry(…))` deposits once. For another command, call the method again.
+ * Client for one actor, whose methods return Effects with typed errors.
  *
- * - Where `Effect.retry` runs a whole program again because of such an error, the first call in it that equals the undecided one waits for that one.
- * - Interrupting a call stops the waiting: a command that was sent takes effect all the same. Where `Effect.retry` runs the same Effect again after an
- *   `Effect.timeout`, it waits for the same command.
- * - After SessionExpired nobody can know: `Effect.retry` gets the same error again. With an `idempotencyKey` the actor knows, and is asked.
+ * Each run of an Effect sends the call, with one exception: after a command ends undecided (NoQuorum,
+ * OutcomeUnknown, Diverged), the next run of the same Effect waits for that command instead. So
+ * `deposit(1).pipe(Effect.retry(…))` deposits once. To send a new command, call the method again.
+ *
+ * - If `Effect.retry` reruns a whole program after such an error, the first call that equals the undecided
+ *   command waits for that command.
+ * - Interrupting a call only stops the wait: a command that was sent still takes effect. If `Effect.retry`
+ *   reruns the same Effect after an `Effect.timeout`, it waits for the same command.
+ * - After SessionExpired the outcome cannot be determined, so `Effect.retry` gets the same error again. With
+ *   an `idempotencyKey`, the command is resent and the actor deduplicates it.
  */
 export type EffectActorClient<Instance> = {
   readonly [Name in keyof ActorClient<Instance>]: ActorClient<Instance>[Name] extends (
@@ -70,42 +74,70 @@ type Run<Args extends ReadonlyArray<unknown>, Result> = (...args: Args) => Effec
 
 /** A connection to one replica group, whose calls are Effects. */
 export interface EffectClient {
-  /** The client of one actor. A key that is none fails each of its calls; a class that is none of an actor's throws. */
+  /**
+   * Returns the client for one actor. If the key is invalid, every call fails with InvalidArgument. Throws if
+   * the class is not an actor class.
+   */
   readonly actor: <Instance extends object, Way = unknown>(
     actorClass: ActorClass<Instance> & { readonly mode?: Way },
     key: string,
     options?: runtime.ActorOptions<ReadsOf<Way>, ReadQuorumOf<Way>>,
   ) => EffectActorClient<Instance>
-  /** Waits again for a command that ended undecided; it is never executed twice. `retry<number>(error)` says what the call returns. */
+  /**
+   * Resumes waiting for a command that ended undecided. The command is never executed twice. The type
+   * argument, as in `retry<number>(error)`, sets the result type.
+   */
   readonly retry: {
     <Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Effect.Effect<NoInfer<Result>, CallError>
-    // said twice, as in runtime.Client
+    // The duplicate overload is deliberate: see runtime.Client.
     <Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Effect.Effect<NoInfer<Result>, CallError>
   }
   /** The same connection, for code that uses promises. */
   readonly promises: runtime.Client
 }
 
-/** A connection to one replica group, as a service. */
+/**
+ * Effect service that provides a connection to one replica group.
+ *
+ * @example
+ * ```ts
+ * import { Effect } from "effect"
+ * import { Lockstep } from "lockstep/effect"
+ *
+ * declare class Account {
+ *   deposit(euros: number): number
+ * }
+ *
+ * const program = Effect.flatMap(Lockstep, ({ actor }) => actor(Account, "ada").deposit(10))
+ * const layer = Lockstep.layer({ servers: "nats://127.0.0.1:4222" })
+ * await Effect.runPromise(program.pipe(Effect.provide(layer)))
+ * ```
+ */
 export class Lockstep extends Context.Service<Lockstep, EffectClient>()("lockstep/effect/Lockstep") {
   static readonly layer = (options: runtime.ConnectOptions): Layer.Layer<Lockstep, ConnectError> =>
     Layer.effect(Lockstep, connect(options))
 
-  /** The same, with options that the program is configured with. Default: {@link fromEnvironment}. */
+  /**
+   * Like `layer`, but reads the connection options from Effect's configuration. Default:
+   * {@link fromEnvironment}.
+   */
   static readonly layerConfig = (
     config: Config.Wrap<runtime.ConnectOptions> = fromEnvironment,
   ): Layer.Layer<Lockstep, ConnectError | Config.ConfigError> =>
     Layer.effect(Lockstep, Effect.flatMap(Config.unwrap(config), connect))
 
   /**
-   * The same service for tests, without a server: these classes run in this process, each layer with actors of its own. Arguments, results and state
-   * are made bytes as in production, and commands that replicas would vote on run twice, so that what differs is found. `context.now` is the time of the
-   * Effect that builds the layer, which `TestClock` sets.
+   * Test layer that runs the given classes in this process, without a server. Each layer has its own actors.
    *
-   * Every call is answered, but for those of `isUndecided`: such as `({ method, attempt }) => method === "deposit" && attempt < 3`, after which `deposit` is
-   * answered at its third attempt.
+   * Arguments, results and state are serialised as in production. Commands that replicas would vote on run
+   * twice, to detect nondeterminism. `context.now` comes from the Clock of the Effect that builds the layer,
+   * so `TestClock` controls it.
    *
-   * Dies with DefinitionError for classes that no group could host together.
+   * Every call gets a result unless `isUndecided` returns true for it. For example, with
+   * `({ method, attempt }) => method === "deposit" && attempt < 3`, `deposit` gets its result on the third
+   * attempt.
+   *
+   * Dies with DefinitionError if the classes cannot be hosted in one group.
    */
   static readonly layerTest = (
     actors: ReadonlyArray<ActorClass>,
@@ -125,8 +157,9 @@ export class Lockstep extends Context.Service<Lockstep, EffectClient>()("lockste
 }
 
 /**
- * What the replica program is configured with, too: `LOCKSTEP_SERVERS`, comma separated, and where they are set `LOCKSTEP_GROUP`, `LOCKSTEP_USER`,
- * `LOCKSTEP_PASSWORD`, `LOCKSTEP_KEY_FILE`, and `LOCKSTEP_TLS_CA_FILE`, `_CERT_FILE` and `_KEY_FILE`.
+ * Reads connection options from the same variables as the replica program. `LOCKSTEP_SERVERS` (comma
+ * separated) is required. Optional: `LOCKSTEP_GROUP`, `LOCKSTEP_USER`, `LOCKSTEP_PASSWORD`,
+ * `LOCKSTEP_KEY_FILE`, `LOCKSTEP_TLS_CA_FILE`, `LOCKSTEP_TLS_CERT_FILE` and `LOCKSTEP_TLS_KEY_FILE`.
  */
 export const fromEnvironment: Config.Config<runtime.ConnectOptions> = Config.all({
   servers: Config.Array(Schema.Trim.check(Schema.isNonEmpty()), "LOCKSTEP_SERVERS"),
@@ -145,14 +178,36 @@ export const fromEnvironment: Config.Config<runtime.ConnectOptions> = Config.all
   ),
 )
 
-/** The group could not be reached, is not there, or is not safe to use: `cause` says which, by its class. Nothing was sent. */
+/**
+ * Connecting failed because the group is unreachable, does not exist or has an unsafe setting. The class of
+ * `cause` identifies the reason. No call was sent.
+ */
 export class ConnectError extends Error {
   readonly _tag = "ConnectError"
   override readonly name = "ConnectError"
 }
 recogniseCopies({ ConnectError })
 
-/** Connects to a replica group, until the scope closes. It may be interrupted, or given a timeout: a group may take long to answer. */
+/**
+ * Connects to a replica group, and closes the connection when the scope closes. Connecting can take a long
+ * time, so the Effect can be interrupted or given a timeout.
+ *
+ * @example
+ * ```ts
+ * import { Effect } from "effect"
+ * import { connect } from "lockstep/effect"
+ *
+ * declare class Account {
+ *   deposit(euros: number): number
+ * }
+ *
+ * const program = Effect.gen(function* () {
+ *   const client = yield* connect({ servers: "nats://127.0.0.1:4222" })
+ *   return yield* client.actor(Account, "ada").deposit(10)
+ * })
+ * await Effect.runPromise(Effect.scoped(program))
+ * ```
+ */
 export function connect(
   options: runtime.ConnectOptions,
 ): Effect.Effect<EffectClient, ConnectError, Scope.Scope> {
@@ -161,7 +216,7 @@ export function connect(
   }).pipe(Effect.map(effectClient))
 }
 
-/** Where it is interrupted, nobody waits for the connection, which is closed if it comes after all. */
+/** Opens the connection. If the Effect is interrupted, a connection that is established later is closed. */
 function open(options: runtime.ConnectOptions): Effect.Effect<runtime.Client, ConnectError> {
   return Effect.callback((resume) => {
     let isInterrupted = false
@@ -192,13 +247,13 @@ function effectClient(client: runtime.Client): EffectClient {
         name,
         (...args: Array<unknown>) => {
           const send = (): Promise<unknown> => method(...args)
-          // what an earlier query would say was true then
+          // A query is always resent, because an earlier run's result would be stale.
           if (members.get(name)?.kind === "query") return call({ run: send })
           const { idempotencyKey } = options ?? {}
           return call(new Attempts({ client, callee: [actorClass, key, name], idempotencyKey, args, send }))
         },
       ])
-      return Object.freeze(Object.fromEntries(effects)) as EffectActorClient<Instance> // the same methods, each made an Effect
+      return Object.freeze(Object.fromEntries(effects)) as EffectActorClient<Instance> // same methods, wrapped in Effects
     },
   }
 }
@@ -213,28 +268,31 @@ function methodsOf(
 ): Methods {
   try {
     const methods: object = client.actor(actorClass, key, options)
-    // those, too, that are not listed, and only say that they have no decorator
+    // Include the non-enumerable stubs, which report that a method has no decorator.
     const all = Object.entries(Object.getOwnPropertyDescriptors(methods)).map(([name, { value }]) => [
       name,
       value,
     ])
-    return Object.fromEntries(all) as Methods // a client has nothing else
+    return Object.fromEntries(all) as Methods // a client has only methods
   } catch (cause) {
-    // keys come from anywhere: a wrong one is an error of the call, and no defect of the program
+    // Keys often come from user input, so an invalid key is a typed call error, not a defect.
     if (!(cause instanceof InvalidArgument)) throw cause
     const refuse = (): Promise<never> => Promise.reject(cause)
     return Object.fromEntries([...define(actorClass).members.keys()].map((name) => [name, refuse]))
   }
 }
 
-/** Who makes a call whenever its Effect is run. */
+/** Sends a call each time its Effect runs. */
 interface Runner {
   run(retrying: Retrying): Promise<unknown>
-  /** Nobody waits for this run any more. */
+  /** Called when the fiber that waits for this run is interrupted. */
   interrupted?(run: Promise<unknown>): void
 }
 
-/** What a call rejects with is a CallError; anything else is a bug, and dies. It is part of the trace of the current span. */
+/**
+ * Wraps a call in an Effect that joins the current span's trace. A CallError becomes a typed failure; any
+ * other rejection is a defect.
+ */
 function call(runner: Runner): Effect.Effect<unknown, CallError> {
   return Effect.contextWith((services: Context.Context<never>) => {
     const span = exportedSpan(services)
@@ -251,11 +309,11 @@ function call(runner: Runner): Effect.Effect<unknown, CallError> {
   })
 }
 
-/** The current span, or the nearest one above it that somebody exports, or may have. */
+/** Returns the current span, or its nearest ancestor, that may be exported to a tracing backend. */
 function exportedSpan(services: Context.Context<never>): runtime.ForeignSpan | undefined {
   const isExported =
     Context.get(services, Tracer.Tracer) === Tracer.nativeTracer
-      ? ({ _tag }: Tracer.AnySpan) => _tag === "ExternalSpan" // spans of that tracer go nowhere
+      ? ({ _tag }: Tracer.AnySpan) => _tag === "ExternalSpan" // the native tracer exports nothing
       : ({ annotations }: Tracer.AnySpan) => !Context.get(annotations, Tracer.DisablePropagation)
   let span = Option.getOrUndefined(Context.getOption(services, Tracer.ParentSpan))
   while (span !== undefined && !isExported(span))

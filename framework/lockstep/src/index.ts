@@ -1,4 +1,7 @@
-/** Lockstep: decorate a class, deploy it as a replica group, and believe an answer only when enough replicas gave it. */
+/**
+ * Lockstep: decorate a class, deploy it as a replica group, and accept a result only when enough replicas
+ * confirm it.
+ */
 import "./node-version.ts"
 import { DefinitionError, Nondeterminism, WrongBuild } from "@lockstep/actor"
 import { recogniseCopies } from "@lockstep/core"
@@ -122,7 +125,7 @@ export {
   upgradeSchema,
 } from "@lockstep/runtime"
 
-// the errors that core does not know of
+// Makes `instanceof` work across copies of the package for errors defined outside core.
 recogniseCopies({
   DefinitionError,
   Nondeterminism,

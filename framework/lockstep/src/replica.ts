@@ -10,57 +10,66 @@ import { fileURLToPath } from "node:url"
 import { endWithUs } from "@lockstep/nats"
 import type { QuorumStatus } from "@lockstep/replication"
 
-/** Settings of the program, by the names that its configuration file uses: `{ servers, replica, module, … }`. */
+/** Settings of the replica program, named as in its configuration file: `{ servers, replica, module, … }`. */
 export type ReplicaSettings = Readonly<Record<string, string | number>> & {
   readonly servers: string
   readonly replica: string
   readonly module: string
 }
 
-/** A line of the program's log. */
+/** One JSON line of the replica program's log. */
 export interface LogLine {
   readonly time: string
   readonly event: string
-  /** Where the event is a failure. */
+  /** Error message, if the event is a failure. */
   readonly error?: string
   readonly [field: string]: unknown
 }
 
-/** What `/status` answers for one partition. */
+/** Status of one partition, as returned by the replica's `/status` endpoint. */
 export interface PartitionStatus {
   readonly applied: number
   readonly chain: string
   readonly actors: number
   readonly executed: number
-  /** The last checkpoint that f+1 replicas agree on, and the last one that f+1 of them hold on their disks. */
+  /**
+   * Position of the latest checkpoint that f+1 replicas agree on. `durable` is the latest that f+1 replicas
+   * have on disk.
+   */
   readonly stable: number
   readonly durable: number
-  /** Which roster it has read of last, and what that makes it. */
+  /** Epoch of the latest roster the replica has read. `role` is the replica's role in that roster. */
   readonly epoch: number
   readonly role: "voter" | "standby" | "unlisted"
   readonly onProbation: boolean
-  /** How many schemas operators have stated up to there, and why it executes nothing, where another build should. */
+  /**
+   * Number of schemas that operators have published up to the applied position. `waits` gives the reason if
+   * the replica is not executing, for example because another build is required.
+   */
   readonly schema: number
   readonly waits: string | undefined
-  /** The log that it has executed, and that is not there: it executes nothing before an operator has decided. */
+  /**
+   * Id of a log that the replica has executed but that is now missing. The replica executes nothing until an
+   * operator intervenes.
+   */
   readonly lostLog?: string
   readonly repeated: number
   readonly malformed: number
-  /** Where its classes have a primary: who that is, and what it means. */
+  /** The current term and its primary. Present only in modes that have a primary. */
   readonly term?: PartitionTerm
-  /** @deprecated Say `term`. */
+  /** @deprecated Use `term`. */
   readonly reign?: Omit<PartitionTerm, "term" | "primary"> & {
     readonly epoch: number
     readonly master?: string
   }
-  /** Where quorums read and write: what it has repaired, and what it holds for others. */
+  /** Repair and hinted handoff statistics. Present only in leaderless mode. */
   readonly quorums?: QuorumStatus
   readonly halted: { readonly reason: string; readonly detail: string } | undefined
 }
 
-/** The time of one primary. */
+/** Status of a partition's current term: the period during which one replica is the primary. */
 export interface PartitionTerm {
-  /** Counts primaries, from 1. */
+  /** Term number. Starts at 1 and increases with each new primary. */
   readonly term: number
   readonly primary?: string
   readonly inSync: ReadonlyArray<string>
@@ -76,19 +85,31 @@ export interface PartitionTerm {
 }
 
 /**
- * The replica program in a process of its own, for samples and tests that kill, pause and restart it. In production any
- * supervisor does the same: it starts the program with the settings in the environment, and ends it with SIGTERM.
+ * Runs the replica program as a child process, for samples and tests that kill, pause and restart it. A
+ * production supervisor does the same: it passes the settings as environment variables and stops the program
+ * with SIGTERM.
+ *
+ * @example
+ * ```ts
+ * import { ReplicaProcess } from "lockstep/replica"
+ *
+ * const servers = "nats://127.0.0.1:4222"
+ * const replica = new ReplicaProcess({ servers, replica: "r0", module: "./actors.js" })
+ * await replica.start()
+ * console.log(await replica.status())
+ * await replica.stop()
+ * ```
  */
 export class ReplicaProcess implements AsyncDisposable {
   readonly replica: string
-  /** Everything that it logged, over all its starts. */
+  /** All lines that the replica has logged, across restarts. */
   readonly log: Array<LogLine> = []
   readonly #env: NodeJS.ProcessEnv
   readonly #onLine: ((line: LogLine) => void) | undefined
   #child: ChildProcess | undefined
   #health: string | undefined
 
-  /** `env` is added to the environment, for the actors' own use. `onLine` is told each line of its log. */
+  /** `env` adds environment variables for the actors to use. `onLine` is called with each log line. */
   constructor(
     settings: ReplicaSettings,
     env: Readonly<Record<string, string>> = {},
@@ -108,38 +129,38 @@ export class ReplicaProcess implements AsyncDisposable {
     return child !== undefined && child.exitCode === null && child.signalCode === null
   }
 
-  /** Where it answers `/live`, `/ready` and `/status`; undefined until it has started. */
+  /** Base URL of the `/live`, `/ready` and `/status` endpoints. Undefined until the replica has started. */
   get health(): string | undefined {
     return this.#health
   }
 
   /**
-   * Resolves when the replica has executed all that was in the log, or waits for an operator because its log is gone (`lostLog` in its status). Rejects with the
-   * reason when it ends before.
+   * Starts the process. Resolves when the replica has caught up with the log, or is waiting for an operator
+   * because its log is gone (`lostLog` in its status). Rejects with the reason if the process exits first.
    */
   async start(): Promise<void> {
     await this.spawn()
     while (!(await this.#isSettled())) {
       if (!this.running) {
-        const { error = "it gave no reason" } = this.log.findLast(({ event }) => event === "failed") ?? {}
-        throw new Error(`replica ${this.replica} ended before it was ready: ${error}`)
+        const { error = "no reason was logged" } = this.log.findLast(({ event }) => event === "failed") ?? {}
+        throw new Error(`Replica ${this.replica} exited before it was ready: ${error}`)
       }
       await sleep(20)
     }
   }
 
-  /** Starts the process, and waits for nothing but the process. */
+  /** Starts the process without waiting for the replica to become ready. */
   async spawn(): Promise<void> {
     await this.kill()
     this.#health = undefined
     const child = spawn(process.execPath, [PROGRAM], {
-      // the channel tells it when we are gone, however that came
+      // The IPC channel closes when this process dies for any reason, which stops the child.
       stdio: ["ignore", "pipe", "inherit", "ipc"],
       env: this.#env,
     })
     this.#child = child
     endWithUs(child)
-    const stdout = child.stdout as Readable // it is a pipe, as above
+    const stdout = child.stdout as Readable // stdout is a pipe, see above
     createInterface({ input: stdout }).on("line", (text) => {
       const line = lineOf(text)
       if (line === undefined) return void process.stderr.write(`${text}\n`)
@@ -149,32 +170,32 @@ export class ReplicaProcess implements AsyncDisposable {
     })
   }
 
-  /** SIGKILL: nothing is drained, nothing is said. */
+  /** Kills the process with SIGKILL. The replica neither drains nor logs its exit. */
   async kill(): Promise<void> {
     this.resume()
     await this.#end("SIGKILL")
   }
 
-  /** SIGTERM: it drains. Resolves with its exit code. */
+  /** Sends SIGTERM, so that the replica drains and exits. Resolves with the exit code. */
   async stop(): Promise<number | null> {
     this.resume()
     return this.#end("SIGTERM")
   }
 
-  /** SIGSTOP: it stands still, and its connections stay open. */
+  /** Suspends the process with SIGSTOP. Its connections stay open. */
   pause(): void {
     this.#child?.kill("SIGSTOP")
   }
 
-  /** SIGCONT. */
+  /** Resumes a paused process with SIGCONT. */
   resume(): void {
     this.#child?.kill("SIGCONT")
   }
 
-  /** What `/status` says, by partition. */
+  /** Fetches the status of each partition from `/status`. */
   async status(): Promise<ReadonlyArray<PartitionStatus>> {
     const { body } = await ask(`${this.#health}/status`)
-    const { partitions } = body as { partitions: ReadonlyArray<PartitionStatus> } // the program's own
+    const { partitions } = body as { partitions: ReadonlyArray<PartitionStatus> } // our own format
     return partitions
   }
 
@@ -195,15 +216,18 @@ export class ReplicaProcess implements AsyncDisposable {
     if (this.#health === undefined) return false
     try {
       const { status, body } = await ask(`${this.#health}/ready`)
-      const { partitions } = body as { readonly partitions: ReadonlyArray<PartitionStatus> } // the program's own
+      const { partitions } = body as { readonly partitions: ReadonlyArray<PartitionStatus> } // our own format
       return status === 200 || partitions.some(({ lostLog }) => lostLog !== undefined)
     } catch {
-      return false // it ended meanwhile
+      return false // the process has exited
     }
   }
 }
 
-/** Straight to it: what the environment says of proxies is meant for other machines, and `fetch` would go by it. */
+/**
+ * GETs JSON over a direct connection. `fetch` would honour proxy environment variables, which are meant for
+ * remote hosts.
+ */
 function ask(url: string): Promise<{ readonly status: number | undefined; readonly body: unknown }> {
   return new Promise((resolve, reject) => {
     get(url, { agent: new Agent() }, (response) => {
@@ -212,24 +236,30 @@ function ask(url: string): Promise<{ readonly status: number | undefined; readon
   })
 }
 
-/** A line of the program's own; undefined for one that a class has written with `console.log`. */
+/**
+ * Parses a log line of the replica program. Returns undefined for other output, such as an actor's
+ * `console.log`.
+ */
 function lineOf(text: string): LogLine | undefined {
   try {
-    const line = JSON.parse(text) as Partial<LogLine> | null // anybody may have written it
-    return typeof line?.event === "string" ? (line as LogLine) : undefined // all of the program's own have an event
+    const line = JSON.parse(text) as Partial<LogLine> | null // may be any JSON
+    return typeof line?.event === "string" ? (line as LogLine) : undefined // our lines have an event
   } catch {
     return undefined
   }
 }
 
-/** Beside this file or its folder in the package that users install; a workspace of its own in a clone. */
+/**
+ * Path of the replica program: next to this file or its folder in the published package, or a separate
+ * workspace in a clone.
+ */
 const PROGRAM = fileURLToPath(
   ["./main.js", "../main.js", "../../../services/replica/dist/main.js"]
     .map((path) => new URL(path, import.meta.url))
     .find((url) => existsSync(url)) ?? new URL("./main.js", import.meta.url),
 )
 
-/** `healthPort` is LOCKSTEP_HEALTH_PORT. */
+/** Converts settings to environment variables: `healthPort` becomes LOCKSTEP_HEALTH_PORT. */
 function variables(settings: ReplicaSettings): NodeJS.ProcessEnv {
   return Object.fromEntries(
     Object.entries(settings).map(([name, value]) => [

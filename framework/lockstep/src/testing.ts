@@ -1,4 +1,4 @@
-/** For tests of your own classes: simulated worlds, and the checkers that judge them. */
+/** The deterministic simulator and the history checkers, for testing your own actor classes. */
 import "./node-version.ts"
 import { guardProcess } from "@lockstep/actor"
 import { recogniseCopies } from "@lockstep/core"
@@ -24,5 +24,5 @@ export {
 
 recogniseCopies({ MalformedHistory, SimulationFailed })
 
-// classes that are imported after this are held to what replicas in production hold them to
+// Classes imported after this point get the same determinism guard as on a production replica.
 guardProcess()

@@ -4,20 +4,25 @@ import type { Doc } from "yjs"
 import { LiveDoc } from "./yjs/live-doc.ts"
 
 /**
- * A Yjs document as a field of an actor under `crdt()`: texts that several people type at a time, and lists.
+ * A Yjs document as an actor field under `crdt()`, for collaboratively edited text and lists.
  *
+ * In a command, edit `doc` directly or pass an editor's updates to Yjs's `applyUpdate`, in any order. In a
+ * query, `encodeStateAsUpdate(doc, editorStateVector)` returns the changes that an editor is missing.
+ *
+ * @example
  * ```ts
- * readonly page = new YDoc()
- * // in a command
- * this.page.doc.getText("body").insert(0, "Hello")
- * applyUpdate(this.page.doc, updateOfAnEditor) // in any order
- * // in a query
- * return encodeStateAsUpdate(this.page.doc, stateVectorOfAnEditor)
+ * import { YDoc } from "lockstep/yjs"
+ *
+ * const page = new YDoc() // in an actor: readonly page = new YDoc()
+ * page.doc.getText("body").insert(0, "Hello")
  * ```
  */
 export class YDoc extends Converging {
   #live: LiveDoc | undefined
-  /** Where that stands: a constructor may have looked at it before it was given its place in an actor. */
+  /**
+   * The node that `#live` was loaded from. It changes if a constructor reads `doc` before the field is bound
+   * to its actor.
+   */
   #site: Site | undefined
 
   constructor() {
@@ -25,8 +30,8 @@ export class YDoc extends Converging {
   }
 
   /**
-   * The document as the current command or query sees it. Changes count that are made by the end of the
-   * command. Later calls reuse the document: keep no reference to it, and remove the observers that you add.
+   * The Yjs document as the current command or query sees it. Changes made before the command ends are
+   * stored. Later calls reuse the document, so keep no reference to it and remove any observers that you add.
    */
   get doc(): Doc {
     if (this.#live === undefined || this.#site !== this[SITE])

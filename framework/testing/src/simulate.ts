@@ -18,37 +18,46 @@ import { shrink } from "./simulator/shrink.ts"
 import { Totals } from "./simulator/totals.ts"
 import { checkerFor, type HistoryChecker, type Workload, type WorkloadCall } from "./workloads/workload.ts"
 
-/** Makes one call. */
+/**
+ * Makes exactly one call on `actor`, for {@link simulate}. `random` generates arguments, and `withKey`
+ * returns the same actor with an idempotency key.
+ */
 export type SimulatedCommand<Instance> = (
   actor: ActorClient<Instance>,
   random: Random,
   withKey: (idempotencyKey: string) => ActorClient<Instance>,
 ) => Promise<unknown>
 
-/** How to torture a class. */
+/** Options of {@link simulate}. */
 export interface SimulateOptions<Instance extends object> {
   /**
-   * Ways to make one call, such as `(branch, random) => branch.deposit(random.pick(owners), 5n)`. Each world draws from them, again
-   * and again. What they do is recorded, not executed: the promise that a call gives is never settled. The third parameter gives the same actor for a call with an
-   * idempotency key: `(branch, _, withKey) => withKey("order-17").deposit("ada", 5n)`.
+   * Functions that each make exactly one call, such as
+   * `(branch, random) => branch.deposit(random.pick(owners), 5n)`. Simulated callers pick from them at
+   * random.
+   *
+   * The call is only recorded for the simulator, so its promise never settles. Use the third parameter for a
+   * call with an idempotency key: `(branch, _, withKey) => withKey("order-17").deposit("ada", 5n)`.
    */
   readonly commands: ReadonlyArray<SimulatedCommand<Instance>>
-  /** Keys of the actors. Few of them make contention. Default: three. */
+  /** Keys of the actors to call. Fewer keys cause more contention. Default: `["a", "b", "c"]`. */
   readonly keys?: ReadonlyArray<string>
-  /** What must hold of every actor after every command, by name. */
+  /** Named predicates that must hold for every actor after every command. */
   readonly invariants?: Readonly<Record<string, (actor: Instance) => boolean>>
   /**
-   * How much time passes in each world for its commands (`context.now`), milliseconds. Default: it differs from world to world: some seconds in one, an hour in
-   * another, a month in a third. So what expires does so.
+   * Time that passes for commands (`context.now`) during each world. By default it varies by seed between a
+   * few seconds, an hour and a month, so that expiry logic is exercised.
    */
   readonly spanMs?: number
-  /** How many worlds. Default: 100. */
+  /** Number of worlds to run, one per seed. Default: 100. */
   readonly seeds?: number
-  /** The first of them: a failure names the seed to begin with. Default: 0. */
+  /** Seed of the first world. To reproduce a failure, pass the seed that it reports. Default: 0. */
   readonly firstSeed?: number
 }
 
-/** A world in which the class, or the framework, broke a rule: what happened, in the smallest scenario that shows it. */
+/**
+ * Thrown by {@link simulate} if the class or the framework violates a rule. Carries the seed and the run of
+ * the smallest failing scenario found.
+ */
 export class SimulationFailed extends Error {
   override readonly name = "SimulationFailed"
   readonly seed: number
@@ -57,15 +66,17 @@ export class SimulationFailed extends Error {
   constructor(actorClass: string, seed: number, run: Run) {
     const [first] = run.failures
     const { events, clients, callersPerClient } = run.scenario
-    const faults = events.map(({ kind, target, atMs }) => `${kind} of ${target} at ${Math.round(atMs)} ms`)
+    const faults = events.map(
+      ({ kind, target, atMs }) => `${kind} on target ${target} at ${Math.round(atMs)} ms`,
+    )
     super(
-      `${actorClass} in world ${seed}: ${first?.rule ?? "a rule"} does not hold: ${first?.detail ?? ""}\n` +
+      `Simulation of ${actorClass} failed with seed ${seed}. The rule "${first?.rule ?? "unknown"}" does not hold: ${first?.detail ?? ""}\n` +
         run
           .story()
           .map((line) => `    ${line}\n`)
           .join("") +
         `  smallest scenario: ${clients} clients with ${callersPerClient} callers each, ${faults.join("; ") || "no faults"}\n` +
-        `  again: simulate(${actorClass}, { …, firstSeed: ${seed}, seeds: 1 })`,
+        `  to reproduce: simulate(${actorClass}, { …, firstSeed: ${seed}, seeds: 1 })`,
     )
     this.seed = seed
     this.run = run
@@ -73,18 +84,37 @@ export class SimulationFailed extends Error {
 }
 
 /**
- * Runs a class of yours as a replica group of its mode in simulated worlds, one for each seed: replicas crash and stand still, the
- * network loses and doubles, the log comes and goes, clients retry and die. Every answer must be the log's, or the primary's history's; every
- * history must be linearizable (where no command that is called takes its context); every invariant must hold. In a state machine replicas also
- * lie, and every command runs twice and must come to the same.
+ * Tests a replicated class by deterministic simulation. Each seed runs a replica group in the class's mode,
+ * in a world where replicas crash and pause, the network drops and duplicates messages, the log has outages,
+ * and clients retry and crash.
  *
- * Where state merges, no answers are judged: replicas must converge, callers be served, and invariants hold after each command.
+ * Every result must match the log or the primary's history, and every invariant must hold. Histories must be
+ * linearizable; that check is skipped if a called method takes the context. In state-machine mode, replicas
+ * also lie, and every command runs twice to check that it is deterministic.
  *
- * A class that is executed once may be asynchronous and use the outside world: there is none in a simulated world. So only such a class is
- * taken whose methods are synchronous, and look at nothing but their arguments, the actor and the context.
+ * In CRDT modes, results are not checked. Replicas must converge, callers must be served, and the invariants
+ * must hold after each command.
  *
- * Yields what was done. Throws {@link SimulationFailed}, shrunk, for the first world that breaks a rule. Synchronous: some ten
- * milliseconds for each world.
+ * A simulated world has no external I/O. Even in modes that allow asynchronous methods, the class's methods
+ * must be synchronous and depend only on their arguments, the actor and the context.
+ *
+ * Runs synchronously, for some tens of milliseconds per world, and returns statistics. Throws
+ * {@link SimulationFailed} with a shrunk scenario for the first world that violates a rule.
+ *
+ * @example
+ * ```ts
+ * import { simulate } from "lockstep/testing"
+ *
+ * declare class Counter {
+ *   value: number
+ *   add(amount: number): number
+ * }
+ *
+ * simulate(Counter, {
+ *   commands: [(counter, random) => counter.add(random.integer(1, 9))],
+ *   invariants: { "never negative": (counter) => counter.value >= 0 },
+ * })
+ * ```
  */
 export function simulate<Instance extends object>(
   actorClass: ActorClass<Instance>,
@@ -105,20 +135,25 @@ export function simulate<Instance extends object>(
   return totals
 }
 
-/** An hour, and a month. */
+/** Default choices for `spanMs` besides the world's own duration: an hour and a month. */
 const SPANS_MS = [3_600_000, 30 * 24 * 3_600_000]
 
-/** Its mode, with its rules. */
+/**
+ * Returns the class's mode and mode options as scenario constraints. Throws TypeError if the class cannot be
+ * simulated.
+ */
 function limitsOf(actorClass: ActorClass): Pick<ScenarioLimits, "mode" | "rules"> {
   const { mode, members } = define(actorClass)
   if (!SIMULATED_MODES.some(({ kind }) => kind === mode.kind))
-    throw new TypeError(`the mode ${mode.kind} of ${actorClass.name} is not simulated`)
+    throw new TypeError(
+      `Cannot simulate ${actorClass.name}: the simulator does not support its mode "${mode.kind}"`,
+    )
   for (const [name, { implementation }] of members)
     if (implementation.constructor.name === "AsyncFunction")
       throw new TypeError(
-        `${actorClass.name}.${name} is asynchronous, and a simulated world has nothing that it could wait for. Simulate a class that is given what the outside world says, and test the rest of it against the real one`,
+        `${actorClass.name}.${name} is asynchronous, but simulate() supports only synchronous methods. Simulate a class that takes external results as arguments, and test the I/O separately.`,
       )
-  const { rules } = mode as ReplicationMode // simulated modes are
+  const { rules } = mode as ReplicationMode // true of all simulated modes
   return { mode: mode.kind, rules }
 }
 
@@ -129,8 +164,11 @@ function workloadOf<Instance extends object>(
   const { commands, keys = ["a", "b", "c"], invariants = {} } = options
   const definition = define(actorClass)
   if (commands.length === 0 || keys.length === 0)
-    throw new TypeError("simulate needs at least one command and one key")
-  for (const command of commands) recorded(definition, "a", command, new Random(0)) // or throws, before any world
+    throw new TypeError(
+      "simulate() needs at least one command and one key. Check the commands and keys options.",
+    )
+  // fail early on an invalid command
+  for (const command of commands) recorded(definition, "a", command, new Random(0))
   return {
     name: definition.type,
     actorClass,
@@ -141,13 +179,13 @@ function workloadOf<Instance extends object>(
     invariants: new Map(
       Object.entries(invariants).map(([name, holds]) => [
         name,
-        (actor: object) => isKept(() => holds(actor as Instance)), // it is one
+        (actor: object) => isKept(() => holds(actor as Instance)), // an instance of actorClass
       ]),
     ),
   }
 }
 
-/** One that throws, such as an assertion, does not hold. */
+/** Evaluates an invariant. An exception, such as a failed assertion, counts as a violation. */
 function isKept(holds: () => boolean): boolean {
   try {
     return holds()
@@ -156,14 +194,21 @@ function isKept(holds: () => boolean): boolean {
   }
 }
 
-/** Steps of the black-box checker per key, about a second: a class has no foresight, and the order of the log is judged in any case. */
+/**
+ * Step budget per key for the linearizability checker: about one second. It is small because a class model
+ * has no pruning hints, and the log order is checked anyway.
+ */
 const STEPS_MAX = 10_000
 
-/** What a command sees of time and chance no caller knows: only the checker by log position judges a history that has such. */
+/**
+ * Returns a linearizability checker for the class. It skips histories with methods that take the context,
+ * because callers do not know the time and random numbers that those saw. The log-order checker still covers
+ * them.
+ */
 function historyChecker(definition: ActorDefinition): HistoryChecker {
   const check = checkerFor(classModel(definition))
   const looksAtContext = ({ input }: Operation): boolean => {
-    const [member, ...args] = input as readonly [string, ...ReadonlyArray<unknown>] // as a simulation writes it
+    const [member, ...args] = input as readonly [string, ...ReadonlyArray<unknown>] // the simulator's input format
     const called = definition.members.get(member)
     return called !== undefined && (called.args ?? args).length < called.parameters
   }
@@ -171,7 +216,10 @@ function historyChecker(definition: ActorDefinition): HistoryChecker {
     operations.some(looksAtContext) ? undefined : check(operations, { stepsMax: STEPS_MAX })
 }
 
-/** The call that a command makes, checked by the schemas of its method as in production. */
+/**
+ * Runs `command` against a stub actor and returns the call it made. Arguments are validated by the method's
+ * schemas, as in production.
+ */
 function recorded<Instance extends object>(
   definition: ActorDefinition,
   key: string,
@@ -185,15 +233,15 @@ function recorded<Instance extends object>(
       calls.push([callee, args, callee.member.kind === "query" ? undefined : idempotencyKey])
       return never
     })
-    return methods as unknown as ActorClient<Instance> // the methods of this class
+    return methods as unknown as ActorClient<Instance> // has the methods of this class
   }
   command(clientOf(), random, clientOf).catch(() => undefined)
   const [call, ...others] = calls
   if (call === undefined || others.length > 0)
     throw new TypeError(
-      `each command of simulate makes one valid call at once, and ${String(command)} made ${calls.length}`,
+      `Each function in simulate()'s commands option must synchronously make exactly one call with valid arguments, but ${String(command)} made ${calls.length}`,
     )
   const [{ member }, encoded, idempotencyKey] = call
-  const args = decode(bytesOf(encoded)) as ReadonlyArray<unknown> // a list of arguments
+  const args = decode(bytesOf(encoded)) as ReadonlyArray<unknown> // an encoded argument list
   return { member: member.name, key, args, ...(idempotencyKey !== undefined && { idempotencyKey }) }
 }

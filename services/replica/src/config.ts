@@ -3,15 +3,18 @@ import { Config, ConfigProvider, Effect, Option, Schema } from "effect"
 import type { HostOptions } from "lockstep"
 import { textOf } from "./text.ts"
 
-/** A setting is missing or wrong. Says which, in words for the operator. */
+/** A setting is missing or invalid. The message names the setting and is meant for the operator. */
 export class WrongSetting extends Error {
   override readonly name = "WrongSetting"
 }
 
-/** What a replica needs to know. */
+/** The parsed settings of the replica program. */
 export type ReplicaConfig = Effect.Success<ReturnType<typeof readConfig>>
 
-/** Reads each setting from the environment (LOCKSTEP_…), and else from the file that LOCKSTEP_CONFIG names. */
+/**
+ * Reads each setting from its LOCKSTEP_… environment variable, falling back to the JSON file named by
+ * LOCKSTEP_CONFIG.
+ */
 export const readConfig = Effect.fnUntraced(function* (env: Environment) {
   const provider = yield* Effect.try({ try: () => settingsOf(env), catch: asWrongSetting })
   const read = <Value>(name: Name, config: Config.Config<Value>): Effect.Effect<Value, WrongSetting> =>
@@ -58,7 +61,7 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
 type Environment = Readonly<Record<string, string | undefined>>
 type Acceptance = NonNullable<HostOptions["accept"]>[number]
 
-/** Every risk that an operator can take, by the name that `host` knows it by. */
+/** The risks that an operator can accept, named as in the `accept` option of `host`. */
 const RISKS: Readonly<Record<Acceptance, true>> = {
   "single-copy-log": true,
   "sync-interval": true,
@@ -67,48 +70,48 @@ const RISKS: Readonly<Record<Acceptance, true>> = {
   "unverified-callers": true,
 }
 
-/** Every setting, and what it is. */
+/** Every setting, with the description used in error messages after "Expected". */
 const SETTINGS = {
-  SERVERS: "the NATS servers, comma separated, such as nats://127.0.0.1:4222",
-  GROUP: "the name of the replica group; main where it is not set",
-  REPLICA: "the name of this replica, which is one of the group's",
-  MODULE: "the file of a JavaScript module that exports `actors`, a list of decorated classes",
-  HEALTH_HOST: "the address that the health server listens on; 127.0.0.1 where it is not set",
-  HEALTH_PORT: "the port of the health server: 0 to 65535, where 0 takes a free one",
+  SERVERS: "a comma-separated list of NATS servers, such as nats://127.0.0.1:4222",
+  GROUP: "the name of the replica group (default: main)",
+  REPLICA: "the name of this replica in its group",
+  MODULE: "the path of a JavaScript module that exports `actors`, an array of decorated classes",
+  HEALTH_HOST: "the address for the health server to listen on (default: 127.0.0.1)",
+  HEALTH_PORT: "a port from 0 to 65535 for the health server (0 picks a free port)",
   STANDBY:
-    "true, where the group need not know this replica: it follows without a vote until an operator names it",
-  CREATE_REPLICAS: "the names of the group's replicas, comma separated, where the group is to be made",
+    "true or false: whether this replica may start outside the roster, and follow without voting until an operator adds it",
+  CREATE_REPLICAS: "a comma-separated list of replica names, used when creating the group",
   CREATE_CHECKPOINT_EVERY_BATCHES:
-    "a whole number: the batches from one checkpoint to the next, where the group is to be made",
-  CREATE_COPIES: "1, 3 or 5: the servers that hold each entry of the group's logs, where it is to be made",
-  CREATE_PARTITIONS: "a whole number: the partitions of the group, where it is to be made",
-  ACCEPT: `unsafe settings to run with knowingly, comma separated, out of ${Object.keys(RISKS).join(", ")}`,
+    "an integer: the number of batches between checkpoints, used when creating the group",
+  CREATE_COPIES: "1, 3 or 5: the number of servers that store each log entry, used when creating the group",
+  CREATE_PARTITIONS: "an integer: the number of partitions, used when creating the group",
+  ACCEPT: `a comma-separated list of unsafe settings to accept, from: ${Object.keys(RISKS).join(", ")}`,
   FORGET_LOGS:
-    "the ids of logs that are lost for good, comma separated, as the event `waits` names them: this replica begins anew without what it holds of them",
+    "a comma-separated list of ids of permanently lost logs, from the `waits` event. This replica discards its state from those logs",
   ACCEPT_DATA_LOSS:
-    "the ids of disk losses, comma separated, as the event `disk-lost` names them: this replica gives up acknowledged writes that only its disk and absent peers held",
-  DATA_DIR: "a folder for this replica's checkpoints and its journal, of its own",
+    "a comma-separated list of disk loss ids, from the `disk-lost` event. This replica gives up acknowledged writes that only its disk and unreachable peers held",
+  DATA_DIR: "a folder for checkpoints and the journal, used only by this replica",
   ACTOR_BYTES_MAX:
-    "a whole number: about so many bytes of actors stay in memory, for each partition, although they are in DATA_DIR",
+    "an integer: the approximate number of bytes of actors to cache in memory per partition when they are stored in DATA_DIR",
   TRUNCATE_MARGIN_ENTRIES:
-    "a whole number from 0: this replica truncates the log behind checkpoints, and leaves so many entries",
+    "a non-negative integer: the number of entries to keep when this replica truncates the log behind a checkpoint",
   DRAIN_MS:
-    "a whole number from 0: for so many milliseconds a replica that ends lets asynchronous commands go on",
-  DETERMINISM: "guarded or checked, and the same for all replicas",
+    "a non-negative integer: the milliseconds that asynchronous commands may keep running during shutdown",
+  DETERMINISM: "guarded or checked, with the same value on all replicas",
   BUILD:
-    "what this build is called, in place of a digest of its code: the same for all replicas that have it",
-  TRACE_KEYS: "true, where spans of commands may name the key of the actor; it may be personal data",
-  USER: "the user to connect to the servers as",
-  PASSWORD: "the user's password",
-  KEY_FILE: "the file of this replica's key, in place of a user and a password",
-  TLS_CA_FILE: "the PEM file of the authority that signed the servers' certificates",
-  TLS_CERT_FILE: "the PEM file of this replica's certificate, where the servers ask for one",
-  TLS_KEY_FILE: "the PEM file of that certificate's key",
+    "a name for this build, used instead of a digest of its code. All replicas with this build must use the same name",
+  TRACE_KEYS: "true or false: whether command spans may include actor keys, which can be personal data",
+  USER: "the user name for the NATS servers",
+  PASSWORD: "the password for the NATS servers",
+  KEY_FILE: "the path of this replica's key file, used instead of a user and password",
+  TLS_CA_FILE: "the path of the PEM file of the CA that signed the servers' certificates",
+  TLS_CERT_FILE: "the path of the PEM file of this replica's client certificate, if the servers require one",
+  TLS_KEY_FILE: "the path of the PEM file of the client certificate's private key",
 }
 
 type Name = keyof typeof SETTINGS
 
-const Acceptance = Schema.Trim.pipe(Schema.decodeTo(Schema.Literals(Object.keys(RISKS) as Array<Acceptance>))) // its keys are those
+const Acceptance = Schema.Trim.pipe(Schema.decodeTo(Schema.Literals(Object.keys(RISKS) as Array<Acceptance>))) // the keys of RISKS
 const Port = Schema.FiniteFromString.check(Schema.isInt(), Schema.isBetween({ minimum: 0, maximum: 65_535 }))
 const Natural = Schema.FiniteFromString.check(Schema.isInt(), Schema.isGreaterThanOrEqualTo(0))
 
@@ -118,49 +121,49 @@ function texts(name: Name): Config.Config<ReadonlyArray<string>> {
   return Config.Array(Schema.Trim.check(Schema.isNonEmpty()), name)
 }
 
-/** What is wrong with a setting that could not be read. */
+/** Fails with a WrongSetting that gives the setting's current value and what is expected. */
 function complaint(name: Name, provider: ConfigProvider.ConfigProvider): Effect.Effect<never, WrongSetting> {
   return Config.String(name)
     .parse(provider)
     .pipe(
-      Effect.map((given) => `is ${JSON.stringify(given)}, and must be`),
-      Effect.orElseSucceed(() => "is not set. It is"),
+      Effect.map((given) => `has the invalid value ${JSON.stringify(given)}. Expected`),
+      Effect.orElseSucceed(() => "is not set. Expected"),
       Effect.flatMap((verdict) =>
         Effect.fail(new WrongSetting(`LOCKSTEP_${name} ${verdict} ${SETTINGS[name]}`)),
       ),
     )
 }
 
-/** The environment first, then the file. */
+/** Returns a provider that reads the environment first, then the LOCKSTEP_CONFIG file. */
 function settingsOf(env: Environment): ConfigProvider.ConfigProvider {
   for (const name of Object.keys(SETTINGS))
     if (env[`LOCKSTEP_${name}`]?.includes(UNREADABLE) === true)
-      throw new WrongSetting(
-        `LOCKSTEP_${name} has bytes that are not UTF-8: set it from a file, or a terminal, that is in UTF-8`,
-      )
+      throw new WrongSetting(`LOCKSTEP_${name} is not valid UTF-8. Set it from a UTF-8 file or terminal.`)
   const fromEnv = ConfigProvider.fromEnvRecord({ ...env }).pipe(ConfigProvider.nested("LOCKSTEP"))
   const file = env["LOCKSTEP_CONFIG"] ?? ""
   return file === "" ? fromEnv : fromEnv.pipe(ConfigProvider.orElse(fromFile(file)))
 }
 
-/** What Node puts in the place of bytes that are no text. */
+/** Node substitutes this character for invalid UTF-8 in environment variables. */
 const UNREADABLE = "\uFFFD"
 
-/** A JSON object with the same settings in camel case: `{ "servers": ["…"], "healthPort": 8080 }`. */
+/** Reads a JSON file with the settings in camel case: `{ "servers": ["…"], "healthPort": 8080 }`. */
 function fromFile(file: string): ConfigProvider.ConfigProvider {
   const settings = readSettings(file)
   if (typeof settings !== "object" || settings === null || Array.isArray(settings))
-    throw new WrongSetting(`${file}, which LOCKSTEP_CONFIG names, is not a JSON object of settings`)
+    throw new WrongSetting(`Config file ${file} (LOCKSTEP_CONFIG) must contain a JSON object of settings.`)
   const known = new Map(Object.keys(SETTINGS).map((name) => [camelCase(name), name]))
   const values = Object.entries(settings).map(([key, value]) => {
     const name = known.get(key)
     if (name === undefined)
       throw new WrongSetting(
-        `${file} has a setting ${JSON.stringify(key)}, and there are only ${[...known.keys()].join(", ")}`,
+        `Config file ${file} has an unknown setting ${JSON.stringify(key)}. Valid settings: ${[...known.keys()].join(", ")}`,
       )
     const items: ReadonlyArray<unknown> = Array.isArray(value) ? value : [value]
     if (!items.every((item) => ["string", "number", "boolean"].includes(typeof item)))
-      throw new WrongSetting(`${file}: ${key} is neither a text nor a number nor a list of them`)
+      throw new WrongSetting(
+        `Setting ${key} in config file ${file} must be a string, a number, a boolean or an array of these.`,
+      )
     return [name, items.join(",")]
   })
   return ConfigProvider.fromUnknown(Object.fromEntries(values))
@@ -171,21 +174,21 @@ function readSettings(file: string): unknown {
   try {
     bytes = readFileSync(file)
   } catch (cause) {
-    throw new WrongSetting(`${file}, which LOCKSTEP_CONFIG names, cannot be read: ${messageOf(cause)}`)
+    throw new WrongSetting(`Cannot read config file ${file} (LOCKSTEP_CONFIG): ${messageOf(cause)}`)
   }
   const text = textOf(bytes)
   if (text === undefined)
     throw new WrongSetting(
-      `${file}, which LOCKSTEP_CONFIG names, is neither UTF-8 nor UTF-16: save it as UTF-8, so that its letters are what they were`,
+      `Config file ${file} (LOCKSTEP_CONFIG) is neither UTF-8 nor UTF-16. Save it as UTF-8.`,
     )
   try {
     return JSON.parse(text)
   } catch (cause) {
-    throw new WrongSetting(`${file}, which LOCKSTEP_CONFIG names, is not JSON: ${messageOf(cause)}`)
+    throw new WrongSetting(`Config file ${file} (LOCKSTEP_CONFIG) is not valid JSON: ${messageOf(cause)}`)
   }
 }
 
-/** HEALTH_PORT is healthPort in the file. */
+/** Converts a setting's name to its key in the config file: HEALTH_PORT becomes healthPort. */
 function camelCase(name: string): string {
   return name.toLowerCase().replaceAll(/_[a-z]/g, (letter) => letter.slice(1).toUpperCase())
 }

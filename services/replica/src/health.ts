@@ -4,8 +4,11 @@ import { Effect, type Scope } from "effect"
 import type { Host } from "lockstep"
 
 /**
- * Answers over HTTP, until the scope closes: `/live` (200 while it follows the log, 503 after it halted), `/ready` (200
- * once it has caught up), `/status` (positions, counts and chains by partition, and who is the primary where there is one). Yields the server's URL.
+ * Serves the health endpoints over HTTP until the scope closes, and returns the server's URL.
+ *
+ * - `/live`: 200 while the replica runs, 503 after it has halted.
+ * - `/ready`: 200 once the replica has caught up, unless a log is full.
+ * - `/status`: positions, counts, hash chains and any primary, by partition.
  */
 export function serveHealth(
   replica: Host,
@@ -16,16 +19,18 @@ export function serveHealth(
     const ok = request.url === "/ready" ? isReady : replica.live
     const known = ["/live", "/ready", "/status"].includes(request.url ?? "")
     response.writeHead(known ? (ok ? 200 : 503) : 404, { "content-type": "application/json" })
-    response.end(JSON.stringify(known ? replica.report() : { error: "ask for /live, /ready or /status" }))
+    response.end(
+      JSON.stringify(known ? replica.report() : { error: "Unknown path. Use /live, /ready or /status." }),
+    )
   })
   const listen = Effect.callback<string, Error>((resume) => {
     server.once("error", (error) =>
       resume(
-        Effect.fail(new Error(`the health server cannot listen on ${host}, port ${port}: ${error.message}`)),
+        Effect.fail(new Error(`The health server cannot listen on ${host}, port ${port}: ${error.message}`)),
       ),
     )
     server.listen(port, host, () => {
-      const { port: bound } = server.address() as AddressInfo // it listens on TCP
+      const { port: bound } = server.address() as AddressInfo // a TCP server
       resume(Effect.succeed(`http://${isIPv6(host) ? `[${host}]` : host}:${bound}`))
     })
   })

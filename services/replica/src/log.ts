@@ -1,11 +1,14 @@
 import type { Writable } from "node:stream"
 
-/** Bytes that wait for whoever reads the log; lines that come while there are more are lost. */
+/** Limit on buffered log output. Lines written while the buffer exceeds it are dropped. */
 const WAITING_BYTES_MAX = 1024 * 1024
-/** At its end a program waits for so long for whoever reads its log, milliseconds. */
+/** Time that the program waits at exit for its log output to be read. */
 const FLUSH_MS = 1000
 
-/** JSON lines on a stream whose reader may be slow, or stand still: the program does not wait for it, and does not gather lines for it without end. */
+/**
+ * Writes JSON lines to a stream without blocking. If the reader is slow or stalled, lines are dropped and
+ * counted instead of buffered without limit.
+ */
 export class Log {
   readonly #stream: Writable
   #lost = 0
@@ -22,7 +25,7 @@ export class Log {
     this.#stream.write(`${JSON.stringify({ time: new Date().toISOString(), ...event })}\n`)
   }
 
-  /** Resolves when all of it is read, or will not be soon. */
+  /** Resolves when all buffered output has been written, or after `timeoutMs`. */
   flush(patienceMs = FLUSH_MS): Promise<void> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, patienceMs)

@@ -11,20 +11,23 @@ import { Log } from "./log.ts"
 import { Repeats } from "./repeats.ts"
 import { startTelemetry } from "./telemetry.ts"
 
-/** One replica, for any supervisor: runs until SIGTERM or SIGINT, then drains and ends with 0. Logs JSON lines on stdout. */
+/**
+ * Runs one replica under any process supervisor. On SIGTERM or SIGINT, drains and exits with code 0. Logs
+ * JSON lines to stdout.
+ */
 const program = Effect.gen(function* () {
   const config = yield* readConfig(process.env)
   yield* Effect.acquireRelease(
     Effect.tryPromise({ try: () => startTelemetry(process.env, config.replica), catch: asError }),
     (telemetry) => Effect.promise(async () => telemetry && within(EXPORT_MS, telemetry.shutdown())),
   )
-  guardProcess() // before the classes: what they take along from their surroundings is guarded, too
+  guardProcess() // before loading the classes, so that globals they capture are guarded too
   const actors = yield* Effect.tryPromise({ try: () => loadActors(config.module), catch: asError })
   const replica = yield* Effect.acquireRelease(
     Effect.tryPromise({ try: () => host(hostOptions(config, actors)), catch: asError }),
     (running) =>
       Effect.promise(() => running.drain(config.drainMs === undefined ? {} : { deadlineMs: config.drainMs })),
-    { interruptible: true }, // it may wait long for the log; nothing is lost with a host that nobody has yet
+    { interruptible: true }, // startup may wait long for the log, and interrupting it loses nothing
   )
   const health = yield* serveHealth(replica, { host: config.healthHost, port: config.healthPort })
   log.write({
@@ -83,12 +86,12 @@ function loginOf(config: ReplicaConfig): Pick<HostOptions, "user" | "password" |
 
 async function loadActors(module: string): Promise<ReadonlyArray<ActorClass>> {
   const file = resolve(module)
-  if (!existsSync(file)) throw new Error(`there is no module ${file}, which LOCKSTEP_MODULE names`)
+  if (!existsSync(file)) throw new Error(`Module ${file} (LOCKSTEP_MODULE) does not exist.`)
   const { actors } = await load(file)
   if (Array.isArray(actors) && actors.every((item) => typeof item === "function"))
-    return actors as ReadonlyArray<ActorClass> // host() checks each of them
+    return actors as ReadonlyArray<ActorClass> // host() validates each
   throw new Error(
-    `${file} exports no list of classes as \`actors\`. Write there: export const actors = [YourClass]`,
+    `Module ${file} does not export an array of classes named \`actors\`. Add: export const actors = [YourClass]`,
   )
 }
 
@@ -96,7 +99,7 @@ async function load(file: string): Promise<{ readonly actors?: unknown }> {
   try {
     return (await import(pathToFileURL(file).href)) as { readonly actors?: unknown } // a module is an object
   } catch (cause) {
-    throw new Error(`the module ${file}, which LOCKSTEP_MODULE names, cannot be loaded: ${reasonOf(cause)}`, {
+    throw new Error(`Cannot load module ${file} (LOCKSTEP_MODULE): ${reasonOf(cause)}`, {
       cause,
     })
   }
@@ -106,27 +109,32 @@ function asError(cause: unknown): Error {
   return cause instanceof Error ? cause : new Error(String(cause))
 }
 
-/** In words: the names of JavaScript's own errors say nothing to an operator, and those of Lockstep's can be looked up. */
+/**
+ * Formats an error for operators. Omits generic JavaScript error names, but keeps Lockstep's, which can be
+ * looked up in the manual.
+ */
 function reasonOf(cause: unknown): string {
   const { name, message } = asError(cause)
   return ["Error", "TypeError", "RangeError"].includes(name) ? message : `${name}: ${message}`
 }
 
-/** Whoever takes the last spans and metrics has so long for it, milliseconds. */
+/** Time allowed at exit for exporting the remaining spans and metrics. */
 const EXPORT_MS = 5000
 
-/** Waits for it, but no longer than that. How it ends does not matter: nobody may listen any more. */
+/**
+ * Waits up to `timeoutMs` for `work`. Ignores failure, because the telemetry collector may already be gone.
+ */
 async function within(patienceMs: number, work: Promise<void>): Promise<void> {
   await Promise.race([work.catch(() => undefined), sleep(patienceMs)])
 }
 
-/** Whatever timers and sockets the actors' module has left open. */
+/** Flushes the log and exits, even if the actors' module has left timers or sockets open. */
 async function end(code: 0 | 1): Promise<void> {
   await log.flush()
   process.exit(code)
 }
 
-// All replicas live in one time zone, whatever their machines think.
+// All replicas use UTC, regardless of their machine's time zone.
 process.env["TZ"] = "UTC"
 const log = new Log(process.stdout)
 const repeats = new Repeats((event) => log.write(event))
@@ -136,14 +144,15 @@ for (const signal of ["SIGTERM", "SIGINT"] as const)
     log.write({ event: "draining", signal })
     Effect.runFork(Fiber.interrupt(fiber))
   })
-// whoever started it is gone, or reads its log no longer: a supervisor that is there starts it again
+// Shut down if stdout breaks or the parent process exits. A supervisor, if there is one, restarts the
+// replica.
 let isUnheard = false
 process.stdout.on("error", () => {
   isUnheard = true
   Effect.runFork(Fiber.interrupt(fiber))
 })
 process.once("disconnect", () => {
-  log.write({ event: "draining", reason: "the process that started it is gone" })
+  log.write({ event: "draining", reason: "the parent process exited" })
   Effect.runFork(Fiber.interrupt(fiber))
 })
 fiber.addObserver((exit) => {

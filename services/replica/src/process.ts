@@ -1,2 +1,2 @@
-/** By its name from before it was a door of the package. */
+/** Alias of `lockstep/replica`, for code that imports it through this package. */
 export * from "lockstep/replica"

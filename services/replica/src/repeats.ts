@@ -1,13 +1,16 @@
 import type { HostEvent } from "lockstep"
 
-/** So many failures of one kind are told one by one; after that, they are counted. */
+/** Number of failures of one kind that are logged individually. Further ones are only counted. */
 const TOLD_MAX = 10
-/** How often those that were counted are told, milliseconds. */
+/** Interval between summaries of the counted failures. */
 const EVERY_MS = 60_000
-/** Kinds that are counted apart from each other. */
+/** Maximum number of failure kinds that are counted separately. */
 const KINDS_MAX = 1000
 
-/** Passes events on. Failures that come again and again become one line a minute, the last of them, with a count: `repeated`. */
+/**
+ * Forwards host events to the log and throttles repeated failures. Each kind of repeated failure becomes one
+ * line per minute: its latest event, with a `repeated` count.
+ */
 export class Repeats {
   readonly #tell: (event: object) => void
   readonly #kinds = new Map<string, Kind>()
@@ -31,7 +34,7 @@ export class Repeats {
     kind.last = event
   }
 
-  /** Tells what was counted, and counts no more. */
+  /** Logs the pending summaries and stops the timer. */
   end(): void {
     clearInterval(this.#timer)
     this.#timer = undefined
@@ -50,7 +53,7 @@ export class Repeats {
   #count(): void {
     for (const [name, kind] of this.#kinds) {
       if (kind.repeated > 0) this.#tell({ ...kind.last, repeated: kind.repeated })
-      if (kind.heard === 0) this.#kinds.delete(name) // it is over: the next one is news
+      if (kind.heard === 0) this.#kinds.delete(name) // the failure has stopped, so log the next one in full
       kind.heard = 0
       kind.repeated = 0
       kind.last = undefined
@@ -59,20 +62,23 @@ export class Repeats {
 }
 
 interface Kind {
-  /** Since it was counted last. */
+  /** Number of events since the last summary. */
   heard: number
   told: number
   repeated: number
   last: HostEvent | undefined
 }
 
-/** Of all kinds that there is no room for. */
+/** Key shared by all failure kinds beyond `KINDS_MAX`. */
 const REST = ""
 
-/** What fails in one place; undefined for an event that says how things are from here on. */
+/**
+ * Returns the key that groups failures from the same source. Returns undefined for events that are never
+ * throttled, such as state changes.
+ */
 function kindOf(event: HostEvent): string | undefined {
   switch (event.event) {
-    case "actor-threw": // what it says may be another text each time
+    case "actor-threw": // keyed by stack frame, because the message may vary
       return `${event.event} ${event.target} ${/^\s+at .*/m.exec(event.error)?.[0] ?? ""}`
     case "journal-failed":
     case "checkpoint-failed":

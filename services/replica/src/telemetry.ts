@@ -1,11 +1,12 @@
-/** Something that is told when the program ends. */
+/** Handle for flushing and stopping the telemetry exporters at exit. */
 export interface Telemetry {
   shutdown(): Promise<void>
 }
 
 /**
- * Exports spans and metrics where OpenTelemetry's standard environment variables say where to; otherwise nothing is loaded. A replica follows the sampling of whoever
- * called it, and decides nothing of its own.
+ * Starts exporting spans and metrics if the standard OpenTelemetry environment variables configure an
+ * exporter. Otherwise the SDK is not loaded. A replica follows its caller's sampling decision and makes none
+ * of its own.
  */
 export async function startTelemetry(
   env: NodeJS.ProcessEnv,
@@ -20,7 +21,7 @@ export async function startTelemetry(
   ].some((value) => value !== undefined && value !== "" && value !== "none")
   if (!isWanted || env["OTEL_SDK_DISABLED"] === "true") return undefined
   env["OTEL_SERVICE_NAME"] ??= "lockstep-replica"
-  // tells replicas apart, unless somebody has said how
+  // Identify the instance by replica name, unless the operator has set an id.
   const stated = env["OTEL_RESOURCE_ATTRIBUTES"] ?? ""
   if (!stated.includes("service.instance.id="))
     env["OTEL_RESOURCE_ATTRIBUTES"] = [stated, `service.instance.id=${replica}`].filter(Boolean).join(",")
@@ -30,13 +31,13 @@ export async function startTelemetry(
   return sdk
 }
 
-/** Only those who export have it: it is large. */
+/** Imports the OpenTelemetry SDK. The SDK is large, so only users who export telemetry install it. */
 async function loadSdk(): Promise<typeof import("@opentelemetry/sdk-node")> {
   try {
     return await import("@opentelemetry/sdk-node")
   } catch (cause) {
     throw new Error(
-      `OpenTelemetry's variables say where to export to, and its SDK cannot be loaded. Install it beside lockstep, "npm install @opentelemetry/sdk-node", or set OTEL_SDK_DISABLED=true`,
+      `An OpenTelemetry exporter is configured, but the SDK cannot be loaded. Run "npm install @opentelemetry/sdk-node" next to lockstep, or set OTEL_SDK_DISABLED=true.`,
       { cause },
     )
   }

@@ -1,14 +1,20 @@
-/** The text of a file as editors save it: in UTF-8 or in UTF-16, with or without a byte-order mark. Undefined where it is in neither, and so in nobody knows what. */
+/**
+ * Decodes a text file in UTF-8 or UTF-16, with or without a byte-order mark. Returns undefined if the bytes
+ * are valid in neither.
+ */
 export function textOf(bytes: Uint8Array): string | undefined {
   try {
-    // a mark is no part of the text that is yielded
+    // TextDecoder strips the byte-order mark.
     return new TextDecoder(encodingOf(bytes), { fatal: true }).decode(bytes)
   } catch {
     return undefined
   }
 }
 
-/** A file of settings begins with a character of ASCII, which is a zero and another byte in UTF-16. */
+/**
+ * Detects the encoding from the first two bytes. A settings file starts with an ASCII character, which has
+ * one zero byte in UTF-16.
+ */
 function encodingOf([first, second]: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
   if ((first === 0xff && second === 0xfe) || second === 0) return "utf-16le"
   return (first === 0xfe && second === 0xff) || first === 0 ? "utf-16be" : "utf-8"

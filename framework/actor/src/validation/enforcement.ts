@@ -9,8 +9,8 @@ import type { Validator } from "./validator.ts"
 import { validatorOf } from "./vendors.ts"
 
 /**
- * Checks a call's arguments against the replica's own class, and fills in defaults in place. Returns the
- * reason to refuse the call, if there is one.
+ * Validates a call's arguments against the replica's own class, and fills in defaults in place. Returns the
+ * reason to refuse the call, if any.
  */
 export function enforceArguments(member: Member, args: Array<unknown>): string | undefined {
   const { args: schemas } = member
@@ -18,24 +18,24 @@ export function enforceArguments(member: Member, args: Array<unknown>): string |
     return countProblem(member, args) ?? contextProblem(member, args) ?? hintProblem(member, args)
   const tooMany = args.length > schemas.length ? countProblem(member, args) : undefined
   if (tooMany !== undefined) return tooMany
-  const instances = isToRemake(schemas, args) ? (args.pop() as ReadonlyArray<number>) : undefined // checked
+  const instances = isToRemake(schemas, args) ? (args.pop() as ReadonlyArray<number>) : undefined // checked by hasRehydrationList
   const given = args.length
   const validators = validatorsOf(member, schemas)
   for (let i = 0; i < schemas.length; i++) {
     if (i >= given || instances?.includes(i) === true) {
-      // no caller sent this schema's output, so the whole schema runs
+      // The client did not send this schema's output, so run the full schema, including transforms.
       const made = remake(schemas[i], args[i])
       if (made === undefined) return `argument ${i + 1} is ${i < given ? "refused by its schema" : "missing"}`
       args[i] = i < given ? made.value : unshared(made.value)
       continue
     }
-    const problem = validate(validators[i] as Validator, args, i) // one for each schema
+    const problem = validate(validators[i] as Validator, args, i) // one validator per schema
     if (problem !== undefined) return `argument ${i + 1}: ${problem.slice(0, PROBLEM_LENGTH_MAX)}`
   }
   return undefined
 }
 
-/** One sentence for each argument whose schema replicas cannot enforce in full. */
+/** Returns a warning for each argument whose schema replicas cannot fully enforce. */
 export function schemaWarnings({ members }: ActorDefinition): ReadonlyArray<string> {
   return [...members.values()].flatMap((member) =>
     validatorsOf(member, member.args ?? []).flatMap(({ gaps }, i) =>
@@ -51,7 +51,7 @@ function validate(validator: Validator, args: Array<unknown>, index: number): st
     const sent = args[index]
     const result = validator.validate(sent)
     if (result instanceof Promise) {
-      // Zod answers so when a check or a default throws
+      // Zod returns a promise when a check or a default throws.
       result.catch(() => undefined)
       return THREW
     }
@@ -70,17 +70,23 @@ function isSameData(validated: unknown, sent: unknown): boolean {
   return !Object.isFrozen(sent) && isDeepStrictEqual(validated, sent)
 }
 
-/** A schema may freeze its output, or give one default object to every call. An actor needs its own copy. */
+/**
+ * Returns a deep copy for the actor to own. A schema may freeze its output, or return the same default object
+ * to every call.
+ */
 function unshared(value: unknown): unknown {
   try {
     return decode(encode(value))
   } catch (cause) {
-    if (cause instanceof Unsupported) return value // an instance that the schema just made
+    if (cause instanceof Unsupported) return value // a class instance that the schema just created
     throw cause
   }
 }
 
-/** Without schemas, only the number of arguments shows whether the last parameter gets the context. */
+/**
+ * Returns an error text if a call omits the last argument, or passes one in the context's place. Without
+ * schemas, only the argument count decides whether the last parameter gets the context.
+ */
 function contextProblem(
   { parameters, lastParameter }: Member,
   args: ReadonlyArray<unknown>,
@@ -99,7 +105,7 @@ function contextProblem(
 
 const VALIDATORS = new WeakMap<Member, ReadonlyArray<Validator>>()
 
-/** Made on first use: callers never need them. */
+/** Returns the method's validators, creating them on first use because clients never need them. */
 function validatorsOf(member: Member, schemas: ReadonlyArray<StandardSchemaV1>): ReadonlyArray<Validator> {
   const known = VALIDATORS.get(member)
   if (known !== undefined) return known
@@ -115,5 +121,5 @@ function validatorsOf(member: Member, schemas: ReadonlyArray<StandardSchemaV1>):
 }
 
 function warning({ target }: Member, index: number, gap: string): string {
-  return `${target}, argument ${index + 1}: replicas cannot enforce ${gap}. Only callers with this version of the class run it; move it into the method if it protects the state`
+  return `${target}, argument ${index + 1}: replicas cannot enforce ${gap}. Only clients built with this version of the class apply it. If it protects the actor's state, move it into the method.`
 }

@@ -3,22 +3,25 @@ import { guard } from "../guard.ts"
 import { ignore, isThenable } from "../promise.ts"
 
 /**
- * A replica's check of one argument. Callers send the output of their own schema, so a validator checks the
- * output side of the owner's schema and never runs a transform.
+ * Validates one argument at a replica. Clients send the output of their own schema, so a validator checks the
+ * output type of the replica's schema and never runs a transform.
  */
 export interface Validator {
   readonly validate: (value: unknown) => Validated
-  /** The parts of the schema that only callers can run, such as `a transform at .price`. */
+  /** Descriptions of the schema parts that only clients can run, such as `a transform at .price`. */
   readonly gaps: ReadonlyArray<string>
 }
 
-/** The accepted value with its defaults, or the reasons to refuse it. */
+/** The accepted value with defaults applied, or the validation issues. */
 export type Validated = StandardSchemaV1.Result<unknown>
 
-/** Called when a check turns out to be asynchronous or nondeterministic, and is skipped. */
+/** Called when a schema check is skipped because it turned out to be asynchronous or nondeterministic. */
 export type OnSkip = (reason: string) => void
 
-/** Runs a user's check. Returns undefined, alike on all replicas, if it waits or trips the determinism guard. */
+/**
+ * Runs a user-defined schema check. Returns undefined, identically on all replicas, if the check is
+ * asynchronous or trips the determinism guard.
+ */
 export function attempt<Result>(
   check: () => Result | PromiseLike<Result>,
   onSkip: OnSkip,

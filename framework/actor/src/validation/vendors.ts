@@ -2,7 +2,10 @@ import type { StandardSchemaV1 } from "@standard-schema/spec"
 import { attempt, type OnSkip, type Validated, type Validator } from "./validator.ts"
 import { isZod, zodValidator } from "./zod.ts"
 
-/** Standard Schema does not say whether a schema transforms, so each library is inspected in its own way. */
+/**
+ * Creates the replica-side validator for a schema. Standard Schema does not reveal transforms, so each
+ * library is inspected separately.
+ */
 export function validatorOf(schema: StandardSchemaV1, onSkip: OnSkip): Validator {
   if (isZod(schema)) return zodValidator(schema, onSkip)
   const standard = schema["~standard"]
@@ -21,7 +24,9 @@ export function validatorOf(schema: StandardSchemaV1, onSkip: OnSkip): Validator
     return [...nodesOf(schema)].some(isCallerOnly)
       ? unchecked("a Valibot schema that transforms, is lazy or is asynchronous")
       : whole
-  return unchecked(`a schema of ${JSON.stringify(standard.vendor)}, which may transform`)
+  return unchecked(
+    `a schema from the library ${JSON.stringify(standard.vendor)}, because it may transform its input`,
+  )
 }
 
 function unchecked(gap: string): Validator {
@@ -30,7 +35,7 @@ function unchecked(gap: string): Validator {
 
 interface EffectSchema {
   readonly ast: object
-  /** Checks the decoded side of the schema, and throws if it does not fit. */
+  /** Validates a value against the schema's decoded type. Throws if it does not match. */
   make(value: unknown): unknown
 }
 
@@ -53,18 +58,18 @@ function isCallerOnly({ kind, type, async }: SchemaNode): boolean {
 
 type SchemaNode = Readonly<Record<string, unknown>>
 
-/** A recursive schema that a function builds anew at each level has no end. */
+/** Bounds the traversal: a recursive schema that a function rebuilds at each level is infinite. */
 const NODES_MAX = 100_000
 
-/** All objects that a schema description is made of, including the targets of Effect's `suspend`. */
+/** Returns all objects in a schema's description, including the targets of Effect's `suspend`. */
 function nodesOf(root: object): ReadonlySet<SchemaNode> {
-  const nodes = new Set([root as SchemaNode]) // any object can be read by name
+  const nodes = new Set([root as SchemaNode]) // any object can be indexed
   for (const node of nodes) {
     if (nodes.size > NODES_MAX) break
     const { thunk } = node
     const children: ReadonlyArray<unknown> = [...Object.values(node), typeof thunk === "function" && thunk()]
     for (const child of children)
-      if (typeof child === "object" && child !== null) nodes.add(child as SchemaNode) // as above
+      if (typeof child === "object" && child !== null) nodes.add(child as SchemaNode) // any object can be indexed
   }
   return nodes
 }

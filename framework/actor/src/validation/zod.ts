@@ -36,12 +36,12 @@ interface Payload {
 
 type Run = (payload: Payload, context: object) => Payload
 
-/** Whether this is a schema of Zod 4. */
+/** Whether the value is a Zod 4 schema. */
 export function isZod(value: unknown): value is Zod {
   return typeof value === "object" && value !== null && "_zod" in value && "~standard" in value
 }
 
-/** Validates with a copy of the schema that lacks its transforms and asynchronous checks. */
+/** Creates a validator from a copy of the schema without its transforms and asynchronous checks. */
 export function zodValidator(schema: Zod, onSkip: OnSkip): Validator {
   const outputs = new OutputSchemas(onSkip)
   const { validate } = outputs.of(schema, [])["~standard"]
@@ -51,18 +51,21 @@ export function zodValidator(schema: Zod, onSkip: OnSkip): Validator {
   }
 }
 
-/** These choose or combine their parts by the input, which cannot be told from a transformed output. */
+/**
+ * Schema types that select or combine their parts based on the input, which a transformed output does not
+ * reveal.
+ */
 const CHOOSING: ReadonlySet<string> = new Set(["union", "intersection"])
 const TRANSFORMING: ReadonlySet<string> = new Set(["transform", "success", "promise", "function"])
 const SCHEMAS_MAX = 10_000
 
 type Path = ReadonlyArray<string>
 
-/** Derives schemas that accept every output of the original, and change none. */
+/** Derives schemas that accept every output of the original schema and leave it unchanged. */
 class OutputSchemas {
   readonly gaps: Array<string> = []
   readonly #onSkip: OnSkip
-  /** Stand-ins for the schemas being derived, which recursive schemas refer to. */
+  /** Placeholders for the schemas being derived, for recursive references. */
   readonly #open = new Map<Zod, Zod>()
   #count = 0
 
@@ -74,7 +77,7 @@ class OutputSchemas {
     const open = this.#open.get(schema)
     if (open !== undefined) return open
     if (this.#open.size > DEPTH_MAX || ++this.#count > SCHEMAS_MAX)
-      return this.#skip(schema, "the deepest levels", [])
+      return this.#skip(schema, "the most deeply nested parts of the schema", [])
     this.#open.set(
       schema,
       withRun(schema, (payload, context) => derived._zod.run(payload, context)),
@@ -92,7 +95,8 @@ class OutputSchemas {
     if (TRANSFORMING.has(type) || (overwrite >= 0 && !isPlainString))
       return this.#skip(schema, "a transform", path)
     if (overwrite >= 0) this.#note("a transform", path)
-    if (bag.Class === Buffer) return this.#skip(schema, "a Buffer, which arrives as a Uint8Array,", path)
+    if (bag.Class === Buffer)
+      return this.#skip(schema, "a Buffer check (the value arrives as a Uint8Array)", path)
     if (isAsync(def["fn"])) return this.#skip(schema, "an asynchronous check", path)
     const gapsBefore = this.gaps.length
     const parts = this.#parts(schema, path)
@@ -102,7 +106,7 @@ class OutputSchemas {
     return type === "default" ? acceptingDefault(derived) : derived
   }
 
-  /** The properties of the definition that differ in the derived schema. */
+  /** Returns the properties of the definition that differ in the derived schema. */
   #parts({ _zod: { def, innerType } }: Zod, path: Path): Partial<Definition> {
     const { type, in: input, out, fn } = def
     if (type === "pipe" && isZod(input) && isZod(out)) {
@@ -131,7 +135,7 @@ class OutputSchemas {
       if (isZod(part)) parts[name] = this.of(part, path)
       else if (Array.isArray(part) && part.every(isZod)) parts[name] = part.map((item) => this.of(item, path))
       else if (name === "shape") {
-        const fields = Object.entries(part as Record<string, Zod>) // of an object schema
+        const fields = Object.entries(part as Record<string, Zod>) // an object schema's shape
         parts[name] = Object.fromEntries(fields.map(([key, field]) => [key, this.of(field, [...path, key])]))
       }
     }
@@ -159,7 +163,10 @@ class OutputSchemas {
   }
 }
 
-/** Zod does not validate a default, so `z.string().min(1).default("")` has the output `""`. */
+/**
+ * Makes the schema accept its own default. Zod does not validate defaults, so `z.string().min(1).default("")`
+ * can output `""`.
+ */
 function acceptingDefault(schema: Zod): Zod {
   return withRun(schema, (payload, context) => {
     const { value } = payload
@@ -175,7 +182,10 @@ function withRun(schema: Zod, run: Run): Zod {
   return made
 }
 
-/** Copies descriptors: `defaultValue` is a getter, and must stay one. */
+/**
+ * Copies a schema with changes to its definition. Uses descriptors, because `defaultValue` must remain a
+ * getter.
+ */
 function copy({ _zod: { def, constr } }: Zod, changes: Partial<Definition>): Zod {
   const descriptors = {
     ...Object.getOwnPropertyDescriptors(def),

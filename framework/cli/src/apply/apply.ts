@@ -6,9 +6,12 @@ import { unready } from "./readiness.ts"
 import type { Step } from "./step.ts"
 import { voterSteps } from "./voters.ts"
 
-const AGAIN = "lockstep status, and then the same command again"
+const AGAIN = "check lockstep status, then run the same command again"
 
-/** All is checked before the first step, and nothing is remembered: each run compares the manifest with what is there. */
+/**
+ * Runs `lockstep apply`. All checks run before the first change. No state is kept between runs: each run
+ * compares the manifest with the live group.
+ */
 export async function applyManifest(options: {
   readonly manifest: string
   readonly timeoutMs: number
@@ -18,9 +21,7 @@ export async function applyManifest(options: {
   const steps = await plan(deployment)
   if (options.dryRun) {
     for (const { text } of steps) print(text)
-    return tell(
-      steps.length === 0 ? "There is nothing to change." : "Nothing was changed: this was a dry run.",
-    )
+    return tell(steps.length === 0 ? "There is nothing to change." : "Dry run: nothing was changed.")
   }
   for (const { text, run } of steps) {
     await run().catch((cause: unknown) => {
@@ -32,8 +33,9 @@ export async function applyManifest(options: {
     ...unready(deployment.names, survey),
     ...staleCopies(survey),
   ])
-  if (left !== undefined) throw new Failure("unfinished", `the manifest is applied, but ${left}.`, AGAIN)
-  tell(`${deployment.manifest.group} is as the manifest says, and ready.`)
+  if (left !== undefined)
+    throw new Failure("unfinished", `the manifest was applied, but the group is not ready: ${left}.`, AGAIN)
+  tell(`Group ${deployment.manifest.group} matches the manifest and is ready.`)
 }
 
 async function plan(deployment: Deployment): Promise<ReadonlyArray<Step>> {

@@ -9,4 +9,4 @@ export const apply = Command.make(
     const { applyManifest } = await import("./apply.ts")
     await applyManifest({ ...flags, timeoutMs: 1000 * timeout })
   }),
-).pipe(Command.withDescription("Make the group, and move its logs and voters towards the manifest."))
+).pipe(Command.withDescription("Create the group, or update its logs and voters to match the manifest."))

@@ -8,23 +8,23 @@ import { type Survey, surveyOver } from "../status/survey.ts"
 import { tell } from "../verb.ts"
 
 const LOOK_AGAIN_MS = 200
-/** Whoever waits longer says what for. */
+/** A wait that lasts longer than this prints its reason. */
 const QUIET_MS = 3000
-/** A replica that is only busy answers within this time. */
+/** Timeout for a replica's status reply. Long enough for a healthy but busy replica. */
 const SILENT_MS = 4000
-/** Servers that were started just now have so long to listen. */
+/** Time allowed for servers that were just started to begin accepting connections. */
 const START_MS = 10_000
 
 type Wanted = Pick<Deployment, "manifest" | "classes">
 
-/** A manifest that keeps what its classes promise, and the operator's line to its servers. */
+/** A manifest that was validated against its actor classes, plus the operator's connection to its servers. */
 export class Deployment implements AsyncDisposable {
   readonly manifest: Manifest
   readonly classes: Classes
   readonly connection: Connection
-  /** Subjects that the servers have denied the operator so far. */
+  /** NATS subjects for which the servers have denied the operator permission so far. */
   readonly forbidden: ReadonlySet<string>
-  /** For each step. */
+  /** Timeout for each step. */
   readonly timeoutMs: number
 
   static async read(file: string): Promise<Wanted> {
@@ -54,7 +54,7 @@ export class Deployment implements AsyncDisposable {
     this.timeoutMs = parts.timeoutMs
   }
 
-  /** Of the manifest's replicas. */
+  /** Names of the replicas in the manifest. */
   get names(): ReadonlyArray<string> {
     return this.manifest.replicas.map(({ name }) => name)
   }
@@ -67,7 +67,10 @@ export class Deployment implements AsyncDisposable {
     })
   }
 
-  /** Surveys until nothing is in the way, or the time is up. Yields what is in the way then, in words. */
+  /**
+   * Polls the group until `obstaclesIn` returns an empty list. Returns undefined on success, or a description
+   * of the remaining obstacles on timeout.
+   */
   async waitFor(obstaclesIn: (survey: Survey) => ReadonlyArray<string>): Promise<string | undefined> {
     const beganMs = performance.now()
     for (let hasTold = false; ; await sleep(LOOK_AGAIN_MS)) {

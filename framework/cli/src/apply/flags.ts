@@ -1,13 +1,16 @@
 import { Flag } from "effect/cli"
 
 export const dryRunFlag = Flag.Boolean("dry-run").pipe(
-  Flag.withDescription("Check, say what would be done, and change nothing"),
+  Flag.withDescription("Run the checks and print the planned steps without changing anything"),
   Flag.withDefault(false),
 )
 
 export const timeoutFlag = count("timeout", "Seconds to wait for each step", 120)
 
-/** A whole number, small enough to be a timer's seconds. */
+/**
+ * Defines an integer flag from 0 to 1,000,000. The maximum is small enough to use as a timer's duration in
+ * seconds.
+ */
 export function count(name: string, description: string, otherwise: number): Flag.Flag<number> {
   return Flag.Int(name).pipe(
     Flag.withDescription(`${description} (default: ${otherwise})`),

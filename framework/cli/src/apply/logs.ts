@@ -9,10 +9,10 @@ import type { Deployment } from "./deployment.ts"
 import type { Step } from "./step.ts"
 
 const ENTRY_BYTES_MAX = 1024 * 1024
-/** One copy was refused before, where a class promises more. */
+/** Accepts a single-copy log: manifest validation has already rejected one if a class needs more copies. */
 const SAFETY = { environment: "production", accept: ["single-copy-log"] } as const
 
-/** Undefined where the group is there, with all its logs. */
+/** Returns the step that creates the group, or undefined if the group and all its logs exist. */
 export async function creation({ connection, manifest, names }: Deployment): Promise<Step | undefined> {
   const { group, partitions, log } = manifest
   try {
@@ -21,15 +21,15 @@ export async function creation({ connection, manifest, names }: Deployment): Pro
   } catch (cause) {
     if (cause instanceof UnsafeSetting)
       throw new Failure("refused", `${cause.message} Nothing was changed.`, "lockstep doctor")
-    // a log is missing where an earlier run was cut off
+    // a log can be missing because an earlier run was interrupted
     if (!(cause instanceof UnknownGroup || cause instanceof GroupMismatch)) throw cause
   }
   const [survivor] = (await askReplicas(connection, group, names, 500)).replicas
   if (survivor !== undefined)
     throw new Failure(
       "refused",
-      `a log of ${group} is gone, and ${survivor.replica} has known it. Nothing was changed.`,
-      "restore it, as docs/operating/backup.md says",
+      `a log of group ${group} is missing, but replica ${survivor.replica} has used it before. Nothing was changed.`,
+      "restore the log from a backup (docs/operating/backup.md)",
     )
   return {
     text: `create group ${group}: partitions ${partitions}, copies ${log.copies}, voters ${names.join(", ")}`,
@@ -37,28 +37,35 @@ export async function creation({ connection, manifest, names }: Deployment): Pro
   }
 }
 
-/** A cluster counts a server by its name until the system account removes it, for which nobody has a key. One that takes over the name is filled by the others. */
+/**
+ * Throws a `Failure` if a server that holds a log copy is not in the manifest. A NATS cluster counts a server
+ * by name until the system account removes it, and nobody has a key for that account. A replacement that
+ * reuses the name gets its data from the other servers.
+ */
 export function checkServers({ manifest: { log, placeOf } }: Deployment, { logs }: Survey): void {
-  // of a server that it has not met since its start, the leader gives a sentence in place of the name
+  // for a server that it has not seen since it started, the leader reports a sentence instead of a name
   const gone = logs
     .flatMap(({ copies }) => copies)
     .find(({ server }) => !log.servers.some(({ name }) => name === server) && !server.includes(" "))
   if (gone === undefined) return
   throw new Failure(
     "refused",
-    `${placeOf("log", "servers")}: ${gone.server} has a copy of the log, and is not in the manifest. Nothing was changed.`,
-    `call its replacement ${gone.server}, too, on whichever host; then lockstep keys, lockstep render, and the same command again`,
+    `${placeOf("log", "servers")}: server ${gone.server} holds a copy of the log but is not in the manifest. Nothing was changed.`,
+    `name its replacement ${gone.server} too (any host will do), run lockstep keys and lockstep render, then run the same command again`,
   )
 }
 
-/** Logs only grow. */
+/**
+ * Returns the step, if any, that raises the logs' `copies` and `maxBytes` to the manifest's values. Throws a
+ * `Failure` if the manifest lowers either one or changes the number of partitions.
+ */
 export function logSteps({ connection, manifest }: Deployment, { logs }: Survey): ReadonlyArray<Step> {
   const { group, partitions, log, placeOf } = manifest
   if (logs.length !== partitions)
     throw new Failure(
       "refused",
-      `${placeOf("partitions")}: the number of partitions is for good. Nothing was changed.`,
-      `write partitions: ${logs.length}, or name another group`,
+      `${placeOf("partitions")}: the number of partitions of an existing group cannot be changed. Nothing was changed.`,
+      `set partitions: ${logs.length}, or use a new group name`,
     )
   const found = { copies: logs.map((one) => one.copiesWanted), maxBytes: logs.map((one) => one.bytesMax) }
   const growths = (["copies", "maxBytes"] as const).flatMap((name) => {
@@ -66,8 +73,8 @@ export function logSteps({ connection, manifest }: Deployment, { logs }: Survey)
     if (most > log[name])
       throw new Failure(
         "refused",
-        `${placeOf("log", name)}: the log has more than that, and logs only grow. Nothing was changed.`,
-        `write ${name}: ${most}, or more`,
+        `${placeOf("log", name)}: the existing log has a higher ${name}, which cannot be lowered. Nothing was changed.`,
+        `set ${name}: ${most} or higher`,
       )
     return least < log[name] ? `${name} from ${least} to ${log[name]}` : []
   })
@@ -78,15 +85,17 @@ export function logSteps({ connection, manifest }: Deployment, { logs }: Survey)
   return growths.length === 0 ? [] : [{ text: `grow the log: ${growths.join(", ")}`, run }]
 }
 
-/** In words. */
+/** Returns one message for each log that has fewer up-to-date copies than configured. */
 export function staleCopies({ logs }: Survey): ReadonlyArray<string> {
   return logs.flatMap(({ partition, copies, copiesWanted }) => {
     const { length } = copies.filter(({ isCurrent }) => isCurrent)
-    return length < copiesWanted ? `log ${partition} has ${length} of ${copiesWanted} copies current` : []
+    return length < copiesWanted
+      ? `log ${partition} has only ${length} of ${copiesWanted} copies up to date`
+      : []
   })
 }
 
-/** `origin`: what the group is made with, or was. */
+/** Creates or grows the logs. `origin` holds the settings that are fixed when the group is created. */
 async function ensureLogs(
   manifest: Manifest,
   origin: Pick<CreateGroupOptions, "replicas" | "signed">,

@@ -5,11 +5,14 @@ export function reportBy(name: string, { replicas }: Survey): Surveyed | undefin
   return replicas.find(({ replica }) => replica === name)
 }
 
-/** Why the group cannot count on these replicas now, in words. It asks more than `/ready`, which knows of one replica only. */
+/**
+ * Returns one message for each named replica that is not ready. Stricter than the `/ready` endpoint, which
+ * sees only its own replica.
+ */
 export function unready(names: ReadonlyArray<string>, survey: Survey): ReadonlyArray<string> {
   return names.flatMap((name) => {
     const report = reportBy(name, survey)
-    if (report === undefined) return `${name} does not answer`
+    if (report === undefined) return `${name} does not respond`
     const [why] = report.partitions.flatMap((partition) => faultIn(name, partition, survey) ?? [])
     if (why !== undefined) return `${name} ${why}`
     return report.live ? [] : `${name} has failed`
@@ -21,22 +24,26 @@ function faultIn(name: string, own: PartitionReport, survey: Survey): string | u
   if (halted !== undefined) return `has halted: ${halted.detail}`
   if (onProbation) return "is on probation"
   if (!caughtUp) return waits === undefined ? "has not caught up" : `waits: ${waits}`
-  if (log?.isFull === true) return "finds the log full"
+  if (log?.isFull === true) return "reports that the log is full"
   if (role === "voter" && term?.inSync.some((one) => one === name) === false) return "is not in sync"
   if (build === undefined) return undefined
-  if (build.own === build.stated && !build.executes) return "has not taken over yet"
+  if (build.own === build.stated && !build.executes)
+    return "runs the group's build but has not started executing yet"
   const isLate = survey.replicas.some(
     ({ partitions }) => (partitions[partition]?.build?.since ?? 0) > build.since,
   )
-  return isLate ? "has not read which build executes" : undefined
+  return isLate ? "has not read the latest build change from the log" : undefined
 }
 
-/** Whether exactly these vote, in every partition. */
+/** Whether the voters of every partition are exactly `names`. */
 export function areVoters(names: ReadonlyArray<string>, { rosters }: Pick<Survey, "rosters">): boolean {
   return rosters.every(({ voters }) => voters.toSorted().join() === names.toSorted().join())
 }
 
-/** The builds that the logs state, as voters say; where none is stated, those that they run. */
+/**
+ * Returns the active builds as reported by the caught-up voters: the build recorded in the log, or the
+ * voter's own build if the log records none.
+ */
 export function executingBuilds({ replicas }: Survey): ReadonlySet<string> {
   return new Set(
     replicas.flatMap(({ partitions, build: own }) =>

@@ -1,6 +1,6 @@
-/** One difference between a group and its manifest, and how to remove it. */
+/** One change that `lockstep apply` makes to bring a group in line with its manifest. */
 export interface Step {
-  /** An imperative. */
+  /** Description in the imperative, such as "grow the log". */
   readonly text: string
   readonly run: () => Promise<void>
 }

@@ -6,7 +6,10 @@ import type { Deployment } from "./deployment.ts"
 import { areVoters, executingBuilds, reportBy, unready } from "./readiness.ts"
 import type { Step } from "./step.ts"
 
-/** A new replica follows the group without a vote, and gets one only once it is fit for it: so a wrong one holds nothing up. */
+/**
+ * Returns the step, if any, that makes the manifest's replicas the voters. A new replica runs as a standby
+ * and becomes a voter only once it is ready, so a misconfigured replica cannot block the group.
+ */
 export async function voterSteps(deployment: Deployment, survey: Survey): Promise<ReadonlyArray<Step>> {
   const { manifest, names, classes, timeoutMs: deadlineMs } = deployment
   const { rosters } = survey
@@ -22,7 +25,7 @@ export async function voterSteps(deployment: Deployment, survey: Survey): Promis
   const listed = new Set(rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys]))
   const removed = [...listed].filter((name) => !names.includes(name))
   if (areVoters(names, survey) && removed.length === 0)
-    return isChanging(survey) ? [{ text: "finish the last change of voters", run }] : []
+    return isChanging(survey) ? [{ text: "finish the previous membership change", run }] : []
   const added = names.filter((name) => rosters.some(({ voters }) => !voters.some((voter) => voter === name)))
   const left = await deployment.waitFor((now) => {
     const [wrong] = added.flatMap((name) => misconfigured(name, now, deployment) ?? [])
@@ -35,7 +38,10 @@ export async function voterSteps(deployment: Deployment, survey: Survey): Promis
   return [{ text: `change the voters: ${changes.join(", ")}`, run }]
 }
 
-/** Replicas have read a roster that callers were not told of, or actors still move to their new owners. */
+/**
+ * Whether a membership change is unfinished: replicas have read a roster that is not yet published to
+ * callers, or actors are still moving to their new owners.
+ */
 function isChanging({ replicas, rosters }: Survey): boolean {
   return replicas
     .flatMap(({ partitions }) => partitions)
@@ -47,22 +53,22 @@ function isChanging({ replicas, rosters }: Survey): boolean {
     })
 }
 
-/** What no waiting cures. */
+/** Describes a configuration error of the replica that waiting cannot fix, if there is one. */
 function misconfigured(name: string, survey: Survey, { classes }: Deployment): string | undefined {
   const report = reportBy(name, survey)
   if (report === undefined) return undefined
   const builds = executingBuilds(survey)
   if (report.mode.kind !== classes.mode.kind)
-    return `${name} runs ${report.mode.kind}, and not ${classes.mode.kind}`
+    return `${name} runs in mode ${report.mode.kind}, but the classes use ${classes.mode.kind}`
   if (builds.size > 0 && !builds.has(report.build))
-    return `${name} runs build ${report.build} (Node ${report.engine}), and the group ${[...builds].join(" and ")}`
-  return report.disk === undefined ? `${name} has no folder for its data` : undefined
+    return `${name} runs build ${report.build} (Node ${report.engine}), but the group runs ${[...builds].join(" and ")}`
+  return report.disk === undefined ? `${name} has no data directory` : undefined
 }
 
 function refusal(why: string): Failure {
   return new Failure(
     "refused",
-    `${why}. Nothing was changed, and the group goes on with the voters that it has.`,
-    "start that replica as it was rendered, with the group's build (its log says what it lacks), and run the same command again",
+    `${why}. Nothing was changed: the group keeps its current voters.`,
+    "check that replica's log, start it with its rendered configuration and the group's build, then run the same command again",
   )
 }

@@ -6,14 +6,14 @@ export const dev = Command.make(
   "dev",
   {
     file: Argument.String("file").pipe(
-      Argument.withDescription("TypeScript or JavaScript that exports `actors`"),
+      Argument.withDescription("TypeScript or JavaScript module that exports `actors`"),
     ),
     fresh: Flag.Boolean("fresh").pipe(
       Flag.withDescription("Delete the state of earlier runs"),
       Flag.withDefault(false),
     ),
-    port: portFlag("port", "The port for callers (default: the last one, or a free one)"),
-    pagePort: portFlag("page-port", "The port of the page (default: the last one, or a free one)"),
+    port: portFlag("port", "Port that clients connect to (default: the previous port, or a free one)"),
+    pagePort: portFlag("page-port", "Port of the status page (default: the previous port, or a free one)"),
   },
   handler(async (options) => (await import("./dev.ts")).runDev(options)),
 ).pipe(Command.withDescription("Run a group on this machine, and reload it when the code changes."))

@@ -20,20 +20,23 @@ interface DevOptions {
   readonly pagePort: number
 }
 
-/** Between two looks at the sources; and at the processes, so that one that was killed can be seen to be missed. */
+/**
+ * Interval between checks for changed sources. Exited processes are restarted less often
+ * (`RESTART_INTERVAL_MS`), so that a developer who kills one can see the effect.
+ */
 const WATCH_MS = 100
 const REVIVE_MS = 3000
-const AGAIN = "correct it, and run the same command again"
+const AGAIN = "fix the error, then run the same command again"
 
-/** Until it is interrupted. */
+/** Runs `lockstep dev` until SIGINT or SIGTERM. */
 export async function runDev(options: DevOptions): Promise<void> {
   if (statSync(options.file, { throwIfNoEntry: false })?.isFile() !== true)
     throw new Failure(
       "usage",
-      `there is no file ${options.file}.`,
-      "write one that exports `actors` (docs/guides/dev.md)",
+      `file ${options.file} does not exist.`,
+      "create a module that exports `actors` (docs/guides/dev.md)",
     )
-  // what is set for a real group is not meant for this one
+  // environment settings for a real group must not affect the development group
   for (const name of Object.keys(process.env))
     if (/^LOCKSTEP_(?!CACHE_DIR|NATS_|DETERMINISM|TRACE_KEYS)/.test(name))
       Reflect.deleteProperty(process.env, name)
@@ -62,12 +65,12 @@ async function serve(options: DevOptions, signal: AbortSignal): Promise<never> {
     throw new Failure(
       "failed",
       reasonOf(cause),
-      `correct it, or delete the state: lockstep dev ${file} --fresh`,
+      `fix the error, or delete the saved state: lockstep dev ${file} --fresh`,
     )
   })
-  await observer.look() // from here on it overhears votes
+  await observer.look() // the first poll subscribes to votes
   print(greeting({ servers: server.url, page: page.url, folder, needs }))
-  tell(`Ready in ${process.uptime().toFixed(1)} s. Watching ${file}; Ctrl-C ends it.`)
+  tell(`Ready in ${process.uptime().toFixed(1)} s. Watching ${file}; press Ctrl-C to stop.`)
   for (let waitedMs = WATCH_MS; ; waitedMs += WATCH_MS) {
     await sleep(WATCH_MS, undefined, { signal })
     await reloader.reload(replicas)
@@ -81,7 +84,7 @@ async function revive(server: Server): Promise<void> {
   try {
     process.kill(server.pid, 0)
   } catch {
-    tell("The nats-server has ended, and starts again.")
+    tell("nats-server exited. Restarting it.")
     await server.restart()
   }
 }
@@ -90,14 +93,17 @@ function withProblem(overview: Overview, { problem }: Reloader): Overview {
   return problem === undefined ? overview : { ...overview, problems: [problem, ...overview.problems] }
 }
 
-/** The same as last time where that is free, so that callers and an open page need no change. */
+/**
+ * Returns the requested port. If none was requested, reuses the previous run's port when it is free, so that
+ * clients and an open status page keep working.
+ */
 async function choosePort(folder: Folder, flag: string, wanted: number): Promise<number> {
   const port = await tryPort(wanted || Number(folder.read(flag) ?? 0)).catch((cause: unknown) => {
     if (wanted === 0) return tryPort(0)
     throw new Failure(
       "refused",
       `port ${wanted} cannot be used: ${reasonOf(cause)}`,
-      `name another with --${flag}`,
+      `choose another port with --${flag}`,
     )
   })
   folder.write(flag, String(port))
@@ -107,7 +113,7 @@ async function choosePort(folder: Folder, flag: string, wanted: number): Promise
 async function tryPort(port: number): Promise<number> {
   const server = createServer().listen(port, "127.0.0.1")
   await once(server, "listening")
-  const address = server.address() as AddressInfo // it listens on TCP
+  const address = server.address() as AddressInfo // a TCP server
   await once(server.close(), "close")
   return address.port
 }

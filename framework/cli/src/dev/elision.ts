@@ -2,15 +2,15 @@ import type { Plugin } from "rolldown"
 import { parseSync, transformSync } from "rolldown/utils"
 
 /**
- * Writes `type` before imported names that are used as types only. The metadata of decorators would otherwise import `ActorContext` at run time: unlike
- * `tsc`, this compiler sees one file at a time.
+ * Bundler plugin that adds `type` to imports that are used only as types. Unlike `tsc`, the bundler sees one
+ * file at a time, so decorator metadata would otherwise import `ActorContext` at run time.
  */
 export const ELISION: Plugin = {
   name: "elision",
   transform(source, file) {
     if (!/\.[mc]?tsx?$/.test(file)) return null
     const plain = transformSync(file, source, { tsconfig: false, decorator: { legacy: true } })
-    if (plain.errors.length > 0) return null // the compiler tells them
+    if (plain.errors.length > 0) return null // the main compilation reports these errors
     const values = new Set(importsOf(file, plain.code).map(({ localName }) => localName.value))
     const starts = importsOf(file, source).flatMap(({ importName, localName, isType }) =>
       isType || String(importName.kind) !== "Name" || values.has(localName.value)
@@ -18,7 +18,7 @@ export const ELISION: Plugin = {
         : (importName.start ?? []),
     )
     const code = [0, ...starts].map((start, i) => source.slice(start, starts[i])).join("type ")
-    return { code, map: null } // all lines stay where they were
+    return { code, map: null } // line numbers are unchanged
   },
 }
 

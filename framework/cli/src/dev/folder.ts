@@ -2,7 +2,10 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, w
 import { dirname, join, relative } from "node:path"
 import { Failure } from "../failure.ts"
 
-/** What `dev` keeps of one file of classes, for one process at a time. It is in the project, whose packages the compiled code imports. */
+/**
+ * The folder in which `lockstep dev` stores its state for one actors module, locked by one process at a time.
+ * The folder is inside the project, so that the compiled code can import the project's packages.
+ */
 export class Folder implements Disposable {
   readonly root: string
 
@@ -18,8 +21,8 @@ export class Folder implements Disposable {
     if (holder !== undefined && isAnother(Number(holder)))
       throw new Failure(
         "refused",
-        `lockstep dev runs this file already, as process ${holder}. Nothing was changed.`,
-        `end it; if that process is something else, delete ${this.path(LOCK)}`,
+        `lockstep dev is already running this file as process ${holder}. Nothing was changed.`,
+        `stop that process; if it is not lockstep dev, delete ${this.path(LOCK)}`,
       )
     if (holder !== undefined) rmSync(this.path(LOCK))
     writeFileSync(this.path(LOCK), String(process.pid), { flag: "wx" })
@@ -33,7 +36,7 @@ export class Folder implements Disposable {
     return existsSync(this.path(name)) ? readFileSync(this.path(name), "utf8") : undefined
   }
 
-  /** Nobody reads half of it. */
+  /** Writes a file atomically. */
   write(name: string, text: string): void {
     writeFileSync(this.path(`${name}.part`), text)
     renameSync(this.path(`${name}.part`), this.path(name))

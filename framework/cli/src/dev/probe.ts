@@ -1,31 +1,35 @@
-// Also the program of its own worker. So it is imported with `import()`, which leaves it a file of its own in the bundle.
+// This module is also the entry point of its own worker thread. Import it only with `import()`, so that it
+// stays a separate file in the bundle.
 import { pathToFileURL } from "node:url"
 import { parentPort, Worker, workerData } from "node:worker_threads"
 import { type ActorClass, define } from "@lockstep/actor"
 
-/** What a module's classes need of a group. */
+/** The mode and number of replicas that a module's actor classes require. */
 export interface Needs {
   readonly mode: string
   readonly replicas: number
-  /** The names under which it exports them. */
+  /** Export names of the actor classes. */
   readonly exported: ReadonlyArray<string>
 }
 
 const LOAD_MS_MAX = 20_000
 
-/** Loads a module in a thread, where it may throw, exit or hang. */
+/**
+ * Loads an actors module and returns its requirements. Uses a worker thread, because the module may throw,
+ * exit or hang.
+ */
 export function probe(module: string, signal: AbortSignal): Promise<Needs> {
   const worker = new Worker(new URL(import.meta.url), { workerData: module, stdout: true })
   const { promise, resolve, reject } = Promise.withResolvers<Needs>()
   const timer = setTimeout(
-    () => reject(new Error(`it has not loaded in ${LOAD_MS_MAX / 1000} s`)),
+    () => reject(new Error(`the module did not finish loading within ${LOAD_MS_MAX / 1000} s`)),
     LOAD_MS_MAX,
   )
   signal.addEventListener("abort", reject)
   worker
     .on("message", resolve)
     .on("error", reject)
-    .on("exit", () => reject(new Error("it ends while it is loaded")))
+    .on("exit", () => reject(new Error("the module exited while loading")))
   return promise.finally(() => {
     clearTimeout(timer)
     signal.removeEventListener("abort", reject)
@@ -39,7 +43,7 @@ async function needsOf(module: string): Promise<Needs> {
   const modes = actors.map((actorClass) => define(actorClass).mode)
   if (modes[0] === undefined)
     throw new Error(
-      "it exports no list of classes as `actors`. Write there: export const actors = [YourClass]",
+      "the module does not export an `actors` array of classes. Add: export const actors = [YourClass]",
     )
   return {
     mode: modes[0].kind,

@@ -5,21 +5,30 @@ import type { Needs } from "./probe.ts"
 import type { Replicas } from "./replicas.ts"
 import { Sources } from "./sources.ts"
 
-/** In the folder: the code that replicas have accepted last, and the code that they are to try. */
+/**
+ * File in the state folder with the last code that the replicas accepted. `CANDIDATE_MODULE` holds the code
+ * to try next.
+ */
 export const ACCEPTED = "actors.mjs"
 export const CANDIDATE = "candidate.mjs"
-/** What kind of group the state is of. */
+/** File that records the mode and number of replicas that the saved state belongs to. */
 const SHAPE = "shape"
 
-/** Brings the code in a file to the replicas, and keeps from them what they cannot run. */
+/**
+ * Recompiles the actors module when it changes and restarts the replicas with it. Keeps the old code running
+ * if the new code fails.
+ */
 export class Reloader {
-  /** Why the code that runs is not the code in the file. */
+  /** Why the last reload failed. Undefined while the running code matches the sources. */
   problem: string | undefined
   readonly #sources: Sources
   readonly #folder: Folder
   readonly #signal: AbortSignal
   #code = ""
-  /** By the replicas: they are not stopped for it again. */
+  /**
+   * The last code that failed to start on the replicas. Cached so that they are not stopped again for the
+   * same code.
+   */
   #refused: { readonly code: string; readonly cause: unknown } | undefined
 
   constructor(file: string, folder: Folder, signal: AbortSignal) {
@@ -28,22 +37,23 @@ export class Reloader {
     this.#signal = signal
   }
 
-  /** Before anything is started. */
+  /** Compiles the module and returns its requirements. Call this before starting any process. */
   async prepare(): Promise<Needs> {
     await this.#compile()
     return this.#probe()
   }
 
-  /** Starts what was prepared. */
+  /** Starts the replicas with the code that `prepare()` compiled. */
   async start(replicas: Replicas, needs: Needs): Promise<void> {
     this.#checkShape(needs)
     const before = this.#folder.read(ACCEPTED)
-    // the old code takes a checkpoint first, or the new one would execute again what has been answered
+    // run the old code first so that it takes a checkpoint; otherwise the new code would re-execute completed
+    // calls
     if (before !== undefined && before !== this.#code)
       await replicas.run(ACCEPTED).catch((cause: unknown) => {
         this.#signal.throwIfAborted()
         tell(
-          `The last run's code does not start, so the new code executes its last calls again: ${reasonOf(cause)}`,
+          `The previous run's code failed to start, so the new code will re-execute the calls since the last checkpoint: ${reasonOf(cause)}`,
         )
       })
     await replicas.run(CANDIDATE)
@@ -51,17 +61,17 @@ export class Reloader {
     this.#folder.write(ACCEPTED, this.#code)
   }
 
-  /** Where anything has changed. */
+  /** Recompiles and restarts the replicas if a source file has changed. */
   async reload(replicas: Replicas): Promise<void> {
     if (!this.#sources.haveChanged) return
     try {
       await this.#compile()
       if (this.#code !== this.#folder.read(ACCEPTED)) await this.#replace(replicas)
-      else if (this.problem !== undefined) tell("The code is again what runs.")
+      else if (this.problem !== undefined) tell("The sources match the running code again.")
       this.problem = undefined
     } catch (cause) {
       if (this.#signal.aborted || cause instanceof Failure) throw cause
-      const problem = `Not reloaded, the old code goes on: ${reasonOf(cause)}`
+      const problem = `Reload failed; the old code is still running: ${reasonOf(cause)}`
       if (problem !== this.problem) tell(problem)
       this.problem = problem
     }
@@ -72,14 +82,14 @@ export class Reloader {
     const startMs = performance.now()
     this.#checkShape(await this.#probe())
     await replicas.stop()
-    tell("Reloading: the next call gets the new code.")
+    tell("Reloading: the next call will run the new code.")
     try {
       await replicas.run(CANDIDATE)
     } catch (cause) {
       this.#refused = { code: this.#code, cause }
       await replicas.run(ACCEPTED).catch((again: unknown) => {
-        const message = `neither the new code starts (${reasonOf(cause)}) nor the old (${reasonOf(again)}).`
-        throw new Failure("failed", message, "correct it, and run the same command again")
+        const message = `the new code failed to start (${reasonOf(cause)}), and so did the old code (${reasonOf(again)}).`
+        throw new Failure("failed", message, "fix the error, then run the same command again")
       })
       throw cause
     }
@@ -101,7 +111,9 @@ export class Reloader {
   #checkShape(needs: Needs): void {
     const kept = this.#folder.read(SHAPE) ?? shapeOf(needs)
     if (kept !== shapeOf(needs))
-      throw new Error(`the state is of ${kept}, and the classes need ${shapeOf(needs)}: that takes --fresh.`)
+      throw new Error(
+        `the saved state is for ${kept}, but the classes need ${shapeOf(needs)}. Restart with --fresh to delete the state.`,
+      )
   }
 }
 

@@ -5,17 +5,17 @@ import type { Folder } from "./folder.ts"
 
 const START_MS_MAX = 60_000
 const STOP_MS_MAX = 10_000
-/** At the end nothing depends on it, and Ctrl-C has ended the server as well. */
+/** Short, because nothing depends on a clean stop at exit, and Ctrl-C has already stopped the server. */
 const END_MS_MAX = 1000
 
-/** The replica processes of `dev`. */
+/** Starts and stops the replica processes of `lockstep dev`. */
 export class Replicas implements AsyncDisposable {
   readonly names: ReadonlyArray<string>
   readonly #servers: string
   readonly #folder: Folder
   readonly #signal: AbortSignal
   readonly #processes = new Map<string, ReplicaProcess>()
-  /** What all replicas say is told once. */
+  /** Recently printed messages, so that a message that every replica logs is printed only once. */
   #told: ReadonlyArray<string> = []
 
   constructor(servers: string, folder: Folder, count: number, signal: AbortSignal) {
@@ -25,18 +25,21 @@ export class Replicas implements AsyncDisposable {
     this.#signal = signal
   }
 
-  /** All end before any starts, so that old and new code never answer side by side. */
+  /**
+   * Restarts all replicas with `module`. All stop before any starts, so old and new code never run at the
+   * same time.
+   */
   async run(module: string): Promise<void> {
     await this.stop()
     this.#signal.throwIfAborted()
     await Promise.all(this.names.map((name) => this.#start(name, module)))
   }
 
-  /** Starts those that have ended by themselves, or were killed. */
+  /** Restarts replicas that have exited or were killed. */
   async revive(module: string): Promise<void> {
     for (const { replica, running } of this.#processes.values()) {
       if (running) continue
-      tell(`${replica} has ended, and starts again.`)
+      tell(`Replica ${replica} exited. Restarting it.`)
       await this.#make(replica, module).spawn()
     }
   }
@@ -50,7 +53,7 @@ export class Replicas implements AsyncDisposable {
     const settled = new AbortController()
     const signal = AbortSignal.any([settled.signal, this.#signal])
     const late = sleep(START_MS_MAX, undefined, { signal }).then(() =>
-      Promise.reject(new Error(`${name} is not ready after ${START_MS_MAX / 1000} s`)),
+      Promise.reject(new Error(`replica ${name} did not become ready within ${START_MS_MAX / 1000} s`)),
     )
     await Promise.race([this.#make(name, module, reject).start(), halted, late]).finally(() =>
       settled.abort(),
@@ -73,7 +76,7 @@ export class Replicas implements AsyncDisposable {
     }
     const made = new ReplicaProcess(settings, env, (line) => {
       if (line.event === "halted") onHalt?.(new Error(String(line["detail"])))
-      // why it does not start is told by whoever waits for that
+      // a startup failure is reported by the code that awaits the start
       if (line.event !== "failed" || onHalt === undefined || made.health !== undefined)
         this.#hear(replica, line)
       made.log.splice(0, made.log.length - LINES_MAX)
@@ -102,7 +105,7 @@ export class Replicas implements AsyncDisposable {
 }
 
 const LINES_MAX = 100
-/** Besides errors. */
+/** Log events that are shown to the developer, in addition to errors. */
 const NOTABLE: ReadonlySet<string> = new Set([
   "halted",
   "rejoining",

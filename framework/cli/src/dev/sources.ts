@@ -5,22 +5,25 @@ import { build, type Plugin } from "rolldown"
 import { reasonOf } from "../failure.ts"
 import { ELISION } from "./elision.ts"
 
-/** A file of classes with all that it imports of its project. */
+/** Bundles an actors module with the project files that it imports, and detects changes to those files. */
 export class Sources {
   readonly #file: string
-  /** How each was when it was read. Asking works with every editor and file system, which notifications do not. */
+  /**
+   * Inode, size and ctime of each path when it was read. Polling these works with every editor and file
+   * system; file notifications do not.
+   */
   readonly #stamps = new Map<string, string>()
 
   constructor(file: string) {
     this.#file = file
   }
 
-  /** Since they were compiled, well or not. */
+  /** Whether a source file has changed since the last compilation, successful or not. */
   get haveChanged(): boolean {
     return [...this.#stamps].some(([path, stamp]) => stampOf(path) !== stamp)
   }
 
-  /** The text of one module, to be written to `target`. Types are not checked. */
+  /** Returns the bundled code, which the caller writes to `target`. Does not check types. */
   async compile(target: string): Promise<string> {
     this.#stamps.clear()
     this.#note(this.#file)
@@ -45,7 +48,7 @@ export class Sources {
     }
   }
 
-  /** Its folder too: a file that is missed may appear there. */
+  /** Tracks a file and its folder, because a missing import may appear in that folder later. */
   #note(file: string): undefined {
     if (!isAbsolute(file)) return
     for (const path of [file, dirname(file)])
@@ -53,7 +56,7 @@ export class Sources {
   }
 }
 
-/** Node loads what is installed. Aliases and the project's own workspaces are compiled. */
+/** Leaves installed packages for Node to load. Aliases and the project's own workspaces are bundled. */
 const PACKAGES: Plugin = {
   name: "packages",
   async resolveId(id, importer, { kind }) {

@@ -8,10 +8,13 @@ export const doctor = Command.make(
   {
     manifest: manifestFlag,
     out: Flag.String("out").pipe(
-      Flag.withDescription("Where `lockstep render` has written (default: deploy)"),
+      Flag.withDescription("Output folder of `lockstep render` (default: deploy)"),
       Flag.withDefault("deploy"),
     ),
-    json: Flag.Boolean("json").pipe(Flag.withDescription("For programs"), Flag.withDefault(false)),
+    json: Flag.Boolean("json").pipe(
+      Flag.withDescription("Print the results as JSON"),
+      Flag.withDefault(false),
+    ),
   },
   handler(async ({ manifest, out, json }) => {
     const { readManifest } = await import("../manifest/read.ts")
@@ -22,12 +25,12 @@ export const doctor = Command.make(
     if (failed.length > 0)
       throw new Failure(
         "failed",
-        `something is wrong with: ${failed.join(", ")}.`,
-        "follow the remedies, then: lockstep doctor",
+        `these checks failed: ${failed.join(", ")}.`,
+        "apply the remedies above, then run lockstep doctor again",
       )
   }),
 ).pipe(
   Command.withDescription(
-    "Find what is unsafe, with remedies. Ends with 0 when one server or replica may be restarted.",
+    "Check the deployment and suggest remedies. Exits with 0 if it is safe to restart one server or replica.",
   ),
 )

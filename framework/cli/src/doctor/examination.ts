@@ -9,7 +9,10 @@ import { type Check, checked, type Finding } from "./finding.ts"
 import { clocks, copies, disks, drainTimes, voters } from "./group.ts"
 import { askServers, fsync, type ServerReport, silentServers, UPGRADE, versions } from "./servers.ts"
 
-/** Changes nothing, and checks what it can where the group does not answer. */
+/**
+ * Runs all checks of `lockstep doctor`. Read-only. If the group is unreachable, the checks that need it have
+ * the result `unknown`.
+ */
 export async function examine(manifest: Manifest, out: string): Promise<ReadonlyArray<Check>> {
   const { servers, survey, obstacles } = await look(manifest)
   const isHeard = survey !== undefined && survey.replicas.length > 0
@@ -50,7 +53,7 @@ async function look(manifest: Manifest): Promise<Seen> {
 }
 
 async function zones(manifest: Manifest): Promise<ReadonlyArray<Finding>> {
-  const remedy = "correct the manifest, render and start it, then: lockstep apply"
+  const remedy = "fix the manifest, run lockstep render, start the services, then run lockstep apply"
   try {
     return weaknesses(manifest, await loadClasses(manifest)).map((found) => ({ found, remedy }))
   } catch (cause) {
@@ -66,6 +69,7 @@ function findingOf(cause: unknown): Finding {
   if (cause instanceof UnsafeSetting) return { found, remedy: `set ${cause.setting} to ${cause.wanted}` }
   return {
     found,
-    remedy: "start the servers as `lockstep render` writes them, and let this machine reach them",
+    remedy:
+      "start the servers with the configuration from `lockstep render`, and make sure this machine can reach them",
   }
 }

@@ -10,16 +10,16 @@ import type { Finding } from "./finding.ts"
 const DAY_MS = 86_400_000
 const NOTICE_DAYS = 30
 
-/** Of the keys, and of their rendered copies. */
+/** Reports secret keys, including their rendered copies, that other users can access. */
 export function* keyModes({ folder, keys }: Manifest, out: string): Generator<Finding> {
   for (const file of [...filesIn(resolve(folder, keys), "*.key"), ...filesIn(out, "**/*.key")]) {
     const { mode, uid } = statSync(file)
-    // Kubernetes gives a secret to root, and lets the pod's group read it
+    // Kubernetes mounts a secret as owned by root and readable by the pod's group
     const isMounted = uid === 0 && (mode & 0o777) === 0o440
     if ((mode & 0o077) !== 0 && !isMounted)
       yield {
-        found: `${file} has mode ${(mode & 0o777).toString(8)}, so it is not its owner's alone`,
-        remedy: "chmod 600 it, and replace the key if others may have read it",
+        found: `${file} has mode ${(mode & 0o777).toString(8)}, so other users can access it`,
+        remedy: "run chmod 600 on the file, and rotate the key if others may have read it",
       }
   }
 }
@@ -33,7 +33,7 @@ export function* certificates(manifest: Manifest, nowMs: number): Generator<Find
     yield {
       found: `${authority} ${fault}`,
       remedy: existsSync(authority)
-        ? `give everybody a new authority; or remove it and the servers' certificates, ${renewal}`
+        ? `distribute a new CA certificate to all servers, replicas and callers; or delete the CA and server certificates, ${renewal}`
         : "lockstep keys",
     }
   for (const { name, host } of manifest.log.servers) {
@@ -55,13 +55,16 @@ function faultOf(file: string, nowMs: number, host?: string): string | undefined
     const end = certificate.validToDate
     if (end.getTime() - nowMs < NOTICE_DAYS * DAY_MS)
       return `${end.getTime() < nowMs ? "ended" : "ends"} on ${end.toISOString().slice(0, 10)}`
-    return host === undefined || isFor(certificate, host) ? undefined : `is not for ${host}`
+    return host === undefined || isFor(certificate, host) ? undefined : `is not valid for host ${host}`
   } catch (cause) {
     return `cannot be read: ${reasonOf(cause)}`
   }
 }
 
-/** When a replica that ends is killed: the shortest time in what was rendered, and else what would be. */
+/**
+ * Returns the time between SIGTERM and SIGKILL for a replica: the shortest value in the rendered files, or
+ * the value derived from the manifest if there are none.
+ */
 export function killMs(manifest: Manifest, out: string): number {
   const settings = [
     [`*/lockstep-${manifest.group}-replica-*.service`, /^TimeoutStopSec=(\d+)s?$/gm],

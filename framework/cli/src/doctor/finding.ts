@@ -1,10 +1,10 @@
-/** Something that is wrong, or soon will be. */
+/** A current or imminent problem that `lockstep doctor` found, and how to fix it. */
 export interface Finding {
   readonly found: string
   readonly remedy: string
 }
 
-/** Without findings all is well; `unknown` is what could not be looked at. */
+/** The result of one `lockstep doctor` check. `unknown` means that the check could not run. */
 export interface Check {
   readonly check: string
   readonly result: "ok" | "failed" | "unknown"
@@ -19,7 +19,7 @@ export function checked(check: string, found: Iterable<Finding> | undefined): Ch
 
 export function inWords({ check, result, findings }: Check): string {
   const lines = findings.flatMap(({ found, remedy }) => [found, `  Remedy: ${remedy}`])
-  // replicas and servers have written some of it: none of that is to steer a terminal
+  // parts of the text come from replicas and servers, so strip terminal control characters
   return [
     `${result.padEnd(8)}${check}`,
     ...lines.map((line) => `        ${line.replaceAll(/\p{Cc}+/gu, " ")}`),

@@ -5,7 +5,7 @@ import type { Finding } from "./finding.ts"
 import type { ServerReport } from "./servers.ts"
 
 const SKEW_MS_MAX = 1000
-/** Between the end of a drain and the kill, for a hand-over and the last telemetry. */
+/** Time that a replica needs between the end of its drain and SIGKILL, to hand over and flush telemetry. */
 const MARGIN_MS = 5000
 const FREE_BYTES_MIN = 256 * 1024 ** 2
 const LOG_USED_MAX = 0.75
@@ -15,20 +15,20 @@ export function* copies({ log }: Manifest, { logs, replicas }: Survey): Generato
     const current = all.filter(({ isCurrent }) => isCurrent).map(({ server }) => server)
     if (copiesWanted < log.copies)
       yield {
-        found: `log ${partition} has ${copiesWanted} of the manifest's ${log.copies} copies`,
+        found: `log ${partition} is configured with ${copiesWanted} copies, but the manifest specifies ${log.copies}`,
         remedy: "lockstep apply",
       }
     if (current.length < copiesWanted)
       yield {
-        found: `${current.length} of ${copiesWanted} copies of log ${partition} are current (${current.join(", ")})`,
-        remedy: "let the other servers run and catch up; restart none of these until then",
+        found: `only ${current.length} of ${copiesWanted} copies of log ${partition} are up to date (${current.join(", ")})`,
+        remedy: "start the other servers and let them catch up; do not restart the listed servers until then",
       }
     const damaged = replicas.flatMap(({ partitions }) => partitions[partition]?.log?.damaged ?? [])
     for (const server of new Set(damaged.map((copy) => copy.server)))
       yield {
-        found: `server ${server}'s copy of log ${partition} lacks entries`,
+        found: `the copy of log ${partition} on server ${server} is missing entries`,
         remedy:
-          'let it fetch its copy again (docs/operating/replica.md, "A copy of the log that lacks entries")',
+          'make the server fetch its copy again (docs/operating/replica.md, "A copy of the log that lacks entries")',
       }
   }
 }
@@ -36,14 +36,14 @@ export function* copies({ log }: Manifest, { logs, replicas }: Survey): Generato
 export function* voters({ replicas, silent, rosters }: Survey): Generator<Finding> {
   for (const name of silent)
     yield {
-      found: `replica ${name} does not answer`,
-      remedy: "start it and read its log; or replace it in the manifest, then: lockstep apply",
+      found: `replica ${name} does not respond`,
+      remedy: "start the replica and check its log; or replace it in the manifest and run lockstep apply",
     }
   for (const { replica, partitions } of replicas) {
     if (rosters.some((roster) => !roster.voters.some((voter) => voter === replica)))
       yield {
-        found: `replica ${replica} runs, and is no voter`,
-        remedy: "lockstep apply, or stop it if it was replaced",
+        found: `replica ${replica} is running but is not a voter`,
+        remedy: "run lockstep apply, or stop the replica if it was replaced",
       }
     for (const report of partitions) {
       const trouble = troubleOf(replica, report)
@@ -57,7 +57,8 @@ function troubleOf(
   replica: string,
   { halted, onProbation, caughtUp, waits, term }: PartitionReport,
 ): Finding | undefined {
-  const remedy = "restart no other replica until it is back: lockstep status --watch"
+  const remedy =
+    "do not restart another replica until this one has recovered; follow it with lockstep status --watch"
   if (halted !== undefined)
     return {
       found: `has halted: ${halted.detail}`,
@@ -77,15 +78,15 @@ export function* disks(
 ): Generator<Finding> {
   const { log, partitions } = manifest
   const { logs = [], replicas = [] } = survey ?? {}
-  const remedy = "give it a larger disk, or the log a smaller maxBytes"
+  const remedy = "use a larger disk, or a smaller log.maxBytes"
   const bound = Math.ceil((partitions * log.copies) / log.servers.length) * log.maxBytes
   for (const { name, storeBytesMax } of servers)
     if (storeBytesMax < bound)
       yield {
-        found: `server ${name} has room for ${size(storeBytesMax)}, and its logs may grow to ${size(bound)}`,
+        found: `server ${name} can store ${size(storeBytesMax)}, but its logs may grow to ${size(bound)}`,
         remedy,
       }
-  // servers do not say what is free now, but a replica on the same host has its folder beside theirs
+  // servers do not report free disk space, but a replica on the same host has its data folder next to theirs
   for (const { replica, disk } of replicas) {
     const host = manifest.replicas.find(({ name }) => name === replica)?.host
     const beside = new Set(log.servers.filter((one) => one.host === host).map(({ name }) => name))
@@ -96,16 +97,16 @@ export function* disks(
       .reduce((sum, bytes) => sum + bytes, FREE_BYTES_MIN)
     if (disk !== undefined && disk.freeBytes < needed)
       yield {
-        found: `the disk of replica ${replica} has ${size(disk.freeBytes)} free, and checkpoints and logs there need ${size(needed)}`,
+        found: `the disk of replica ${replica} has ${size(disk.freeBytes)} free, but the checkpoints and logs on it need ${size(needed)}`,
         remedy,
       }
   }
   for (const { partition, bytes, bytesMax } of logs)
     if (bytes > LOG_USED_MAX * bytesMax)
       yield {
-        found: `log ${partition} holds ${size(bytes)} of ${size(bytesMax)}, and will refuse calls when it is full`,
+        found: `log ${partition} uses ${size(bytes)} of ${size(bytesMax)}; calls will be rejected when it is full`,
         remedy:
-          'raise log.maxBytes, run `lockstep apply`, and see why it is not truncated (docs/operating/replica.md, "A log that fills up")',
+          'raise log.maxBytes, run `lockstep apply`, and find out why the log is not being truncated (docs/operating/replica.md, "A log that fills up")',
       }
 }
 
@@ -120,7 +121,7 @@ export function* clocks(servers: ReadonlyArray<ServerReport>, survey?: Survey): 
     if (Math.abs(aheadMs) > SKEW_MS_MAX)
       yield {
         found: `the clock of ${who} is ${Math.round(Math.abs(aheadMs) / 1000)} s ${aheadMs > 0 ? "ahead of" : "behind"} this machine's`,
-        remedy: "let NTP set both: timedatectl set-ntp true",
+        remedy: "enable NTP on both machines: timedatectl set-ntp true",
       }
 }
 
@@ -128,8 +129,8 @@ export function* drainTimes({ replicas }: Survey, killMs: number): Generator<Fin
   for (const { replica, drainMs } of replicas)
     if (drainMs + MARGIN_MS > killMs)
       yield {
-        found: `replica ${replica} drains for ${drainMs / 1000} s, needs ${MARGIN_MS / 1000} s more to end, and is killed after ${killMs / 1000} s`,
-        remedy: "set drainMs in the manifest only, render again, and restart it",
+        found: `replica ${replica} drains for up to ${drainMs / 1000} s and needs another ${MARGIN_MS / 1000} s to exit, but is killed after ${killMs / 1000} s`,
+        remedy: "set drainMs only in the manifest, run lockstep render, and restart the replica",
       }
 }
 

@@ -3,14 +3,16 @@ import * as z from "zod"
 import type { Manifest } from "../manifest/manifest.ts"
 import type { Finding } from "./finding.ts"
 
-/** What a server with JetStream says of itself. */
+/** The version and JetStream settings that a NATS server reports. */
 export interface ServerReport {
   readonly name: string
   readonly version: string
   readonly syncsAlways: boolean
-  /** What it lets all its streams grow to. By default, three quarters of the disk that was free at its start. */
+  /**
+   * Storage limit for all streams on the server. Defaults to 75% of the disk space that was free at startup.
+   */
   readonly storeBytesMax: number
-  /** At least; negative where it is behind ours. */
+  /** Lower bound on the server's clock skew relative to this machine. Negative if the server is behind. */
   readonly clockAheadMs: number
 }
 
@@ -46,8 +48,8 @@ export function* silentServers({ log }: Manifest, heard: ReadonlyArray<ServerRep
   for (const { name, host } of log.servers)
     if (!heard.some((one) => one.name === name))
       yield {
-        found: `server ${name} does not answer`,
-        remedy: `start it on ${host}, and let the others reach its routePort`,
+        found: `server ${name} does not respond`,
+        remedy: `start the server on ${host}, and make sure the other servers can reach its routePort`,
       }
 }
 
@@ -56,14 +58,15 @@ export const UPGRADE = `install nats-server ${SERVER_VERSION_MIN} or newer, one 
 export function* versions(servers: ReadonlyArray<ServerReport>): Generator<Finding> {
   for (const { name, version } of servers)
     if (!isNewEnough(version))
-      yield { found: `server ${name} has version ${version}, which may lose streams`, remedy: UPGRADE }
+      yield { found: `server ${name} runs nats-server ${version}, which can lose streams`, remedy: UPGRADE }
 }
 
 export function* fsync(servers: ReadonlyArray<ServerReport>): Generator<Finding> {
   for (const { name, syncsAlways } of servers)
     if (!syncsAlways)
       yield {
-        found: `server ${name} acknowledges entries before they are on its disk`,
-        remedy: "restart it with jetstream { sync_interval: always }, as `lockstep render` writes",
+        found: `server ${name} acknowledges entries before syncing them to disk`,
+        remedy:
+          "restart the server with jetstream { sync_interval: always }, as in the configuration from `lockstep render`",
       }
 }

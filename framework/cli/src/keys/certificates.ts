@@ -6,7 +6,7 @@ import { authorityFile, type Holder, keyFile, type Manifest, type Server } from 
 import { inKeys, type KeyFile, missing, readKeyFile } from "./files.ts"
 import type { Certified } from "./x509.ts"
 
-/** What is to be written, so that each server has a certificate for its host. */
+/** Returns the files to write so that every server has a certificate for its host. */
 export async function planCertificates(
   manifest: Manifest,
   rotate: Holder | undefined,
@@ -17,7 +17,11 @@ export async function planCertificates(
   const pemOf = ({ name }: Server): string => keyFile(manifest, `server-${name}`, "pem")
   const isFirst = !existsSync(caFile)
   if (isFirst && servers.some((server) => existsSync(pemOf(server))))
-    throw new Failure("refused", missing(caFile).message, "put there who signed the servers' certificates")
+    throw new Failure(
+      "refused",
+      missing(caFile).message,
+      "put the certificate of the CA that signed the server certificates at that path",
+    )
   const lacking = servers.filter((one) => rotate === `server-${one.name}` || !isCertified(one, pemOf(one)))
   if (lacking.length === 0) return []
   const { makeAuthority, certifyServer } = await import("./x509.ts")
@@ -25,8 +29,8 @@ export async function planCertificates(
   if (ca === undefined)
     throw new Failure(
       "refused",
-      `servers need certificates, and ${caKeyFile} is not a P-256 key of ${caFile}. Nothing was changed.`,
-      `have your authority issue ${lacking.map(pemOf).join(", ")} for server and client use, each with its .key beside it`,
+      `cannot issue server certificates: ${caKeyFile} is missing or is not the P-256 key of ${caFile}. Nothing was changed.`,
+      `have your CA issue ${lacking.map(pemOf).join(", ")} for server and client authentication, and put each .key file next to its certificate`,
     )
   const files = isFirst ? filesOf(ca, caKeyFile, caFile) : []
   for (const server of lacking) {

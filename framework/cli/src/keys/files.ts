@@ -12,7 +12,7 @@ import { dirname, resolve } from "node:path"
 import { Failure, reasonOf } from "../failure.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 
-/** A file that is to be written. Those that end with `.key` are secret. */
+/** A key or certificate file to write. Files that end in `.key` are secret. */
 export interface KeyFile {
   readonly path: string
   readonly text: string
@@ -22,7 +22,10 @@ export function inKeys({ folder, keys }: Manifest, name: string): string {
   return resolve(folder, keys, name)
 }
 
-/** Undefined where there is no such file. Throws a Failure where `parse` throws. */
+/**
+ * Reads and parses a file. Returns undefined if it does not exist. Throws a `Failure` if reading or parsing
+ * fails.
+ */
 export function readKeyFile<Value>(path: string, parse: (text: string) => Value): Value | undefined {
   try {
     return existsSync(path) ? parse(readFileSync(path, "utf8")) : undefined
@@ -33,10 +36,13 @@ export function readKeyFile<Value>(path: string, parse: (text: string) => Value)
 }
 
 export function missing(path: string): Failure {
-  return new Failure("refused", `there is no ${path}. Nothing was changed.`, "lockstep keys")
+  return new Failure("refused", `${path} does not exist. Nothing was changed.`, "lockstep keys")
 }
 
-/** In their order, each whole or not at all. Keeps all secrets from git and from other users. */
+/**
+ * Writes the files in order, each one atomically. Adds secret keys to `.gitignore` and makes them readable
+ * only by their owner.
+ */
 export function writeKeyFiles(manifest: Manifest, files: ReadonlyArray<KeyFile>): void {
   const [folder, ignore] = [inKeys(manifest, "."), inKeys(manifest, ".gitignore")]
   mkdirSync(folder, { recursive: true, mode: 0o700 })

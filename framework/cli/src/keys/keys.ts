@@ -8,23 +8,26 @@ import { writeKeyFiles } from "./files.ts"
 import { planNkeys } from "./nkeys.ts"
 import { permissionsOf } from "./permissions.ts"
 
-/** Names, as they were typed. */
+/** Values of `--rotate` and `--retire`, as the user typed them. */
 interface Changes {
   readonly rotate?: string | undefined
   readonly retire?: string | undefined
 }
 
-/** Prints the files that it writes. */
+/** Runs `lockstep keys` and prints the paths of the files written. */
 export async function keys({ manifest, ...changes }: Changes & { readonly manifest: string }): Promise<void> {
   const written = await makeKeys(readManifest(manifest), changes)
   for (const file of written) print(relative(".", file))
-  if (written.length === 0) return tell("All keys are there. Nothing was changed.")
-  tell("Next: lockstep render, and reload the servers that run (SIGHUP).")
+  if (written.length === 0) return tell("All keys already exist. Nothing was changed.")
+  tell("Next: run lockstep render, and reload any running servers (SIGHUP).")
   if (changes.rotate !== undefined && !changes.retire && written.some((file) => file.endsWith(".pub")))
-    tell(`Then hand out the new key, and: lockstep keys --retire ${changes.rotate}`)
+    tell(`Then distribute the new key, and run: lockstep keys --retire ${changes.rotate}`)
 }
 
-/** Yields the files that it wrote. Throws a Failure before it writes any. */
+/**
+ * Generates missing keys and certificates, and returns the paths written. Any `Failure` is thrown before the
+ * first write.
+ */
 export async function makeKeys(manifest: Manifest, changes: Changes = {}): Promise<ReadonlyArray<string>> {
   const users = [...permissionsOf(manifest).keys()]
   const servers = manifest.tls ? manifest.log.servers.map(({ name }) => `server-${name}` as const) : []
@@ -37,7 +40,7 @@ export async function makeKeys(manifest: Manifest, changes: Changes = {}): Promi
   return files.map(({ path }) => path)
 }
 
-/** `shop` is short for `caller-shop`. */
+/** Resolves a name from the command line to a key holder. `shop` is short for `caller-shop`. */
 function named(name: string | undefined, holders: ReadonlyArray<Holder>): Holder | undefined {
   if (name === undefined) return undefined
   const exact = holders.find((holder) => holder === name)
@@ -45,7 +48,7 @@ function named(name: string | undefined, holders: ReadonlyArray<Holder>): Holder
   if (found.length === 1) return found[0]
   throw new Failure(
     "usage",
-    `${found.length === 0 ? "no key has" : "several keys have"} that name. Nothing was changed.`,
-    `name one of ${(found.length === 0 ? holders : found).join(", ")}`,
+    `${found.length === 0 ? "no key is" : "more than one key is"} named ${JSON.stringify(name)}. Nothing was changed.`,
+    `use one of ${(found.length === 0 ? holders : found).join(", ")}`,
   )
 }

@@ -4,7 +4,10 @@ import { Failure } from "../failure.ts"
 import { type Holder, keyFile, type Manifest } from "../manifest/manifest.ts"
 import { inKeys, type KeyFile, readKeyFile } from "./files.ts"
 
-/** What is to be written, so that each holder has a key. A secret that was taken to its machine is not missed: its public half stays. */
+/**
+ * Yields the files to write so that every holder has an nkey. A secret key that was moved to its host is not
+ * regenerated, as long as its `.pub` file is still here.
+ */
 export function* planNkeys(
   manifest: Manifest,
   holders: ReadonlyArray<Holder>,
@@ -26,17 +29,20 @@ export function* planNkeys(
   }
 }
 
-/** The current one first, then those that are not yet retired. */
+/** Returns a holder's public keys: the current key first, then older keys that are not yet retired. */
 export function publicKeysOf(manifest: Manifest, holder: Holder): ReadonlyArray<string> {
   const found = readKeyFile(keyFile(manifest, holder, "pub"), (text) => {
     const lines = text.trim().split(/\s+/)
     if (lines.every((line) => /^U[A-Z2-7]{55}$/.test(line))) return lines
-    throw new TypeError("it must hold public nkeys, one in each line")
+    throw new TypeError("expected one public nkey per line")
   })
   return found ?? []
 }
 
-/** A group trusts one authority for good, so there is never a second one. */
+/**
+ * Returns the authority key, which issues all other keys. A group trusts one authority permanently, so one is
+ * generated only if no other key exists yet.
+ */
 function* planAuthority(manifest: Manifest, holders: ReadonlyArray<Holder>): Generator<KeyFile, Key> {
   const path = inKeys(manifest, "authority.key")
   const found = readKeyFile(path, parseKey)
@@ -45,8 +51,8 @@ function* planAuthority(manifest: Manifest, holders: ReadonlyArray<Holder>): Gen
   if (files.some((file) => existsSync(file)))
     throw new Failure(
       "refused",
-      `there is no ${path}, which issued the other keys and must issue new ones. Nothing was changed.`,
-      "put it back, and run the same command again",
+      `${path} does not exist. It issued the existing keys and is required to issue new ones. Nothing was changed.`,
+      "restore that file, then run the same command again",
     )
   const text = makeKey()
   yield { path, text }

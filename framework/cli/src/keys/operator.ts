@@ -2,14 +2,17 @@ import { existsSync } from "node:fs"
 import { authorityFile, keyFile, type Manifest, urlOf } from "../manifest/manifest.ts"
 import { missing } from "./files.ts"
 
-/** How the operator connects. */
+/** Server addresses and credentials for connecting as the operator. */
 export interface Operator {
   readonly servers: ReadonlyArray<string>
   readonly keyFile: string
   readonly tls?: { readonly caFile: string }
 }
 
-/** Throws a Failure where its files are not there. */
+/**
+ * Returns the operator's connection options. Throws a `Failure` if the operator's key or the CA certificate
+ * is missing.
+ */
 export function operatorOf(manifest: Manifest): Operator {
   const [key, caFile] = [keyFile(manifest, "operator", "key"), authorityFile(manifest)]
   for (const file of [key, caFile]) if (file !== undefined && !existsSync(file)) throw missing(file)

@@ -4,13 +4,13 @@ import { refuse } from "../manifest/read.ts"
 import { missing } from "./files.ts"
 import { publicKeysOf } from "./nkeys.ts"
 
-/** Subjects. All others are forbidden, but for the holder's own inbox. */
+/** The NATS subjects that a user may use. All others are denied, except the user's own inbox. */
 interface Permissions {
   readonly publish: ReadonlyArray<string>
   readonly subscribe: ReadonlyArray<string>
 }
 
-/** Under this name the operator fetches checkpoints. */
+/** Replica name under which the operator fetches checkpoints during an upgrade. */
 const GATE = "gate"
 const SETTINGS = { asked: "lockstep.settings", served: "$SYS.REQ.SERVER.PING.JSZ" }
 const DESCRIBE = ["$JS.API.STREAM.INFO.*", "$JS.API.STREAM.NAMES"]
@@ -22,7 +22,10 @@ const READ = [
   SETTINGS.asked,
 ]
 
-/** For a server's configuration: public keys only. Throws a Failure where one is not there. */
+/**
+ * Returns the accounts section of a NATS server's configuration, which contains only public keys. Throws a
+ * `Failure` if a public key is missing.
+ */
 export function accountsOf(manifest: Manifest): {
   readonly accounts: Readonly<Record<string, object>>
   readonly system_account: string
@@ -46,7 +49,9 @@ export function accountsOf(manifest: Manifest): {
   }
 }
 
-/** Everybody who may connect. */
+/**
+ * Returns the NATS permissions of every user that may connect: the operator, the replicas and the callers.
+ */
 export function permissionsOf({
   group,
   replicas,
@@ -54,7 +59,10 @@ export function permissionsOf({
   placeOf,
 }: Manifest): ReadonlyMap<Holder, Permissions> {
   const gate = replicas.findIndex(({ name }) => name === GATE)
-  if (gate >= 0) refuse([`${placeOf("replicas", gate, "name")}: the name ${GATE} is kept for upgrades`])
+  if (gate >= 0)
+    refuse([
+      `${placeOf("replicas", gate, "name")}: the replica name "${GATE}" is reserved for lockstep upgrade`,
+    ])
   return new Map<Holder, Permissions>([
     ["operator", ofOperator(group)],
     ...replicas.map(({ name }) => [`replica-${name}`, ofReplica(group, name)] as const),
@@ -62,7 +70,7 @@ export function permissionsOf({
   ])
 }
 
-/** It neither calls nor votes. */
+/** The operator can neither call actors nor vote. */
 function ofOperator(group: string): Permissions {
   return {
     publish: [
@@ -78,14 +86,15 @@ function ofOperator(group: string): Permissions {
       `reign.${group}.*.*`,
       `status.${group}.*`,
       `transfer.${group}.*.${GATE}.*`,
-      // for the gate, and for dissents: whoever reads the log and its checkpoints could compute them anyway
+      // for the upgrade gate and for showing dissents; the operator could compute the votes from the log and
+      // checkpoints anyway
       `vote.${group}.>`,
       `answer.${group}.>`,
     ],
   }
 }
 
-/** It publishes under its own name only: that authenticates its votes. */
+/** A replica can publish only under its own name, which authenticates its votes. */
 function ofReplica(group: string, name: string): Permissions {
   return {
     publish: [
@@ -112,7 +121,10 @@ function ofReplica(group: string, name: string): Permissions {
   }
 }
 
-/** In a signed group the subject of a vote names the caller, so each hears its own answers only. */
+/**
+ * In a signed group the subject of a vote includes the caller's name, so each caller receives only its own
+ * results.
+ */
 function ofCaller(group: string, name: string): Permissions {
   return {
     publish: [

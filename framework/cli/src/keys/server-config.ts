@@ -2,7 +2,7 @@ import { isIP } from "node:net"
 import { isLoopback, type Manifest, type Server, urlOf } from "../manifest/manifest.ts"
 import { accountsOf } from "./permissions.ts"
 
-/** Where a server finds its files on its machine. Without TLS it has a store only. */
+/** File paths on a NATS server's host. Without TLS only `store` is needed. */
 export interface ServerPaths {
   readonly store: string
   readonly ca?: string | undefined
@@ -10,14 +10,17 @@ export interface ServerPaths {
   readonly key?: string | undefined
 }
 
-/** A nats-server's configuration, as JSON. It holds no secret. Throws a Failure where keys are not there. */
+/**
+ * Returns a nats-server configuration as JSON. It contains no secrets. Throws a `Failure` if a public key is
+ * missing.
+ */
 export function serverConfig(manifest: Manifest, server: Server, paths: ServerPaths): string {
   const { servers } = manifest.log
   const tls = manifest.tls && { ca_file: paths.ca, cert_file: paths.cert, key_file: paths.key, timeout: 5 }
   const host = isLoopback(server.host) ? server.host : "0.0.0.0"
-  // as its certificate names it
+  // advertise the host name that is in the server's certificate
   const address = (port: number): string => urlOf({ host: server.host, port }).replace("nats://", "")
-  // routes always ask for a certificate; whose it is, nats-server can check by names only
+  // routes always require a certificate, but nats-server can verify the peer's identity only by DNS name
   const areNamed = servers.every((one) => isIP(one.host) === 0)
   const cluster = {
     name: "lockstep",

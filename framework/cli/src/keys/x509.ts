@@ -2,10 +2,10 @@ import { KeyObject, subtle } from "node:crypto"
 import { isIP } from "node:net"
 import type { Server } from "../manifest/manifest.ts"
 
-await import("reflect-metadata") // the library needs it first
+await import("reflect-metadata") // must load before @peculiar/x509
 const x509 = await import("@peculiar/x509")
 
-/** A private key, and its certificate. */
+/** A private key and its PEM-encoded certificate. */
 export interface Certified {
   readonly key: KeyObject
   readonly pem: string
@@ -14,7 +14,7 @@ export interface Certified {
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" }
 const DAY_MS = 86_400_000
 
-/** For ten years. */
+/** Creates a self-signed CA that is valid for ten years. */
 export async function makeAuthority(group: string): Promise<Certified> {
   const keys = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"])
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
@@ -30,7 +30,10 @@ export async function makeAuthority(group: string): Promise<Certified> {
   return { key: KeyObject.from(keys.privateKey), pem: certificate.toString("pem") }
 }
 
-/** For two years. On routes a server is a client, too. */
+/**
+ * Issues a server certificate that is valid for two years. It also allows client authentication, which
+ * cluster routes need.
+ */
 export async function certifyServer(ca: Certified, { name, host }: Server): Promise<Certified> {
   const { publicKey, privateKey } = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"])
   const issuer = new x509.X509Certificate(ca.pem)
@@ -54,7 +57,7 @@ export async function certifyServer(ca: Certified, { name, host }: Server): Prom
   return { key: KeyObject.from(privateKey), pem: certificate.toString("pem") }
 }
 
-/** Since yesterday: clocks differ. */
+/** Validity starts one day in the past to allow for clock skew. */
 function termsFor(days: number) {
   const [notBefore, notAfter] = [new Date(Date.now() - DAY_MS), new Date(Date.now() + days * DAY_MS)]
   return { notBefore, notAfter, signingAlgorithm: ALGORITHM }

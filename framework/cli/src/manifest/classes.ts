@@ -6,60 +6,65 @@ import { guardProcess } from "lockstep"
 import { Failure, reasonOf } from "../failure.ts"
 import { type Manifest, type Replica, type Server, zoneOf } from "./manifest.ts"
 
-/** The classes of a manifest. */
+/** The actor classes exported by the manifest's `actors` module. */
 export interface Classes {
   readonly actors: ReadonlyArray<ActorClass>
-  /** Of them all, the one that needs most equal answers. */
+  /** The mode with the largest quorum among the classes. */
   readonly mode: ReplicationMode
 }
 
-/** Throws a Failure. */
+/**
+ * Imports the manifest's `actors` module. Throws a `Failure` if it cannot be loaded or exports no classes.
+ */
 export async function loadClasses({ folder, actors: module, placeOf }: Manifest): Promise<Classes> {
-  guardProcess() // as in a replica: before the classes
+  guardProcess() // install the guard before the classes load, as a replica does
   try {
     const { actors } = (await import(pathToFileURL(resolve(folder, module)).href)) as Partial<Classes> // `define` checks each
     const [mode] = (Array.isArray(actors) ? actors : []).map(modeOf).toSorted((a, b) => b.quorum - a.quorum)
     if (actors !== undefined && mode !== undefined) return { actors, mode }
   } catch (cause) {
     const message = `${placeOf("actors")}: ${module} cannot be loaded: ${reasonOf(cause)}`
-    throw new Failure("usage", message, "build your project, and run the same command again")
+    throw new Failure("usage", message, "build your project, then run the same command again")
   }
-  const message = `${placeOf("actors")}: ${module} exports no list of classes as \`actors\`.`
-  throw new Failure("usage", message, "write there: export const actors = [YourClass]")
+  const message = `${placeOf("actors")}: ${module} does not export an \`actors\` array of classes.`
+  throw new Failure("usage", message, "add to that module: export const actors = [YourClass]")
 }
 
-/** Where what runs is weaker than what its classes promise. */
+/**
+ * Returns one message for each case in which the manifest's replicas, zones or log copies tolerate fewer
+ * faults than a class declares.
+ */
 export function weaknesses({ replicas, log, placeOf }: Manifest, { actors }: Classes): ReadonlyArray<string> {
   return actors.flatMap((actorClass) => {
     const [{ name }, mode] = [actorClass, modeOf(actorClass)]
     const faults = faultsOf(mode)
-    // of replicas that vote, so many may be lost that a quorum is left
+    // with voting, replicas may be lost as long as a quorum remains
     const spare = mode.traits.decides === "votes" ? replicas.length - mode.quorum : faults
     const [crowded, crowdedLog] = [largestZone(replicas), largestZone(log.servers)]
     const copies = Math.min(2 * faults + 1, mode.traits.decides === "votes" ? 5 : 3)
     const found: Array<string> = []
     if (replicas.length < mode.replicas)
       found.push(
-        `${placeOf("replicas")}: ${name} needs ${mode.replicas} replicas, and there are ${replicas.length}`,
+        `${placeOf("replicas")}: ${name} needs ${mode.replicas} replicas, but the manifest lists ${replicas.length}`,
       )
     else if (faults > 0 && crowded.size > spare)
       found.push(
-        `${placeOf("replicas")}: zone ${crowded.zone} holds ${crowded.size} replicas, and ${name} survives the loss of ${spare}: use more zones`,
+        `${placeOf("replicas")}: zone ${crowded.zone} holds ${crowded.size} replicas, but ${name} survives the loss of only ${spare}: use more zones`,
       )
     if (!mode.uses.includes("log") || faults === 0) return found
     if (log.copies < copies)
       found.push(
-        `${placeOf("log", "copies")}: ${name} promises to survive faults that a log with ${log.copies} of ${copies} copies does not`,
+        `${placeOf("log", "copies")}: ${name} needs ${copies} log copies to tolerate its declared faults, but the manifest specifies ${log.copies}`,
       )
     else if (2 * crowdedLog.size >= log.copies)
       found.push(
-        `${placeOf("log", "servers")}: zone ${crowdedLog.zone} may hold ${crowdedLog.size} of the log's ${log.copies} copies, so it would stop ${name}: use more zones`,
+        `${placeOf("log", "servers")}: zone ${crowdedLog.zone} may hold ${crowdedLog.size} of the log's ${log.copies} copies, so losing that zone would stop ${name}: use more zones`,
       )
     return found
   })
 }
 
-/** How many replicas may be lost, and nothing that was answered with them. */
+/** Returns how many replicas can be lost without losing an acknowledged write. */
 function faultsOf({ traits, replicas, quorum, holders }: ReplicationMode): number {
   if (traits.decides === "votes") return replicas - quorum
   return traits.decides === "primary" ? replicas - 1 : holders - 1
@@ -71,5 +76,5 @@ function largestZone(all: ReadonlyArray<Server | Replica>): { readonly zone: str
 }
 
 function modeOf(actorClass: ActorClass): ReplicationMode {
-  return define(actorClass).mode as ReplicationMode // a host refuses any other
+  return define(actorClass).mode as ReplicationMode // a host rejects any other mode
 }

@@ -3,25 +3,27 @@ import { join, resolve } from "node:path"
 import type * as z from "zod"
 import type { ManifestSchema } from "./schema.ts"
 
-/** What runs. Its paths are as they were written: they lead from `folder`. */
+/**
+ * A parsed deployment manifest (`lockstep.yaml`). Paths are kept as written, and are relative to `folder`.
+ */
 export type Manifest = z.output<typeof ManifestSchema> & {
   readonly folder: string
-  /** `file:line:column` of what stands at this path, or of the nearest thing around it. */
+  /** Returns `file:line:column` of the value at `path`, or of its nearest ancestor that exists. */
   readonly placeOf: (...path: ReadonlyArray<PropertyKey>) => string
 }
 
 export type Server = Manifest["log"]["servers"][number]
 export type Replica = Manifest["replicas"][number]
 
-/** Who has a key, or a certificate. */
+/** The owner of a key or certificate. Also the base name of its files. */
 export type Holder = "operator" | `replica-${string}` | `caller-${string}` | `server-${string}`
 
-/** `key`: secret. `pub`: the public half of an nkey. `pem`: a server's certificate. */
+/** Returns the path of a holder's secret key (`key`), public nkeys (`pub`) or server certificate (`pem`). */
 export function keyFile({ folder, keys }: Manifest, holder: Holder, kind: "key" | "pub" | "pem"): string {
   return join(resolve(folder, keys), `${holder}.${kind}`)
 }
 
-/** Undefined without TLS. */
+/** Returns the path of the CA certificate, or undefined if the manifest does not use TLS. */
 export function authorityFile({ folder, tls }: Manifest): string | undefined {
   return tls && resolve(folder, tls.ca)
 }

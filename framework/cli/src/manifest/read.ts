@@ -9,7 +9,10 @@ import { jsonSchema, ManifestSchema } from "./schema.ts"
 
 const BYTES_MAX = 256 * 1024
 
-/** Reads a manifest as people write it. Throws a Failure that tells each mistake with its line and column. */
+/**
+ * Reads and validates a manifest, tolerating variations in encoding and in the spelling of keys. Throws a
+ * `Failure` that lists each error with its line and column.
+ */
 export function readManifest(file: string): Manifest {
   const lineCounter = new LineCounter()
   const document = parseDocument(textIn(file), { schema: "failsafe", lineCounter, prettyErrors: false })
@@ -34,14 +37,14 @@ export function readManifest(file: string): Manifest {
   return manifest
 }
 
-/** Throws where there is any. */
+/** Throws a `Failure` that lists `mistakes`, unless the list is empty. */
 export function refuse(mistakes: ReadonlyArray<string>): void {
   if (mistakes.length > 0) throw wrong(mistakes)
 }
 
 function wrong(mistakes: ReadonlyArray<string>): Failure {
-  const message = ["the manifest is refused, and nothing was changed.", ...mistakes].join("\n  ")
-  return new Failure("usage", message, "correct it, and run the same command again")
+  const message = ["the manifest is invalid. Nothing was changed.", ...mistakes].join("\n  ")
+  return new Failure("usage", message, "fix the manifest, then run the same command again")
 }
 
 function textIn(file: string): string {
@@ -49,13 +52,16 @@ function textIn(file: string): string {
   if (found?.isFile() !== true)
     throw new Failure(
       "usage",
-      `there is no manifest ${file}.`,
-      "write one (docs/operating/deploy.md), or name yours with --manifest",
+      `manifest ${file} does not exist.`,
+      "create it (docs/operating/deploy.md), or pass another path with --manifest",
     )
-  if (found.size > BYTES_MAX) throw wrong([`${file}: it has ${found.size} bytes, and may have ${BYTES_MAX}`])
+  if (found.size > BYTES_MAX)
+    throw wrong([`${file}: the file has ${found.size} bytes; the maximum is ${BYTES_MAX}`])
   const text = textOf(readFileSync(file))
-  if (text === undefined) throw wrong([`${file}: its encoding is neither UTF-8 nor UTF-16: save it as UTF-8`])
-  if (text.startsWith("```")) throw wrong([`${file}:1:1: remove the Markdown fence (\`\`\`) around it`])
+  if (text === undefined)
+    throw wrong([`${file}: the encoding is neither UTF-8 nor UTF-16: save the file as UTF-8`])
+  if (text.startsWith("```"))
+    throw wrong([`${file}:1:1: remove the Markdown fence (\`\`\`) around the manifest`])
   return text.replaceAll(/\r\n?/g, "\n").replaceAll("\u00A0", " ")
 }
 
@@ -63,16 +69,19 @@ function valueOf(document: Document, file: string): unknown {
   try {
     return document.toJS()
   } catch (cause) {
-    throw wrong([`${file}: ${reasonOf(cause)}`]) // an alias of nothing, or too many
+    throw wrong([`${file}: ${reasonOf(cause)}`]) // an undefined YAML alias, or too many aliases
   }
 }
 
-/** Gives `max_bytes` and `MaxBytes` the spelling of the schema. Yields keys that it does not have. */
+/**
+ * Rewrites keys such as `max_bytes` and `MaxBytes` to the schema's spelling, in place. Yields an error for
+ * each unknown or duplicate key.
+ */
 function* respell(
   node: unknown,
   schema: unknown,
 ): Generator<readonly [offset: number | undefined, problem: string]> {
-  const { properties, items } = (schema ?? {}) as z.core.JSONSchema.BaseSchema // a part of ours
+  const { properties, items } = (schema ?? {}) as z.core.JSONSchema.BaseSchema // part of our own schema
   if (isSeq(node)) for (const item of node.items) yield* respell(item, items)
   if (!isMap(node) || properties === undefined) return
   const [names, seen] = [Object.keys(properties), new Set<string>()]
@@ -81,8 +90,11 @@ function* respell(
     const written = String(key.value)
     const name = names.find((known) => known.toLowerCase() === written.toLowerCase().replaceAll(/[-_ ]/g, ""))
     if (name === undefined)
-      yield [key.range?.[0], `there is no setting ${JSON.stringify(written)} here, only ${names.join(", ")}`]
-    else if (seen.has(name)) yield [key.range?.[0], `${name} stands here twice`]
+      yield [
+        key.range?.[0],
+        `unknown setting ${JSON.stringify(written)}; expected one of ${names.join(", ")}`,
+      ]
+    else if (seen.has(name)) yield [key.range?.[0], `${name} is set twice`]
     else {
       seen.add((key.value = name))
       yield* respell(value, properties[name])
@@ -102,10 +114,10 @@ function inWords(issue: z.core.$ZodRawIssue): string | undefined {
   if (issue.expected === "array") return "must be a list, such as [a, b]"
   return issue.expected === "object"
     ? "must be a map of settings, such as { name: value }"
-    : "must be one value"
+    : "must be a single value"
 }
 
-/** What is wrong whatever the classes are. */
+/** Yields the cross-field errors that can be found without loading the actor classes. */
 function* contradictions({ log, replicas, callers, tls, placeOf }: Manifest): Generator<string> {
   const { servers, copies } = log
   const addresses = [
@@ -115,20 +127,20 @@ function* contradictions({ log, replicas, callers, tls, placeOf }: Manifest): Ge
     ),
   ]
   for (const name of repeated(servers.map((one) => one.name)))
-    yield `${placeOf("log", "servers")}: two servers are called ${name}`
+    yield `${placeOf("log", "servers")}: two servers are named ${name}`
   for (const name of repeated(replicas.map((one) => one.name)))
-    yield `${placeOf("replicas")}: two replicas are called ${name}`
-  for (const name of repeated(callers)) yield `${placeOf("callers")}: two callers are called ${name}`
+    yield `${placeOf("replicas")}: two replicas are named ${name}`
+  for (const name of repeated(callers)) yield `${placeOf("callers")}: two callers are named ${name}`
   for (const address of repeated(addresses))
-    yield `${placeOf("log", "servers")}: ${address} is used twice: give each its own port, routePort or healthPort`
+    yield `${placeOf("log", "servers")}: ${address} is used twice: each port, routePort and healthPort on a host must be unique`
   if (copies > servers.length)
-    yield `${placeOf("log", "copies")}: ${copies} copies need as many servers, and there are ${servers.length}`
+    yield `${placeOf("log", "copies")}: ${copies} copies need ${copies} servers, but the manifest lists ${servers.length}`
   const open = servers.findIndex(({ host }) => !isLoopback(host))
   if (tls === undefined && open >= 0)
-    yield `${placeOf("log", "servers", open, "host")}: a server off loopback needs TLS: add tls: { ca: ca.pem }`
+    yield `${placeOf("log", "servers", open, "host")}: a server on a non-loopback address needs TLS: add tls: { ca: ca.pem }`
 }
 
-/** Some file systems tell no letter case apart. */
+/** Ignores case, because names become file names and some file systems are case-insensitive. */
 function repeated(names: ReadonlyArray<string>): ReadonlySet<string> {
   return new Set(names.map((name) => name.toLowerCase()).filter((name, i, all) => all.indexOf(name) < i))
 }

@@ -1,20 +1,26 @@
 import * as z from "zod"
 
-// Every value arrives as the text that was written, so `no` is a zone, and `"4"` a number.
+// The YAML parser returns every scalar as a string, and the schema converts it. So `no` is a valid zone, and
+// `"4"` is a valid number.
 
-const name = z.string().regex(/^[A-Za-z0-9][\w-]{0,31}$/, "must be 1 to 32 letters, digits, _ and -")
+const name = z
+  .string()
+  .regex(
+    /^[A-Za-z0-9][\w-]{0,31}$/,
+    "must be 1 to 32 letters, digits, _ or -, starting with a letter or digit",
+  )
 const host = z
   .string()
   .regex(
     /^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$|^[0-9A-Fa-f]*(:[0-9A-Fa-f]*){2,7}$/,
-    "must be a host name or an address, without a port",
+    "must be a host name or an IP address, without a port",
   )
   .toLowerCase()
-const namespace = z.string().regex(/^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/, "must be small letters, digits and -")
+const namespace = z
+  .string()
+  .regex(/^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/, "must contain only lowercase letters, digits and -")
 const line = z.string().regex(/^[^\p{Cc}]+$/u, "must be one line of text")
-const zone = line
-  .toLowerCase()
-  .describe("What fails together with it: a rack, a building. Default: its host.")
+const zone = line.toLowerCase().describe("Failure domain, such as a rack or a building. Default: the host.")
 
 function whole(min: number, max: number): z.ZodType<number> {
   const error = `must be a whole number from ${min} to ${max}`
@@ -26,8 +32,8 @@ function numberIn(text: unknown): unknown {
 }
 
 const SIZE = /^(\d+(?:\.\d+)?) ?(?:([KMGTkmgt])[Ii]?)?[Bb]?$/
-const SIZE_ERROR = "must be a size from 1MiB, such as 50GiB"
-/** G, GB, Gi and GiB are all 2^30 bytes. */
+const SIZE_ERROR = "must be a size of at least 1MiB, such as 50GiB"
+/** A size in bytes with an optional unit. G, GB, Gi and GiB all mean 2^30 bytes. */
 const size = z
   .union([z.string().regex(SIZE, SIZE_ERROR), z.int()], SIZE_ERROR)
   .transform((text) => {
@@ -42,47 +48,56 @@ const server = z.strictObject({
   name,
   host,
   zone: zone.optional(),
-  port: port.default(4222).describe("For replicas and callers."),
-  routePort: port.default(6222).describe("For the other servers."),
+  port: port.default(4222).describe("Port that replicas and callers connect to."),
+  routePort: port.default(6222).describe("Port that the other servers connect to."),
 })
 
 const replica = z.strictObject({
   name,
   host,
   zone: zone.optional(),
-  healthPort: port.optional().describe("Of /live, /ready and /status."),
+  healthPort: port.optional().describe("Port of the /live, /ready and /status endpoints."),
 })
 
-/** The one source of what a manifest may say: its reader and its JSON Schema are made of this. */
+/** The manifest format. Both the parser and the JSON Schema are derived from this definition. */
 export const ManifestSchema = z.strictObject({
   group: name,
-  actors: line.describe("The module that exports `actors`, from the manifest's folder."),
+  actors: line.describe("Path of the module that exports `actors`, relative to the manifest's folder."),
   partitions: whole(1, 256).default(1),
   log: z.strictObject({
     copies: z.preprocess(numberIn, z.literal([1, 3, 5], "must be 1, 3 or 5")).default(3),
-    maxBytes: size.prefault("10GiB").describe("Of each partition's log, on each server that has a copy."),
-    servers: z.array(server).min(1, "must name a server"),
+    maxBytes: size
+      .prefault("10GiB")
+      .describe("Maximum size of each partition's log, on each server that holds a copy."),
+    servers: z.array(server).min(1, "must list at least one server"),
   }),
-  replicas: z.array(replica).min(1, "must name a replica").max(64, "may name 64 replicas at most"),
-  data: line.default("/var/lib/lockstep").describe("Each server and each replica has a folder in it."),
-  callers: z.array(name).default([]).describe("Each gets a key."),
-  keys: line.default("keys").describe("The folder of keys and certificates."),
+  replicas: z
+    .array(replica)
+    .min(1, "must list at least one replica")
+    .max(64, "must list at most 64 replicas"),
+  data: line
+    .default("/var/lib/lockstep")
+    .describe("Data directory. Each server and each replica gets a subfolder."),
+  callers: z.array(name).default([]).describe("Names of the client applications. Each gets its own key."),
+  keys: line.default("keys").describe("Folder that holds the keys and certificates."),
   tls: z
     .strictObject({
-      ca: line.describe("The authority's certificate. `lockstep keys` makes one if there is none."),
+      ca: line.describe("Path of the CA certificate. `lockstep keys` generates one if it does not exist."),
     })
     .optional(),
   telemetry: z
     .url({ protocol: /^https?$/, error: "must be an http or https URL" })
     .optional()
-    .describe("Where OTLP goes."),
-  drainMs: whole(0, 3_600_000).default(10_000).describe("How long a replica that ends waits for commands."),
+    .describe("OTLP endpoint that replicas export telemetry to."),
+  drainMs: whole(0, 3_600_000)
+    .default(10_000)
+    .describe("How long a stopping replica waits for running commands, in milliseconds."),
   kubernetes: z
     .strictObject({ image: line, storage: size.prefault("10Gi"), namespace: namespace.optional() })
     .optional(),
 })
 
-/** For editors. */
+/** Returns the manifest's JSON Schema, for completion and validation in editors. */
 export function jsonSchema(): z.core.JSONSchema.BaseSchema {
   return {
     title: "A Lockstep manifest",

@@ -1,29 +1,32 @@
-/** Replaces only what has changed, so that focus, selection and a screen reader's place stay. */
+/**
+ * The status page's script. It refetches the page every second and replaces only the changed nodes, which
+ * preserves focus, selection and a screen reader's position.
+ */
 export const SCRIPT = `
 function update(node, next) {
   if (!node.cloneNode().isEqualNode(next.cloneNode())) return node.replaceWith(next)
-  const [had, has] = [[...node.childNodes], [...next.childNodes]]
-  has.forEach((child, i) => (i < had.length ? update(had[i], child) : node.append(child)))
-  for (const child of had.slice(has.length)) child.remove()
+  const [before, after] = [[...node.childNodes], [...next.childNodes]]
+  after.forEach((child, i) => (i < before.length ? update(before[i], child) : node.append(child)))
+  for (const child of before.slice(after.length)) child.remove()
 }
 
-function sayStale() {
+function markStale() {
   const badge = document.querySelector("[role=status] span")
   if (badge.classList.contains("stale")) return
   badge.className = "badge stale"
-  badge.textContent = document.title = "no news since " + new Date().toLocaleTimeString()
+  badge.textContent = document.title = "not updated since " + new Date().toLocaleTimeString()
 }
 
 async function refresh() {
   const response = await fetch(".", { signal: AbortSignal.timeout(15000) })
-  if (!response.ok) return sayStale()
+  if (!response.ok) return markStale()
   const next = new DOMParser().parseFromString(await response.text(), "text/html")
   for (const part of ["title", "[role=status]", "main"]) update(document.querySelector(part), next.querySelector(part))
 }
 
-setTimeout(async function again() {
-  if (document.querySelector("input").checked && !document.hidden) await refresh().catch(sayStale)
-  setTimeout(again, 1000)
+setTimeout(async function poll() {
+  if (document.querySelector("input").checked && !document.hidden) await refresh().catch(markStale)
+  setTimeout(poll, 1000)
 }, 1000)
 `
 

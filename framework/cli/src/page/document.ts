@@ -1,7 +1,7 @@
 import type { Overview } from "../status/observer.ts"
 import { type Cell, figuresOf, type Table, tablesOf } from "../status/tables.ts"
 
-/** Whole without its script, which only fetches it again. */
+/** Renders the status page as HTML. The page is complete without JavaScript; its script only refreshes it. */
 export function documentOf(overview: Overview): string {
   const { group, health, problems } = overview
   const figures = figuresOf(overview).map(
@@ -32,7 +32,7 @@ export function documentOf(overview: Overview): string {
 </html>`.source
 }
 
-/** It scrolls on a narrow screen, so a keyboard can reach it. */
+/** The section is focusable, so that keyboard users can scroll it on a narrow screen. */
 function sectionOf({ title, columns, rows, empty }: Table): Markup {
   const head = columns.map((column) => markup`<th scope="col">${column}</th>`)
   const body = rows.map((row) => markup`<tr>${row.map(cellOf)}</tr>`)
@@ -48,7 +48,7 @@ function cellOf(cell: Cell, column: number): Markup {
   return markup`<td><span class="badge ${cell.tone}">${cell.text}</span></td>`
 }
 
-/** A class, so that nothing that came as JSON can pass for it. */
+/** Trusted HTML. A class, so that no value parsed from JSON can be mistaken for it. */
 class Markup {
   readonly source: string
 
@@ -57,7 +57,7 @@ class Markup {
   }
 }
 
-/** All that is put in stays text, unless it was made here. */
+/** Template tag for HTML. Escapes every interpolated value that is not already `Markup`. */
 function markup(
   raw: TemplateStringsArray,
   ...values: ReadonlyArray<string | Markup | ReadonlyArray<Markup>>

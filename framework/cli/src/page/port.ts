@@ -1,6 +1,6 @@
 import { Flag } from "effect/cli"
 
-/** 0 where it is not given. */
+/** Defines a flag for a TCP port. The value is 0 if the flag is omitted. */
 export function portFlag(name: string, description: string): Flag.Flag<number> {
   return Flag.Int(name).pipe(
     Flag.filter(

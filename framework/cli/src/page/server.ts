@@ -14,10 +14,16 @@ const HEADERS = {
   "cache-control": "no-store",
 }
 
-/** Any other name may be a stranger's that resolves to loopback (DNS rebinding). The port may be a tunnel's. */
+/**
+ * Allowed `Host` headers. Any other name could be an attacker's domain that resolves to loopback (DNS
+ * rebinding). Any port is allowed, for tunnels.
+ */
 const HOST = /^(127\.0\.0\.1|localhost|\[::1\])(:\d+)?$/i
 
-/** On loopback only: it shows users' answers, and asks for no key. Port 0 is a free one. */
+/**
+ * Serves the status page over HTTP. Listens on loopback only, because the page shows call results and has no
+ * authentication. Port 0 picks a free port.
+ */
 export async function servePage(
   observer: Pick<Observer, "look">,
   port: number,
@@ -32,11 +38,11 @@ export async function servePage(
   await once(server.listen(port, "127.0.0.1"), "listening").catch((cause: unknown) => {
     throw new Failure(
       "failed",
-      `the page cannot be served: ${reasonOf(cause)}`,
-      "name another port with --page-port",
+      `cannot serve the status page: ${reasonOf(cause)}`,
+      "choose another port with --page-port",
     )
   })
-  const address = server.address() as AddressInfo // it listens on TCP
+  const address = server.address() as AddressInfo // a TCP server
   return {
     url: `http://127.0.0.1:${address.port}/`,
     [Symbol.dispose]: () => server.close().closeAllConnections(),
@@ -49,8 +55,9 @@ async function answer(
   { headers, method, url = "" }: IncomingMessage,
   observer: Pick<Observer, "look">,
 ): Promise<Answer> {
-  if (!HOST.test(headers.host ?? "")) return [403, "text/plain", "Open this page as 127.0.0.1 or localhost."]
-  if (method !== "GET" && method !== "HEAD") return [405, "text/plain", "This page can only be read."]
+  if (!HOST.test(headers.host ?? ""))
+    return [403, "text/plain", "Open this page through 127.0.0.1 or localhost."]
+  if (method !== "GET" && method !== "HEAD") return [405, "text/plain", "Only GET and HEAD are allowed."]
   switch (url.replace(/\?.*/, "")) {
     case "/":
       return [200, "text/html", documentOf(await observer.look())]
@@ -61,6 +68,6 @@ async function answer(
     case "/page.css":
       return [200, "text/css", STYLE]
     default:
-      return [404, "text/plain", "Ask for / or /status.json."]
+      return [404, "text/plain", "Not found. Use / or /status.json."]
   }
 }

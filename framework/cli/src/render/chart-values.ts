@@ -16,7 +16,10 @@ import {
 } from "./pods.ts"
 import { serverReadiness } from "./server-readiness.ts"
 
-/** For NATS' own Helm chart, in which `<< … >>` stands in the configuration without quotes. */
+/**
+ * Returns the values for the official NATS Helm chart. The chart writes `<< … >>` into the server
+ * configuration without quotes.
+ */
 export function chartValues(manifest: Manifest): object {
   const { servers } = manifest.log
   const [name, labels, { own }] = [nameOf(manifest, "nats"), labelsOf(manifest, "nats"), numbering(servers)]
@@ -27,7 +30,8 @@ export function chartValues(manifest: Manifest): object {
     config: config(manifest),
     container: {
       image: { tag: `${SERVER_VERSION_MIN}-alpine` },
-      // the chart sorts them, and each knows only those before it; a server reads them as configuration, hence the quotes
+      // the chart sorts these variables, and each can refer only to earlier ones; the server parses them as
+      // configuration, hence the quotes
       env: {
         POD_INDEX,
         SELF: `"${own}"`,
@@ -36,10 +40,11 @@ export function chartValues(manifest: Manifest): object {
       },
       merge: {
         ...CONFINED_CONTAINER,
-        // the chart's own probes would kill a server that catches up for long, and call one ready whose copies are behind
+        // the chart's default probes would kill a server during a long catch-up, and report it ready while
+        // its copies are behind
         startupProbe: { httpGet: { path: "/healthz?js-enabled-only=true" }, ...PATIENT },
       },
-      // a merge would leave the chart's `httpGet` beside it
+      // use a patch, because a merge would keep the chart's `httpGet` next to `exec`
       patch: [
         {
           op: "replace",
@@ -57,10 +62,13 @@ export function chartValues(manifest: Manifest): object {
 }
 
 const CERTIFICATES = "/etc/nats-certs"
-/** Beside the logs, a server's disk holds its consensus' own. */
+/** Disk space for the server's Raft state, in addition to the logs. */
 const SPARE_BYTES = 1024 ** 3
 
-/** The chart would take the variables for the names of files. */
+/**
+ * Lists the files that the config reloader watches. The chart's default would treat `$SELF_CERT` and
+ * `$SELF_KEY` as file names.
+ */
 function reloaderArguments({ log }: Manifest): ReadonlyArray<string> {
   const certificates = [AUTHORITY, ...log.servers.map(({ name }) => `server-${name}.pem`)]
   const watched = ["/etc/nats-config/nats.conf", ...certificates.map((file) => `${CERTIFICATES}/${file}`)]
@@ -77,7 +85,8 @@ function config(manifest: Manifest): object {
       replicas: servers.length,
       port: servers[0]?.routePort,
       tls: { enabled: true, merge: { ...certificate, verify_cert_and_check_known_urls: true } },
-      merge: { routes: servers.map(({ host, routePort }) => urlOf({ host, port: routePort })) }, // by the names that are certified
+      // use the host names in the certificates
+      merge: { routes: servers.map(({ host, routePort }) => urlOf({ host, port: routePort })) },
     },
     jetstream: {
       enabled: true,

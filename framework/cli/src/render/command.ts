@@ -13,16 +13,16 @@ export const render = Command.make(
   "render",
   {
     target: Argument.Literals("target", ["systemd", "compose", "kubernetes"]).pipe(
-      Argument.withDescription("What is to start it"),
+      Argument.withDescription("Platform to generate files for"),
     ),
     manifest: manifestFlag,
     out: Flag.String("out").pipe(
-      Flag.withDescription("The folder to write to (default: deploy)"),
+      Flag.withDescription("Output folder (default: deploy)"),
       Flag.withDefault("deploy"),
     ),
     root: Flag.String("root").pipe(
       Flag.withDescription(
-        "systemd: where the manifest's folder is on the hosts (default: where it is here)",
+        "systemd only: path of the manifest's folder on the hosts (default: its local path)",
       ),
       Flag.optional,
     ),
@@ -38,9 +38,9 @@ export const render = Command.make(
     for (const written of writeFiles(files, { out, target })) print(written)
     tell(next)
   }),
-).pipe(Command.withDescription("Write everything that the manifest says, ready to start."))
+).pipe(Command.withDescription("Generate ready-to-start deployment files from the manifest."))
 
-/** For what is rendered, not for people. */
+/** Hidden subcommand that the rendered services run. Not meant to be run by hand. */
 export const truncate = Command.make(
   "truncate",
   { manifest: manifestFlag },
@@ -49,4 +49,4 @@ export const truncate = Command.make(
     const { keepTruncating } = await import("./truncation.ts")
     await keepTruncating(readManifest(manifest), interruption())
   }),
-).pipe(Command.withDescription("Keep truncating the logs behind checkpoints."), Command.unlisted)
+).pipe(Command.withDescription("Continuously truncate log entries that checkpoints cover."), Command.unlisted)

@@ -11,7 +11,10 @@ import { killSeconds } from "./replica.ts"
 import { MONITOR, serverReadiness } from "./server-readiness.ts"
 
 const SERVER_IMAGE = `nats:${SERVER_VERSION_MIN}-alpine`
-/** Containers run as whoever renders, who alone can read the keys; but never as root. */
+/**
+ * Containers run as the user who ran `lockstep render`, because only that user can read the keys. They never
+ * run as root.
+ */
 const OWNER = process.getuid?.() || USER_ID
 
 const CONFINED = {
@@ -22,7 +25,10 @@ const CONFINED = {
   security_opt: ["no-new-privileges:true"],
 }
 
-/** The whole group on one machine, in a network in which the servers have the manifest's host names. Each service has a folder. */
+/**
+ * Renders a Docker Compose project that runs the whole group on one machine. The manifest's server host names
+ * become network aliases. Each service gets its own folder.
+ */
 export function render(manifest: Manifest, { out }: Places): Rendered {
   refuse([...misfits(manifest)])
   const folder = join(out, "compose")
@@ -45,7 +51,7 @@ export function render(manifest: Manifest, { out }: Places): Rendered {
     networks: { default: { name: `lockstep-${manifest.group}` } },
   })
   const files = inFolder("compose", [
-    { ...compose, text: compose.text.replaceAll("$", "$$$$") }, // none is a variable
+    { ...compose, text: compose.text.replaceAll("$", "$$$$") }, // escape `$`, which Compose would interpolate
     { path: ".env", text: `COMPOSE_PROJECT_NAME=lockstep-${manifest.group.toLowerCase()}\n` },
     rollout(names),
     ...imageFiles(manifest, out),
@@ -57,16 +63,16 @@ export function render(manifest: Manifest, { out }: Places): Rendered {
       })),
     ),
   ])
-  const next = `Callers join the network lockstep-${manifest.group}.
+  const next = `Callers must join the Docker network lockstep-${manifest.group}.
 Next, in ${folder}: docker compose up -d && docker compose run --rm operator apply
-Later, to restart one at a time: sh rollout.sh`
+Later, for a rolling restart: sh rollout.sh`
   return { files, next }
 }
 
 function* misfits({ log: { servers }, placeOf }: Manifest): Generator<string> {
   for (const [i, { name, host }] of servers.entries())
     if (isLoopback(host) || isIP(host) !== 0 || servers.findIndex((one) => one.host === host) < i)
-      yield `${placeOf("log", "servers", i, "host")}: in a container ${name} needs a host name of its own, such as nats-${i}, for its certificate too`
+      yield `${placeOf("log", "servers", i, "host")}: with Compose, server ${name} needs a unique host name, such as nats-${i}, and a certificate for that name`
 }
 
 interface Service {
@@ -106,7 +112,10 @@ function replicaService(manifest: Manifest, replica: Replica, build: object): Se
   return { name, settings, files: [{ ...keyOf(manifest, `replica-${replica.name}`), path: "replica.key" }] }
 }
 
-/** It truncates the logs. Other verbs run there too: only this network knows the servers' names. */
+/**
+ * The service that truncates the logs. Other subcommands also run in it, because the servers' names resolve
+ * only in this network.
+ */
 function operatorService(manifest: Manifest, build: object): Service {
   const settings = {
     build,
@@ -120,7 +129,10 @@ function operatorService(manifest: Manifest, build: object): Service {
   return { name: "operator", settings, files: operatorFiles(manifest, moduleOf(manifest)) }
 }
 
-/** None waits for another's health, which needs a quorum. Compose restarts what ends, never what is unhealthy. */
+/**
+ * No service waits for another to be healthy, because health requires a quorum. Compose restarts a service
+ * that exits, but never one that is only unhealthy.
+ */
 function supervised(name: string, readiness: ReadonlyArray<string>): object {
   return {
     ...CONFINED,
@@ -131,7 +143,9 @@ function supervised(name: string, readiness: ReadonlyArray<string>): object {
   }
 }
 
-/** New volumes are root's. */
+/**
+ * A one-shot service that gives the containers' user ownership of the volumes. New volumes are owned by root.
+ */
 function givingVolumes(names: ReadonlyArray<string>): object {
   return {
     image: SERVER_IMAGE,
@@ -143,13 +157,13 @@ function givingVolumes(names: ReadonlyArray<string>): object {
 
 function rollout(names: ReadonlyArray<string>): File {
   const text = `${NOTICE}
-# \`docker compose up\` restarts all that has changed at once. This restarts one, and only while all are healthy.
+# \`docker compose up\` restarts all changed services at once. This script restarts one at a time, while all are healthy.
 set -eu
 cd "$(dirname "$0")"
 services="${names.join(" ")}"
 docker compose build
 docker compose up -d --no-recreate
-# a new replica gets healthy only once the servers know its key
+# a new replica becomes healthy only after the servers have loaded its key
 for server in ${names.filter((name) => name.startsWith("server-")).join(" ")}; do
   docker compose exec -T "$server" kill -HUP 1
 done

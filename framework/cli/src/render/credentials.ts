@@ -7,7 +7,8 @@ import { permissionsOf } from "../keys/permissions.ts"
 import { authorityFile, type Holder, keyFile, type Manifest, type Server } from "../manifest/manifest.ts"
 import { type File, yamlFile } from "./files.ts"
 
-// Copies of what `lockstep keys` has made, so that each place gets its own secrets and no others.
+// Copies the files from `lockstep keys` into the rendered output, so that each host or container gets only
+// its own secrets.
 
 export const AUTHORITY = "ca.pem"
 
@@ -20,7 +21,7 @@ export function keyOf(manifest: Manifest, holder: Holder, kind: "key" | "pub" | 
   return copy(keyFile(manifest, holder, kind))
 }
 
-/** With its key. Nothing without TLS. */
+/** Returns copies of a server's certificate and private key, or an empty list without TLS. */
 export function certificateOf(manifest: Manifest, { name, host }: Server): ReadonlyArray<File> {
   if (manifest.tls === undefined) return []
   const file = keyFile(manifest, `server-${name}`, "pem")
@@ -28,7 +29,7 @@ export function certificateOf(manifest: Manifest, { name, host }: Server): Reado
   if (!isFor(new X509Certificate(certificate.text), host))
     throw new Failure(
       "refused",
-      `${file} is not for ${host}, so nobody would believe ${name}. Nothing was changed.`,
+      `${file} is not valid for host ${host}, so clients would reject server ${name}. Nothing was changed.`,
       `lockstep keys --rotate server-${name}`,
     )
   return [certificate, keyOf(manifest, `server-${name}`)]
@@ -41,7 +42,7 @@ export function isFor(certificate: X509Certificate, host: string): boolean {
   )
 }
 
-/** For the configuration of a server that has its copies in this folder. */
+/** Returns the TLS paths for the configuration of a server whose certificate files are in `folder`. */
 export function tlsPaths({ name }: Server, folder: string): Record<"ca" | "cert" | "key", string> {
   return {
     ca: `${folder}/${AUTHORITY}`,
@@ -57,12 +58,15 @@ function copy(file: string): File {
     throw new Failure(
       "refused",
       `a key or certificate cannot be read (${reasonOf(cause)}). Nothing was changed.`,
-      "lockstep keys; or put it back, if it was moved",
+      "run lockstep keys, or restore the file if it was moved",
     )
   }
 }
 
-/** For a folder in which `lockstep` can run: the manifest, the operator's secret key, and everybody's public one. */
+/**
+ * Returns the files needed to run `lockstep` as the operator: the manifest, the operator's secret key, and
+ * all public keys and server certificates.
+ */
 export function operatorFiles(manifest: Manifest, actors: string): ReadonlyArray<File> {
   const { folder: _folder, placeOf: _placeOf, tls, ...said } = manifest
   const certified = tls === undefined ? [] : manifest.log.servers

@@ -5,13 +5,16 @@ import { AUTHORITY } from "./credentials.ts"
 import { type File, NOTICE } from "./files.ts"
 import { CLI_PROGRAM, REPLICA_PROGRAM, replicaEnvironment } from "./replica.ts"
 
-/** Where things are in a container. */
+/** Directories inside a container. */
 export const INSIDE = { project: "/app", keys: "/etc/lockstep", data: "/data" } as const
 export const USER_ID = 1000
 export const HEALTH_PORT = 8080
 export const LOCKSTEP = ["node", `${INSIDE.project}/${CLI_PROGRAM}`]
 
-/** Caught up and not divergent: `/ready` alone is content with a replica on probation, which does not vote. */
+/**
+ * Probe that succeeds if the replica is caught up and not on probation. `/ready` alone also succeeds on
+ * probation, when the replica does not vote.
+ */
 export const READINESS = [
   "node",
   "-e",
@@ -19,7 +22,7 @@ export const READINESS = [
 ]
 
 const CONTAINERFILE = `${NOTICE}
-# All replicas need the same Node: pin BASE by its digest. BUILDER needs npm, and whatever your build does.
+# All replicas must run the same Node version: pin BASE by digest. BUILDER needs npm and your build tools.
 ARG BASE=node:24-slim
 ARG BUILDER=$BASE
 
@@ -36,7 +39,10 @@ USER ${USER_ID}:${USER_ID}
 CMD ["node", "${REPLICA_PROGRAM}"]
 `
 
-/** They build the manifest's folder into an image that holds no key. */
+/**
+ * Returns the Containerfile and its ignore file, which build the manifest's folder into an image without any
+ * keys.
+ */
 export function imageFiles({ folder, keys, data }: Manifest, out: string): ReadonlyArray<File> {
   const own = [keys, data, out]
     .map((path) => relative(folder, resolve(folder, path)))
@@ -60,6 +66,8 @@ export function containerEnvironment(manifest: Manifest, name: string): Record<s
 export function moduleOf({ folder, actors, placeOf }: Manifest): string {
   const path = relative(folder, resolve(folder, actors))
   if (path.startsWith(".."))
-    refuse([`${placeOf("actors")}: an image holds only what is in the manifest's folder`])
+    refuse([
+      `${placeOf("actors")}: the module must be inside the manifest's folder, because only that folder is copied into the image`,
+    ])
   return posix.join(INSIDE.project, path)
 }

@@ -28,7 +28,7 @@ import {
 } from "./pods.ts"
 import { killSeconds } from "./replica.ts"
 
-/** Plain objects, secrets as files for kustomize, and values for NATS' chart. */
+/** Renders Kubernetes objects, secret files for kustomize, and values for the NATS Helm chart. */
 export function render(written: Manifest, { out }: Places): Rendered {
   const manifest = asPods(written)
   const [folder, namespace] = [join(out, "kubernetes"), namespaceOf(manifest)]
@@ -46,7 +46,8 @@ export function render(written: Manifest, { out }: Places): Rendered {
       secretGenerator: Object.entries(secrets).map(([name, own]) => ({
         name,
         files: [AUTHORITY, ...own.map(({ path }) => path)],
-        // by a new name, a changed secret restarts its pods one at a time; servers reload instead
+        // the hash suffix renames a changed secret, which restarts its pods one at a time; servers reload
+        // instead
         options: { disableNameSuffixHash: name === nameOf(manifest, "nats") },
       })),
     }),
@@ -65,7 +66,10 @@ Next, in ${folder}:
   return { files, next }
 }
 
-/** All replicas are in one StatefulSet, because only within one does a rollout wait for each pod before it stops the next. */
+/**
+ * All replicas share one StatefulSet, because a rollout waits for each pod before stopping the next only
+ * within a StatefulSet.
+ */
 function replicaObjects(manifest: PodManifest): ReadonlyArray<object> {
   const [name, labels] = [nameOf(manifest, "replica"), labelsOf(manifest, "replica")]
   const [metadata, selector] = [{ name, labels }, { matchLabels: labels }]
@@ -74,7 +78,7 @@ function replicaObjects(manifest: PodManifest): ReadonlyArray<object> {
     serviceName: name,
     replicas: manifest.replicas.length,
     ordinals: { start: numbering(manifest.replicas).start },
-    podManagementPolicy: "Parallel", // after a cold start, the first may need the others to get ready
+    podManagementPolicy: "Parallel", // after a cold start, the first pod may need the others to become ready
     updateStrategy: { type: "RollingUpdate" },
     minReadySeconds: 10,
     selector,
@@ -90,11 +94,14 @@ function replicaObjects(manifest: PodManifest): ReadonlyArray<object> {
     { apiVersion: "apps/v1", kind: "StatefulSet", metadata, spec: set },
     { apiVersion: "v1", kind: "Service", metadata, spec: { clusterIP: "None", selector: labels } },
     { apiVersion: "policy/v1", kind: "PodDisruptionBudget", metadata, spec: { selector, maxUnavailable: 1 } },
-    policy(name, labels, []), // nobody connects to a replica
+    policy(name, labels, []), // replicas accept no inbound connections
   ]
 }
 
-/** Pods share one template. Each names the server of its own index first, if every pod has one. */
+/**
+ * Returns the server list for the shared pod template. Each pod lists the server with its own index first, if
+ * there is one for every pod.
+ */
 function serversOfPod(manifest: PodManifest): string {
   const [urls, set] = [manifest.log.servers.map(urlOf), nameOf(manifest, "nats")]
   const hasOwn = numbering(manifest.replicas).start + manifest.replicas.length <= urls.length
@@ -109,7 +116,8 @@ function replicaPod(manifest: PodManifest): object {
     LOCKSTEP_SERVERS: serversOfPod(manifest),
     LOCKSTEP_HEALTH_HOST: "0.0.0.0",
   })
-  // not /live, which fails for a halted replica: that one waits for an operator. And a port is open however long a replay takes
+  // Do not probe /live: it fails for a halted replica, which must wait for an operator instead of restarting.
+  // The port also stays open during a long replay.
   const listens = { tcpSocket: { port: HEALTH_PORT } }
   const container = {
     name: "replica",
@@ -130,7 +138,7 @@ function replicaPod(manifest: PodManifest): object {
     volumeMounts: [
       { name: "data", mountPath: INSIDE.data },
       { name: "tmp", mountPath: "/tmp" },
-      // its own key only: with the others' it could vote in their names
+      // mount only the pod's own key: with the other keys it could vote as other replicas
       { name: "keys", mountPath: `${INSIDE.keys}/replica.key`, subPathExpr: `replica-${own}.key` },
       { name: "keys", mountPath: `${INSIDE.keys}/${AUTHORITY}`, subPath: AUTHORITY },
     ],
@@ -156,7 +164,10 @@ function serverPolicy(manifest: Manifest): object {
   ])
 }
 
-/** It truncates the logs. Other verbs run there too: only the cluster knows the servers' names. */
+/**
+ * The Deployment that truncates the logs. Other subcommands also run in it, because the servers' names
+ * resolve only inside the cluster.
+ */
 function operatorDeployment(manifest: PodManifest): object {
   const [name, labels] = [nameOf(manifest, "operator"), labelsOf(manifest, "operator")]
   const container = {

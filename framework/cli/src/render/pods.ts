@@ -2,34 +2,35 @@ import type { Manifest } from "../manifest/manifest.ts"
 import { refuse } from "../manifest/read.ts"
 import { USER_ID } from "./image.ts"
 
-/** A manifest whose servers and replicas can be the pods of two StatefulSets. */
+/** A manifest whose servers and replicas can each run as a StatefulSet. */
 export type PodManifest = Manifest & { readonly kubernetes: NonNullable<Manifest["kubernetes"]> }
 
 type Role = "nats" | "replica" | "operator"
 type Members = ReadonlyArray<{ readonly name: string; readonly zone?: string | undefined }>
 
-/** Throws a Failure that says what to write instead. */
+/** Validates a manifest for Kubernetes. Throws a `Failure` that lists the required changes. */
 export function asPods(manifest: Manifest): PodManifest {
   refuse([...misfits(manifest)])
-  return manifest as PodManifest // without `kubernetes` it was refused
+  return manifest as PodManifest // `kubernetes` was checked above
 }
 
 function* misfits(manifest: Manifest): Generator<string> {
   const { group, kubernetes, log, replicas, placeOf } = manifest
-  if (kubernetes === undefined) yield `${placeOf()}: add kubernetes: { image: your/image }`
+  if (kubernetes === undefined)
+    yield `${placeOf()}: the kubernetes section is missing: add kubernetes: { image: your/image }`
   if (!/^[a-z][a-z\d-]*$/.test(group))
-    yield `${placeOf("group")}: Kubernetes takes small letters, digits and - for names, with a letter first`
+    yield `${placeOf("group")}: on Kubernetes the group name must start with a letter and contain only lowercase letters, digits and -`
   if (!isNumbered(replicas))
-    yield `${placeOf("replicas")}: pods are numbered, so replicas need names in a row, such as r0, r1, r2`
+    yield `${placeOf("replicas")}: on Kubernetes, replica names must be numbered consecutively, such as r0, r1, r2`
   if (!isNumbered(log.servers) || numbering(log.servers).start !== 0)
-    yield `${placeOf("log", "servers")}: pods are numbered, so servers need names in a row from 0, such as n0, n1, n2`
+    yield `${placeOf("log", "servers")}: on Kubernetes, server names must be numbered consecutively from 0, such as n0, n1, n2`
   if (new Set(log.servers.map(({ port, routePort }) => `${port} ${routePort}`)).size > 1)
-    yield `${placeOf("log", "servers")}: all pods have the same port and routePort`
+    yield `${placeOf("log", "servers")}: on Kubernetes, all servers must use the same port and routePort`
   const set = nameOf(manifest, "nats")
   for (const [i, { name, host }] of log.servers.entries()) {
     const pod = `${set}-${i}.${set}-headless.${namespaceOf(manifest)}.svc`
     if (!`${host}.`.startsWith(`${pod}.`))
-      yield `${placeOf("log", "servers", i, "host")}: the host of ${name} must be its pod, ${pod}; then \`lockstep keys\` certifies that name`
+      yield `${placeOf("log", "servers", i, "host")}: the host of ${name} must be its pod's DNS name, ${pod}; then run \`lockstep keys\` to issue a certificate for it`
   }
 }
 
@@ -38,7 +39,10 @@ function isNumbered(members: Members): boolean {
   return members.every(({ name }, i) => name === `${prefix}${start + i}`)
 }
 
-/** `own` is a member's name inside its pod, which has {@link POD_INDEX}. */
+/**
+ * Splits the first member's name into a prefix and a start number. `own` is the name template that a pod
+ * expands with its `POD_INDEX` variable.
+ */
 export function numbering([first]: Members): {
   readonly prefix: string
   readonly start: number
@@ -64,7 +68,10 @@ export function labelsOf({ group }: Manifest, role: Role): Record<string, string
   return { "lockstep/member": `${group}-${role}` }
 }
 
-/** No two on a node, and evenly over as many zones as the manifest names. */
+/**
+ * Returns scheduling rules that place at most one member on each node, and spread the members evenly over as
+ * many zones as the manifest names.
+ */
 export function placement(members: Members, matchLabels: Record<string, string>): object {
   const labelSelector = { matchLabels }
   const minDomains = new Set(members.flatMap(({ zone }) => zone ?? [])).size
@@ -103,7 +110,7 @@ export const CONFINED_CONTAINER = {
   },
 }
 
-/** A day for a start: a restart would only begin it again. */
+/** Allows a pod one day to start, because a restart would only repeat the same work. */
 export const PATIENT = { periodSeconds: 5, failureThreshold: 17_280 }
 
 export function quantity(bytes: number): string {

@@ -1,18 +1,23 @@
 import { type Manifest, type Server, urlOf, zoneOf } from "../manifest/manifest.ts"
 
-/** From the project's folder. It is started without `npx`, so that signals reach it. */
+/**
+ * Path of the replica's entry point, relative to the project folder. Run it without `npx`, so that it
+ * receives signals.
+ */
 export const REPLICA_PROGRAM = "node_modules/lockstep/dist/main.js"
 export const CLI_PROGRAM = "node_modules/lockstep/dist/cli.js"
 
-/** What a replica may need after its commands have ended: to hand over, and to export telemetry. */
+/** Time that a replica may need after draining, to hand over and to export telemetry. */
 const AFTER_DRAIN_MS = 20_000
 
-/** How long a supervisor waits between SIGTERM and SIGKILL. */
+/** Returns how long a supervisor waits between SIGTERM and SIGKILL. */
 export function killSeconds({ drainMs }: Manifest): number {
   return Math.ceil((drainMs + AFTER_DRAIN_MS) / 1000)
 }
 
-/** The settings of the replica program under every supervisor. None is a secret. */
+/**
+ * Returns a replica's environment variables, which are common to all render targets. None of them is secret.
+ */
 export function replicaEnvironment(
   manifest: Manifest,
   own: Readonly<Record<"name" | "module" | "data" | "key" | "ca", string>>,
@@ -27,14 +32,18 @@ export function replicaEnvironment(
     LOCKSTEP_DATA_DIR: own.data,
     LOCKSTEP_KEY_FILE: own.key,
     LOCKSTEP_DRAIN_MS: String(drainMs),
-    LOCKSTEP_STANDBY: "true", // it may start before the roster names it, and votes once that does
+    LOCKSTEP_STANDBY: "true", // the replica may start before it is in the roster, and votes once it is added
     ...(tls !== undefined && { LOCKSTEP_TLS_CA_FILE: own.ca }),
-    ...(log.copies === 1 && { LOCKSTEP_ACCEPT: "single-copy-log" }), // refused before, if a class promises more
+    // validation has already rejected this if a class needs more copies
+    ...(log.copies === 1 && { LOCKSTEP_ACCEPT: "single-copy-log" }),
     ...(telemetry !== undefined && { OTEL_EXPORTER_OTLP_ENDPOINT: telemetry }),
   }
 }
 
-/** Servers on the replica's host, then in its zone, then the rest. Replicas spread over equally near ones. */
+/**
+ * Orders the servers by distance from a replica: same host, then same zone, then the rest. Ties are rotated
+ * to spread the replicas over the servers.
+ */
 function nearestFirst({ log: { servers }, replicas }: Manifest, name: string): ReadonlyArray<Server> {
   const replica = replicas.find((one) => one.name === name)
   if (replica === undefined) return servers

@@ -1,7 +1,10 @@
-/** Where a server in a container answers probes. */
+/** Address of the NATS monitoring endpoint inside a server's container, used by probes. */
 export const MONITOR = "127.0.0.1:8222"
 
-/** Over two looks at `/raftz`: each log has a leader, is not catching up, and has applied at the second what was committed at the first. */
+/**
+ * An awk program over two `/raftz` samples. Succeeds if every log has a leader, is not catching up, and by
+ * the second sample has applied everything that was committed at the first.
+ */
 const CURRENT = [
   '/"S-R/ { name = $1; leaderless++ }',
   '/"leader":/ { leaderless-- }',
@@ -11,10 +14,13 @@ const CURRENT = [
   "END { for (name in committed) behind += applied[name] < committed[name]; exit leaderless || behind }",
 ].join(" ")
 
-/** A command that ends with 0 if all copies on a server are current. `/healthz` alone also says 200 after a restart, until a log's leader is heard. */
+/**
+ * Returns a command that exits with 0 if all log copies on a NATS server are up to date. `/healthz` alone is
+ * not enough: after a restart it returns 200 until the server is contacted by a log's leader.
+ */
 export function serverReadiness(monitor = MONITOR): ReadonlyArray<string> {
   const get = (path: string): string => `wget -qO- 'http://${monitor}/${path}'`
-  const look = get("raftz?acc=LOCKSTEP") // 404 where no log is replicated
+  const look = get("raftz?acc=LOCKSTEP") // 404 if no log is replicated
   return [
     "sh",
     "-c",

@@ -6,24 +6,24 @@ import { AUTHORITY, authority, certificateOf, keyOf, operatorFiles, tlsPaths } f
 import { type File, inFolder, NOTICE, type Places, type Rendered } from "./files.ts"
 import { CLI_PROGRAM, killSeconds, REPLICA_PROGRAM, replicaEnvironment } from "./replica.ts"
 
-/** Several, so that a replica can touch neither the log's files nor another role's key. */
+/** One system user per role, so that a replica can access neither the log's files nor another role's key. */
 const USERS = { server: "lockstep-server", replica: "lockstep-replica", operator: "lockstep-operator" }
 const SYSUSERS = {
   path: "users.conf",
   text: [NOTICE, ...Object.values(USERS).map((user) => `u ${user} -`), ""].join("\n"),
 }
-/** No host has such a name. */
+/** Cannot collide with a host's folder, because host names have no underscore. */
 const OPERATOR = "_operator"
 
-/** A folder for each host, with its units, its servers' configurations, and its own keys. */
+/** Renders one folder per host, with that host's systemd units, server configurations and keys. */
 export function render(manifest: Manifest, { out, root }: Places): Rendered {
   const { log, replicas } = manifest
   const outThere = resolve(root, relative(manifest.folder, out))
   if (/\p{Cc}|[\\ ]$/u.test(root) || /\p{Cc}/u.test(outThere))
     throw new Failure(
       "usage",
-      `a unit cannot name the folder ${JSON.stringify(outThere)}. Nothing was changed.`,
-      "name a plainer one with --root or --out",
+      `the path ${JSON.stringify(outThere)} cannot be used in a systemd unit. Nothing was changed.`,
+      "use --root or --out to choose a path without control characters or a trailing space or backslash",
     )
   const hosts = new Set([...log.servers, ...replicas].map(({ host }) => host))
   const files = [...hosts].flatMap((host) => {
@@ -37,9 +37,9 @@ export function render(manifest: Manifest, { out, root }: Places): Rendered {
     ])
   })
   const next = `Each host needs node, nats-server, the built project in ${root} without its keys, and its own folder in ${outThere}.
-${OPERATOR} truncates the logs: it is for one host that you trust with the operator's key.
+${OPERATOR} holds the log truncation service: install it on one host that you trust with the operator's key.
 Next, as root in each folder: systemd-sysusers "$PWD/users.conf" && systemctl enable --now "$PWD"/*.service
-Then, here: lockstep apply`
+Then, on this machine: lockstep apply`
   const truncation = truncationFiles(manifest, { root, out: join(outThere, OPERATOR) })
   return { files: [...files, ...inFolder(OPERATOR, truncation)], next }
 }
@@ -99,7 +99,10 @@ function replicaFiles(manifest: Manifest, replica: Replica, { out, root }: Place
   ]
 }
 
-/** It is started again without end, so units may start in any order, and before there is a group. A halted replica does not end. */
+/**
+ * Renders a unit that restarts without limit, so units can start in any order and before the group exists. A
+ * halted replica does not exit, so it is not restarted.
+ */
 function unit(
   { group }: Manifest,
   { name, user, data }: { readonly name: string; readonly user: string; readonly data?: string },
@@ -138,17 +141,17 @@ WantedBy=multi-user.target
   return { path: `lockstep-${group}-${name}.service`, text }
 }
 
-/** With `+` a command runs as root. */
+/** The `+` prefix makes systemd run the command as root. */
 function give(user: string, file: string): string {
   return `+${command("chown", "-h", user, file)}`
 }
 
-/** Only in commands does systemd replace variables. */
+/** Builds a command line. Escapes `$`, which systemd expands only in commands. */
 function command(...words: ReadonlyArray<string>): string {
   return ["/usr/bin/env", ...words].map((text) => word(text.replaceAll("$", "$$$$"))).join(" ")
 }
 
-/** As systemd.syntax(7) quotes, and without specifiers. */
+/** Quotes a word according to systemd.syntax(7), and escapes `%` specifiers. */
 function word(text: string): string {
   return /^[\w/.,:=-]+$/.test(text)
     ? text

@@ -9,12 +9,15 @@ import type { Manifest } from "../manifest/manifest.ts"
 import { print, tell } from "../verb.ts"
 
 const EVERY_MS = 5000
-/** Logs are left alone until one has used this part of its room, */
+/** Truncation starts once a log has used this fraction of its maximum size. */
 const ROOM_USED_MIN = 0.4
-/** and then this part of its entries stays below the checkpoint, for replicas that are a little behind. */
+/** Fraction of a log's entries that is retained before the checkpoint, for replicas that lag slightly. */
 const STAYS = 0.1
 
-/** Replicas may not truncate, since whoever may purge a log can destroy it. So this runs beside them, with the operator's key. */
+/**
+ * Truncates the logs periodically until `signal` aborts. Runs as a separate process with the operator's key:
+ * replicas are not allowed to purge a log, because that permission could destroy it.
+ */
 export async function keepTruncating(manifest: Manifest, signal: AbortSignal): Promise<void> {
   const operator = operatorOf(manifest)
   const { mode } = await loadClasses(manifest)
@@ -25,13 +28,13 @@ export async function keepTruncating(manifest: Manifest, signal: AbortSignal): P
       if (marginEntries !== undefined)
         print(JSON.stringify(await truncateLogs({ ...operator, group: manifest.group, mode, marginEntries })))
     } catch (cause) {
-      tell(`Not truncated, trying again: ${reasonOf(cause)}`)
+      tell(`Log truncation failed, retrying: ${reasonOf(cause)}`)
     }
     await sleep(EVERY_MS, undefined, { signal }).catch(() => undefined)
   }
 }
 
-/** Undefined while all logs have room, or are not made yet. */
+/** Returns how many entries to retain before the checkpoint, or undefined if no log needs truncation yet. */
 async function marginOf(
   connection: Connection,
   { group, partitions }: Manifest,

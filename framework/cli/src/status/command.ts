@@ -6,23 +6,20 @@ export const status = Command.make(
   "status",
   {
     manifest: manifestFlag,
-    watch: Flag.Boolean("watch").pipe(
-      Flag.withDescription("Look again every second"),
-      Flag.withDefault(false),
-    ),
+    watch: Flag.Boolean("watch").pipe(Flag.withDescription("Refresh every second"), Flag.withDefault(false)),
     json: Flag.Boolean("json").pipe(
-      Flag.withDescription("One line of JSON for each look"),
+      Flag.withDescription("Print one line of JSON per refresh"),
       Flag.withDefault(false),
     ),
     page: Flag.Boolean("page").pipe(
-      Flag.withDescription("Serve a page on loopback, and print its address"),
+      Flag.withDescription("Serve a status page on loopback and print its URL"),
       Flag.withDefault(false),
     ),
-    pagePort: portFlag("page-port", "The port of the page (default: a free one)"),
+    pagePort: portFlag("page-port", "Port of the status page (default: a free port)"),
   },
   handler(async (options) => (await import("./status.ts")).showStatus(options)),
 ).pipe(
   Command.withDescription(
-    "Show the group at a glance. Ends with 1 if it is down, with 5 if replicas diverge.",
+    "Show the group's health. Exits with 1 if the group is down, or 5 if replicas have diverged.",
   ),
 )

@@ -11,14 +11,14 @@ import {
 import { type Connection, envelopesOn, streamName } from "@lockstep/nats"
 import { byName, type Survey } from "./survey.ts"
 
-/** Replicas have given different answers to one call. */
+/** A call for which replicas returned different results. */
 export interface Dissent {
   readonly heardMs: number
   readonly partition: number
   readonly seq: number
-  /** Such as `bank/Account("ada").deposit`, where the entry can be read. */
+  /** The call, such as `bank/Account("ada").deposit`. Undefined if the log entry cannot be read. */
   readonly call: string | undefined
-  /** The one with most votes first. */
+  /** The distinct results, ordered by most votes first. */
   readonly answers: ReadonlyArray<{ readonly replicas: ReadonlyArray<string>; readonly text: string }>
 }
 
@@ -33,11 +33,14 @@ interface Ballot {
 const BALLOTS_MAX = 2048
 const VOTERS_MAX = 64
 const DISSENTS_MAX = 20
-/** Of longer answers only the digest is shown. */
+/** Results larger than this are shown only as a digest. */
 const BYTES_MAX = 16 * 1024
 const TEXT_LENGTH_MAX = 500
 
-/** Overhears the votes that callers get, as long as it is connected: no replica knows what the others have answered. */
+/**
+ * Detects dissents by subscribing to the votes sent to callers, because no replica knows how the others
+ * voted. Sees only the votes sent while it is connected.
+ */
 export class Dissents {
   readonly #connection: Connection
   readonly #ballots = new Map<string, Ballot>()
@@ -50,7 +53,7 @@ export class Dissents {
     })
   }
 
-  /** The latest first. */
+  /** Returns the recent dissents, newest first. */
   latest(): Promise<ReadonlyArray<Dissent>> {
     return Promise.all(
       [...this.#divided.values()]
@@ -83,7 +86,7 @@ function trim(ballots: Map<string, Ballot>, sizeMax: number): void {
   if (ballots.size > sizeMax) ballots.delete(ballots.keys().next().value ?? "")
 }
 
-/** About the first call of the batch whose answers differ. */
+/** Describes the first call in the batch whose results differ. */
 function dissentOf({ statement, heardMs, votes }: Ballot, calls: ReadonlyArray<string>): Dissent {
   const { partition, seq, count } = statement
   const sides = [...Map.groupBy(votes, ([, { outcomes }]) => outcomes)].map(([outcomes, equal]) => {
@@ -98,7 +101,7 @@ function dissentOf({ statement, heardMs, votes }: Ballot, calls: ReadonlyArray<s
     .toSorted((a, b) => b.replicas.length - a.replicas.length)
     .map(({ replicas, outcomes, parts }) => ({
       replicas,
-      text: textOf(parts?.[index]) ?? `an answer with the digest ${outcomes.slice(0, 8)}`,
+      text: textOf(parts?.[index]) ?? `a result with digest ${outcomes.slice(0, 8)}`,
     }))
   return { heardMs, partition, seq, call: calls[index], answers }
 }
@@ -135,7 +138,7 @@ async function callsAt(
         `${batch.methods[method]?.type}(${JSON.stringify(key)}).${batch.methods[method]?.member}`,
     )
   } catch {
-    return [] // it is truncated, or not for this user to read
+    return [] // the entry was truncated, or this user may not read the log
   }
 }
 

@@ -5,25 +5,31 @@ import { type Dissent, Dissents } from "./dissents.ts"
 import { askReplicas, type Survey, type SurveyOptions, surveyOver } from "./survey.ts"
 import { type Problem, type Verdict, verdictOn } from "./verdict.ts"
 
-/** All that `status` and the page show. */
+/** The data shown by `lockstep status` and the status page. */
 export interface Overview extends Survey, Verdict {
   readonly timeMs: number
-  /** Executed since the look before. */
+  /** Rate of executed calls since the previous poll. */
   readonly callsPerSecond: number | undefined
-  /** Since the first look. Undefined where replicas do not vote, or this user may not hear them. */
+  /**
+   * Dissents seen since the first poll. Undefined if the replicas do not vote, or if this user may not
+   * subscribe to votes.
+   */
   readonly dissents: ReadonlyArray<Dissent> | undefined
 }
 
-/** Looks at one group again and again. */
+/** Polls the status of one group over a persistent connection. */
 export interface Observer extends AsyncDisposable {
-  /** Those who ask at once share a look. Rejects with UnknownGroup. */
+  /** Polls the group once. Concurrent calls share one poll. Rejects with `UnknownGroup`. */
   look(): Promise<Overview>
 }
 
-/** Replicas are asked without the log after so long. */
+/** If a survey takes longer than this, the replicas are queried directly, without the log. */
 const SURVEY_MS_MAX = 6000
 
-/** Rejects with LogUnavailable or ServerTooOld. */
+/**
+ * Connects to the servers and returns an observer of the group. Rejects with `LogUnavailable` or
+ * `ServerTooOld`.
+ */
 export async function observe(options: SurveyOptions): Promise<Observer> {
   const { group, expected = [] } = options
   let mayOverhear = true
@@ -37,7 +43,7 @@ export async function observe(options: SurveyOptions): Promise<Observer> {
   async function look(): Promise<Overview> {
     const known: Array<Problem> = []
     const late = sleep(SURVEY_MS_MAX, undefined, { ref: false }).then(() =>
-      Promise.reject(new Error("no answer")),
+      Promise.reject(new Error(`no reply within ${SURVEY_MS_MAX / 1000} s`)),
     )
     const survey = await Promise.race([surveyOver(connection, options), late]).catch(
       async (cause: unknown) => {
@@ -67,7 +73,10 @@ export async function observe(options: SurveyOptions): Promise<Observer> {
   }
 }
 
-/** Replicas that vote all execute the same calls; others each their own. A replay is no calls. */
+/**
+ * Returns the calls per second between two surveys. Voting replicas all execute the same calls, so their
+ * maximum is used; in other modes the rates are summed. Replayed calls are not counted.
+ */
 function rateOf(before: Survey, now: Survey): number | undefined {
   const rates = now.replicas.flatMap(({ replica, clockMs, caughtUp, partitions }) => {
     const then = before.replicas.find((other) => other.replica === replica)

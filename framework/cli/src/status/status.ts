@@ -17,7 +17,7 @@ interface StatusOptions {
   readonly pagePort: number
 }
 
-/** Between two looks: calls are counted, and votes overheard. */
+/** Interval between polls, during which calls are counted and votes are collected. */
 const LOOK_MS = 1000
 const CLEAR = "\u001B[H\u001B[2J"
 
@@ -26,7 +26,7 @@ export async function showStatus(options: StatusOptions): Promise<void> {
   if (page ? watch || json : pagePort !== 0)
     throw new Failure(
       "usage",
-      "--page goes with --page-port, and neither goes with --watch or --json.",
+      "--page-port requires --page, and --page cannot be combined with --watch or --json.",
       "lockstep status --page",
     )
   const manifest = readManifest(options.manifest)
@@ -36,7 +36,7 @@ export async function showStatus(options: StatusOptions): Promise<void> {
     throw cause instanceof UnknownGroup
       ? new Failure(
           "failed",
-          `there is no group ${manifest.group} on the manifest's servers.`,
+          `group ${manifest.group} does not exist on the manifest's servers.`,
           "lockstep apply",
         )
       : cause
@@ -56,7 +56,7 @@ async function showPage(observer: Observer, port: number): Promise<void> {
   using page = await servePage(observer, port)
   const signal = interruption()
   print(page.url)
-  tell("The page is served until Ctrl-C.")
+  tell("Serving the status page. Press Ctrl-C to stop.")
   await once(signal, "abort")
 }
 
@@ -64,9 +64,13 @@ function judge({ group, health }: Overview): void {
   if (health === "diverged")
     throw new Failure(
       "diverged",
-      `replicas of ${group} diverge.`,
-      "read the log of the replica that differs, and see its answers with lockstep status --watch",
+      `the replicas of group ${group} have diverged.`,
+      "check the log of the replica that differs, and run lockstep status --watch to see its results",
     )
   if (health === "down")
-    throw new Failure("failed", `${group} is down, as far as can be heard from here.`, "lockstep doctor")
+    throw new Failure(
+      "failed",
+      `group ${group} is down, or unreachable from this machine.`,
+      "lockstep doctor",
+    )
 }

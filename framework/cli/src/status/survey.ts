@@ -13,69 +13,72 @@ import * as z from "zod"
 
 export interface SurveyOptions extends Omit<ConnectionOptions, "name"> {
   readonly group: string
-  /** Replicas to wait for, besides those of the rosters. */
+  /** Replicas to wait for, in addition to those in the rosters. */
   readonly expected?: ReadonlyArray<string>
-  /** How long one may be silent. Default: 2000. */
+  /** How long to wait for the replicas' replies. Default: 2000. */
   readonly patienceMs?: number
 }
 
-/** A group at one moment. */
+/** A snapshot of a group's rosters, replicas and logs. */
 export interface Survey {
   readonly group: string
-  /** Whether its commands are signed, where that is known. */
+  /** Whether the group's commands are signed. Undefined if unknown. */
   readonly signed?: boolean
-  /** By partition. */
+  /** Indexed by partition. */
   readonly rosters: ReadonlyArray<Roster>
-  /** Who has answered, in the order of their names. */
+  /** Reports of the replicas that replied, sorted by name. */
   readonly replicas: ReadonlyArray<Surveyed>
-  /** Who should have, and has not. */
+  /** Names of the expected replicas that did not reply. */
   readonly silent: ReadonlyArray<string>
   readonly logs: ReadonlyArray<LogState>
 }
 
 export interface Surveyed extends ReplicaReport {
-  /** Its clock is ahead of ours by at least so much; negative where it is behind. */
+  /** Lower bound on the replica's clock skew relative to this machine. Negative if the replica is behind. */
   readonly clockAheadMs: number
 }
 
-/** As the server that leads it says. */
+/** The state of a partition's log, as reported by its leader. */
 export interface LogState {
   readonly partition: number
   readonly firstSeq: number
   readonly lastSeq: number
   readonly bytes: number
-  /** Infinity without a bound. */
+  /** Infinity if the log has no size limit. */
   readonly bytesMax: number
   readonly copiesWanted: number
   readonly copies: ReadonlyArray<{
     readonly server: string
     readonly isLeader: boolean
     readonly isCurrent: boolean
-    /** Operations that it is behind the leader. */
+    /** Number of operations by which this copy trails the leader. */
     readonly lag: number
   }>
 }
 
-/** Asks the servers and the replicas how they are. Rejects with LogUnavailable, ServerTooOld or UnknownGroup. */
+/**
+ * Connects, and collects the status of a group's logs and replicas. Rejects with `LogUnavailable`,
+ * `ServerTooOld` or `UnknownGroup`.
+ */
 export async function survey(options: SurveyOptions): Promise<Survey> {
   await using connection = await openConnection({ ...options, name: "lockstep-status" })
   return await surveyOver(connection, options)
 }
 
-/** As {@link survey}, for whoever asks again and again. */
+/** Like {@link survey}, but over an existing connection, for repeated polling. */
 export async function surveyOver(
   connection: Connection,
   { group, expected = [], patienceMs }: Pick<SurveyOptions, "group" | "expected" | "patienceMs">,
 ): Promise<Survey> {
   const { rosters, authority } = await describeGroup(connection, GroupName(group))
-  // before the replicas: what is appended meanwhile is nobody's lag
+  // read the logs before the replicas, so that entries appended in between do not count as lag
   const logs = await Promise.all(rosters.map((_, partition) => readLog(connection, group, partition)))
   const names = [...expected, ...rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys])]
   const signed = authority !== undefined
   return { group, signed, rosters, logs, ...(await askReplicas(connection, group, names, patienceMs)) }
 }
 
-/** Needs no log. */
+/** Requests a status report from every replica. Works while the log is unavailable. */
 export async function askReplicas(
   connection: Connection,
   group: string,
@@ -102,17 +105,17 @@ export async function askReplicas(
   return { replicas, silent: [...silent].toSorted(byName) }
 }
 
-/** r2 comes before r10. */
+/** Compares names in natural order: r2 sorts before r10. */
 export function byName(a: string, b: string): number {
   return a.localeCompare(b, "en", { numeric: true })
 }
 
-/** Replicas that nobody expects have so long after the last of the others. */
+/** Extra wait for unlisted replicas after the last expected replica has replied. */
 const UNLISTED_MS = 50
-/** Other servers may not know of a new subscription yet. */
+/** The request is resent because other servers may not know about the new subscription yet. */
 const AGAIN_MS = 400
 
-/** What readers rely on: a faulty replica may say anything. */
+/** Validates the report fields that the CLI relies on, because a faulty replica can send anything. */
 const Answer = z.looseObject({
   survey: z.string(),
   replica: z.string(),
@@ -139,7 +142,7 @@ const Answer = z.looseObject({
 function reportIn(bytes: Uint8Array, word: string): ReplicaReport | undefined {
   try {
     const { survey: answered, ...report } = Answer.parse(JSON.parse(Buffer.from(bytes).toString()))
-    return answered === word ? (report as unknown as ReplicaReport) : undefined // checked as far as it matters
+    return answered === word ? (report as unknown as ReplicaReport) : undefined // the fields in use are validated
   } catch {
     return undefined
   }
@@ -147,7 +150,8 @@ function reportIn(bytes: Uint8Array, word: string): ReplicaReport | undefined {
 
 async function readLog(connection: Connection, group: string, partition: number): Promise<LogState> {
   const info = await streamInfo(connection, streamName(GroupName(group), Partition(partition)))
-  if (info === undefined) throw new Error(`the log of partition ${partition} of ${group} is gone`)
+  if (info === undefined)
+    throw new Error(`the log of partition ${partition} of group ${group} does not exist`)
   const { state, config, cluster } = info
   const leader = cluster?.name === undefined ? connection.nats.info?.server_name : cluster.leader
   const followers = (cluster?.replicas ?? []).map(({ name, current, offline, lag }) => ({

@@ -3,12 +3,12 @@ import type { Overview } from "./observer.ts"
 import { byName, type Surveyed } from "./survey.ts"
 import { hindranceOf } from "./verdict.ts"
 
-/** The same in a terminal and on the page. */
+/** A table that both the terminal output and the status page display. */
 export interface Table {
   readonly title: string
   readonly columns: ReadonlyArray<string>
   readonly rows: ReadonlyArray<ReadonlyArray<Cell>>
-  /** In place of no rows. */
+  /** Text to show if there are no rows. */
   readonly empty: string
 }
 
@@ -21,7 +21,7 @@ export function tablesOf(overview: Overview): ReadonlyArray<Table> {
   return [replicasOf(overview), logsOf(overview), ...(doVote ? [dissentsOf(overview)] : [])]
 }
 
-/** What stands above the tables. */
+/** Returns the summary figures shown above the tables. */
 export function figuresOf({
   replicas,
   silent,
@@ -29,8 +29,8 @@ export function figuresOf({
 }: Overview): ReadonlyArray<readonly [name: string, value: string]> {
   return [
     ["Mode", replicas[0]?.mode.kind ?? UNKNOWN],
-    ["Replicas answering", `${replicas.length} of ${replicas.length + silent.length}`],
-    ["Calls a second", count(callsPerSecond)],
+    ["Replicas responding", `${replicas.length} of ${replicas.length + silent.length}`],
+    ["Calls per second", count(callsPerSecond)],
   ]
 }
 
@@ -62,7 +62,7 @@ function replicasOf(overview: Overview): Table {
       .with(0, name),
   )
   const rows = [...heard, ...silent].toSorted(([a], [b]) => byName(textOf(a), textOf(b)))
-  return { title: "Replicas", columns, rows, empty: "No replica answers." }
+  return { title: "Replicas", columns, rows, empty: "No replica responds." }
 }
 
 function roleOf({ replica, mode }: Surveyed, { role, term }: PartitionReport): string {
@@ -72,7 +72,7 @@ function roleOf({ replica, mode }: Surveyed, { role, term }: PartitionReport): s
   return term.inSync.some((name) => name === replica) ? "backup" : "backup, not in sync"
 }
 
-/** Undefined where each replica has an order of its own. */
+/** Returns how many positions a replica is behind, or undefined in modes without a shared order. */
 function lagOf(
   { logs, replicas }: Overview,
   { mode }: Surveyed,
@@ -125,8 +125,8 @@ function dissentsOf({ dissents, replicas: [first] }: Overview): Table {
   })
   const empty =
     dissents === undefined
-      ? "Dissents are unknown: this key may not hear votes."
-      : "No dissent was heard while this command ran."
+      ? "Dissents cannot be shown: this key is not allowed to subscribe to votes."
+      : "No dissenting votes were seen while this command ran."
   return { title: "Dissents", columns: ["Entry", "Call", "Replicas", "Vote", "Answer"], rows, empty }
 }
 

@@ -1,7 +1,10 @@
 import type { Overview } from "./observer.ts"
 import { figuresOf, type Table, tablesOf, textOf } from "./tables.ts"
 
-/** What replicas and callers have written moves no cursor. */
+/**
+ * Formats the overview for a terminal. Strips control characters, because some of the text comes from
+ * replicas and callers.
+ */
 export function inLines(overview: Overview): string {
   return [
     `${overview.group}: ${overview.health}`,

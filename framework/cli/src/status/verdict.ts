@@ -2,7 +2,7 @@ import type { PartitionReport } from "@lockstep/runtime"
 import type { Dissent } from "./dissents.ts"
 import type { LogState, Survey, Surveyed } from "./survey.ts"
 
-/** The worst first. */
+/** Most severe first. */
 const TROUBLES = ["diverged", "down", "degraded"] as const
 
 export interface Problem {
@@ -15,13 +15,16 @@ export interface Verdict {
   readonly problems: ReadonlyArray<string>
 }
 
-/** A dissent counts for so long. */
+/** A dissent marks the group as diverged for this long. */
 const RECENT_MS = 60_000
 const DIVERGENCES: ReadonlySet<string> = new Set(["state-diverged", "log-forked", "log-rewritten"])
-/** Of a log's room. Replicas that may truncate begin at half of it. */
+/**
+ * Used fraction of a log's maximum size at which the group counts as degraded. Replicas that may truncate
+ * start doing so at 0.5.
+ */
 const FILLING = 0.75
 
-/** How a group is, and why. */
+/** Returns the group's overall health and the problems that determine it, most severe first. */
 export function verdictOn(
   survey: Survey,
   dissents: ReadonlyArray<Dissent>,
@@ -30,19 +33,19 @@ export function verdictOn(
   const all: Array<Problem> = [
     ...known,
     ...survey.rosters.flatMap((_, partition) => [...ofPartition(survey, partition)]),
-    ...survey.silent.map((name) => degraded(`${name} does not answer`)),
+    ...survey.silent.map((name) => degraded(`${name} does not respond`)),
     ...survey.replicas.flatMap((replica) => [...ofReplica(replica)]),
     ...survey.logs.flatMap((log) => [...ofLog(log)]),
   ]
   const recent = dissents.find(({ heardMs }) => Date.now() - heardMs < RECENT_MS)
   if (recent !== undefined)
-    all.push({ health: "diverged", text: `replicas gave different answers to entry ${recent.seq}` })
-  if (survey.replicas.length === 0) all.push({ health: "down", text: "no replica answers" })
+    all.push({ health: "diverged", text: `replicas returned different results for entry ${recent.seq}` })
+  if (survey.replicas.length === 0) all.push({ health: "down", text: "no replica responds" })
   const sorted = TROUBLES.flatMap((trouble) => all.filter(({ health }) => health === trouble))
   return { health: sorted[0]?.health ?? "healthy", problems: [...new Set(sorted.map(({ text }) => text))] }
 }
 
-/** Why it does not serve this partition, in a word or two. */
+/** Returns a short label for why a replica is not serving a partition, or undefined if it is serving. */
 export function hindranceOf(said: PartitionReport): string | undefined {
   const { halted, waits, caughtUp } = said
   if (halted !== undefined) return "halted"
@@ -60,12 +63,12 @@ function* ofPartition({ replicas, rosters }: Survey, partition: number): Generat
   )
   const able = voters.filter((said) => said.halted === undefined && !said.onProbation)
   if (mode?.decides === "primary" && !able.some(({ replica, term }) => term?.primary === replica))
-    yield { health: "down", text: `partition ${partition} has no primary that answers` }
+    yield { health: "down", text: `partition ${partition} has no responding primary` }
   if (mode?.decides !== "votes") return
   if (able.length < mode.quorum)
     yield {
       health: "down",
-      text: `partition ${partition} needs ${mode.quorum} votes, and has ${able.length}`,
+      text: `partition ${partition} needs ${mode.quorum} votes, but only ${able.length} of its replicas can vote`,
     }
   for (const [applied, level] of Map.groupBy(voters, (voter) => voter.applied))
     if (new Set(level.map(({ chain }) => chain)).size > 1)
@@ -77,7 +80,7 @@ function* ofPartition({ replicas, rosters }: Survey, partition: number): Generat
 
 function* ofReplica({ replica, live, partitions }: Surveyed): Generator<Problem> {
   if (!live && partitions.every(({ halted }) => halted === undefined))
-    yield degraded(`${replica} has failed: its log says why`)
+    yield degraded(`${replica} has failed; see its log for the cause`)
   for (const said of partitions) {
     const [hindrance, why] = [hindranceOf(said), said.halted?.detail ?? said.waits]
     if (hindrance === undefined) continue
@@ -89,7 +92,7 @@ function* ofReplica({ replica, live, partitions }: Surveyed): Generator<Problem>
 function* ofLog({ partition, copies, copiesWanted, bytes, bytesMax }: LogState): Generator<Problem> {
   const current = copies.filter(({ isCurrent }) => isCurrent).length
   if (current < copiesWanted)
-    yield degraded(`log ${partition} has ${current} of ${copiesWanted} copies current`)
+    yield degraded(`log ${partition} has only ${current} of ${copiesWanted} copies up to date`)
   if (bytes >= FILLING * bytesMax)
     yield degraded(`log ${partition} is ${Math.floor((100 * bytes) / bytesMax)}% full`)
 }

@@ -9,22 +9,22 @@ export const upgrade = Command.make(
     manifest: manifestFlag,
     restart: Flag.String("restart").pipe(
       Flag.withDescription(
-        "A shell command that restarts one replica, with {host}, {group} and {replica} (default: say which is next, and wait)",
+        "Shell command that restarts one replica; {host}, {group} and {replica} are substituted (default: prompt for each restart and wait)",
       ),
       Flag.optional,
     ),
     old: Flag.String("old").pipe(
       Flag.withDescription(
-        "A copy of the module that runs now: with it, all calls since the last checkpoint are compared, too",
+        "Path to a copy of the currently running module, so that calls since the last checkpoint are compared too",
       ),
       Flag.optional,
     ),
     accept: Flag.String("accept").pipe(
-      Flag.withDescription("A method whose answers are meant to differ, as Type.method; may be repeated"),
+      Flag.withDescription("Method whose results are expected to change, as Type.method (repeatable)"),
       Flag.atLeast(0),
     ),
-    watch: count("watch", "Seconds for which the gate compares new calls", 10),
-    minCalls: count("min-calls", "Refuse where the gate could compare fewer calls", 1),
+    watch: count("watch", "Seconds to spend comparing the results of live calls", 10),
+    minCalls: count("min-calls", "Refuse to upgrade if fewer calls than this were compared", 1),
     timeout: timeoutFlag,
     dryRun: dryRunFlag,
   },
@@ -40,6 +40,6 @@ export const upgrade = Command.make(
   }),
 ).pipe(
   Command.withDescription(
-    "Compare the new build's answers with the voted ones, then restart replicas one by one.",
+    "Compare the new build's results with the running build's, then restart the replicas one at a time.",
   ),
 )

@@ -11,9 +11,9 @@ import type { Classes } from "../manifest/classes.ts"
 import { print, tell } from "../verb.ts"
 
 export interface GateOptions {
-  /** Methods, as `Type.method`. */
+  /** Methods whose results may differ, as `Type.method`. */
   readonly accept: ReadonlyArray<string>
-  /** The build that the voters run, where it is at hand. */
+  /** The build that the voters currently run, if `--old` provided it. */
   readonly stated?: Candidate | undefined
   readonly watchMs: number
   readonly minCalls: number
@@ -21,19 +21,25 @@ export interface GateOptions {
 
 const LOOK_AGAIN_MS = 50
 
-/** A method may be one that the new build has dropped, but a class may not. */
+/**
+ * Throws a `Failure` if an `--accept` value names an unknown class. The method is not checked, because the
+ * new build may have removed it.
+ */
 export function checkAccepted(accept: GateOptions["accept"], { actors }: Classes): void {
   const types = actors.map((actorClass) => define(actorClass).type)
   const unknown = accept.find((method) => !types.some((type) => method.startsWith(`${type}.`)))
   if (unknown !== undefined)
     throw new Failure(
       "usage",
-      `--accept ${unknown} names no method of ${types.join(" or ")}.`,
-      `write it as ${types[0]}.method`,
+      `--accept ${unknown} is not a method of ${types.join(" or ")}.`,
+      `use the form ${types[0]}.method`,
     )
 }
 
-/** Executes the new build in this process, beside the voters. Throws a Failure unless it answers as they do. */
+/**
+ * Runs the new build in this process against the live log, and compares its results with the voters'. Throws
+ * a `Failure` if they differ or if too few calls were compared.
+ */
 export async function passGate(
   deployment: Deployment,
   candidate: Candidate,
@@ -43,13 +49,13 @@ export async function passGate(
     throw cause instanceof WrongBuild
       ? new Failure(
           "refused",
-          `no replica would start with this build: ${cause.message}`,
-          "correct it, and run the same command again",
+          `replicas would refuse to start with this build: ${cause.message}`,
+          "fix the code, then run the same command again",
         )
       : new Failure(
           "refused",
-          `the gate could not judge: ${reasonOf(cause)}. Nothing was changed.`,
-          "lockstep status, and then the same command again",
+          `could not compare the new build with the running one: ${reasonOf(cause)}. Nothing was changed.`,
+          "check lockstep status, then run the same command again",
         )
   })
   const findings = statuses.flatMap(({ methods }) => [...methods])
@@ -69,8 +75,8 @@ export async function passGate(
   if (compared < options.minCalls)
     throw new Failure(
       "refused",
-      `the gate could compare ${compared} calls, and needs ${options.minCalls}. Nothing was changed.`,
-      "compare past calls with --old, or more new ones with --watch; or go without evidence, with --min-calls 0",
+      `only ${compared} calls could be compared, but --min-calls is ${options.minCalls}. Nothing was changed.`,
+      "compare past calls with --old, wait longer for live calls with --watch, or skip this requirement with --min-calls 0",
     )
 }
 
@@ -94,14 +100,14 @@ async function watch(
   const look = (): ReadonlyArray<GateStatus> => {
     if (forbidden.size > 0)
       throw new Error(
-        `the servers deny the operator ${[...forbidden].join(", ")} (with --old it needs no votes)`,
+        `the operator is not permitted to use ${[...forbidden].join(", ")} (with --old, access to votes is not needed)`,
       )
     return gates.map((gate) => gate.status())
   }
   try {
     if (!(await within(timeoutMs, () => look().every(({ caughtUp }) => caughtUp))))
-      throw new Error("it has not fetched a checkpoint and executed the log within --timeout")
-    tell("The new build has caught up, and is compared with the voters.")
+      throw new Error("the new build did not fetch a checkpoint and catch up with the log within --timeout")
+    tell("The new build has caught up. Comparing its results with the voters'.")
     await within(options.watchMs, () => firstDifference(look(), options) !== undefined)
     return look()
   } finally {
@@ -109,7 +115,10 @@ async function watch(
   }
 }
 
-/** By partition, where to look for a certificate. What replicas say is a hint: the log decides. */
+/**
+ * Returns, for each partition, the log position at which to start looking for a checkpoint certificate. The
+ * replicas' reports are only a hint: the log is authoritative.
+ */
 async function certified(deployment: Deployment): Promise<ReadonlyArray<number>> {
   let found: ReadonlyArray<number> = []
   const left = await deployment.waitFor(({ logs, replicas }) => {
@@ -120,13 +129,13 @@ async function certified(deployment: Deployment): Promise<ReadonlyArray<number>>
       )
       return Math.max(1, firstSeq, Math.min(...said))
     })
-    return found.every(Number.isFinite) ? [] : ["no replica executes a build that the log states"]
+    return found.every(Number.isFinite) ? [] : ["no replica is executing the build recorded in the log"]
   })
   if (left !== undefined) throw new Error(left)
   return found
 }
 
-/** Whether it came true in time. */
+/** Polls `condition` for up to `ms`, and returns whether it became true. */
 async function within(ms: number, condition: () => boolean): Promise<boolean> {
   const deadlineMs = performance.now() + ms
   while (!condition() && performance.now() < deadlineMs) await sleep(LOOK_AGAIN_MS)
@@ -147,14 +156,14 @@ function firstDifference(statuses: ReadonlyArray<GateStatus>, { accept }: GateOp
 
 function stopped({ partition, first: { seq, type, key, member, voted, own } }: Placed): Failure {
   const lines = [
-    "the new build answers otherwise than the voters. Nothing was changed.",
+    "the new build returned a different result than the voters. Nothing was changed.",
     `entry   ${seq} of partition ${partition}`,
     `actor   ${type} ${JSON.stringify(key)}`,
     `method  ${member}`,
     `voted   ${inWords(voted)}`,
     `new     ${inWords(own)}`,
   ]
-  const next = `correct it (the cause may be an earlier call, or a migration); if it is intended, add --accept ${type}.${member}`
+  const next = `fix the code (the cause may be an earlier call or a migration); if the change is intended, add --accept ${type}.${member}`
   return new Failure("refused", lines.join("\n  "), next)
 }
 

@@ -5,7 +5,7 @@ import type { Survey } from "../status/survey.ts"
 import { print } from "../verb.ts"
 import { restart } from "./restart.ts"
 
-/** Restarts one replica after the other, each only while all others are ready. */
+/** Restarts the outdated replicas one at a time, each only while all other replicas are ready. */
 export async function roll(
   deployment: Deployment,
   { build, template }: { readonly build: string; readonly template: string | undefined },
@@ -24,7 +24,7 @@ export async function roll(
   }
 }
 
-/** Who is still to be restarted, in order: first who is of no use as it is, and primaries last. */
+/** Returns the replicas that do not run `build`, in restart order: unready replicas first, primaries last. */
 export function outdated(names: ReadonlyArray<string>, build: string, survey: Survey): ReadonlyArray<string> {
   const rank = (name: string): number => {
     if (unready([name], survey).length > 0) return -1
@@ -33,7 +33,10 @@ export function outdated(names: ReadonlyArray<string>, build: string, survey: Su
   return names.filter((name) => reportBy(name, survey)?.build !== build).toSorted((a, b) => rank(a) - rank(b))
 }
 
-/** No name: all have the build. */
+/**
+ * Waits until it is safe to restart the next replica. `name` is undefined once all replicas run `build`;
+ * `obstacles` is set on timeout.
+ */
 async function nextTurn(
   deployment: Deployment,
   build: string,
@@ -46,7 +49,7 @@ async function nextTurn(
     const others = names.filter((one) => one !== name)
     const unchanged = survey.replicas.filter((one) => restarted.includes(one.replica) && one.build !== build)
     return [
-      ...unchanged.map((one) => `${one.replica} runs build ${one.build}, and not ${build}`),
+      ...unchanged.map((one) => `${one.replica} runs build ${one.build} instead of ${build}`),
       ...unready(others, survey),
     ]
   })
@@ -60,8 +63,8 @@ async function unfinished(deployment: Deployment, why: string): Promise<Failure>
   )
   return new Failure(
     "unfinished",
-    `${why}. No further replica is restarted. ${state}`,
-    "read that replica's log, and run the same command again: with this build to go on, with the old one in its place to go back",
+    `${why}. No more replicas will be restarted. ${state}`,
+    "check that replica's log, then run the same command again: with the new build to continue, or with the old build to roll back",
   )
 }
 
@@ -72,6 +75,6 @@ function stateOf({ names, classes: { mode } }: Deployment, survey: Survey): stri
   )
   const builds = [...executingBuilds(survey)].join(" and ")
   return length >= mode.quorum
-    ? `Build ${builds} answers calls.`
-    : "Too few replicas run one build: calls wait until one more does."
+    ? `Build ${builds} is serving calls.`
+    : "Too few replicas run the same build: calls are blocked until a quorum does."
 }

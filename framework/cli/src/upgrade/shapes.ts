@@ -8,8 +8,8 @@ import type { Survey } from "../status/survey.ts"
 import { tell } from "../verb.ts"
 
 /**
- * Throws a Failure if the new classes would misread the actors of the running ones. The module `old` stands
- * in for replicas of earlier releases, which do not report their classes.
+ * Throws a `Failure` if the new classes would misread the state of existing actors. Replicas of earlier
+ * releases do not report their classes; in that case the module `old` is used instead.
  */
 export async function checkClassChanges(
   { manifest, classes }: Deployment,
@@ -22,15 +22,15 @@ export async function checkClassChanges(
     running.push(actors.map(define).map(shapeOf))
   }
   if (running.length === 0)
-    tell("No replica reports the fields of its classes. To compare them, name the running code with --old.")
+    tell("No replica reports the fields of its classes. To compare them, pass the running module with --old.")
   try {
     for (const shapes of running) checkShapes(classes.actors.map(define), shapes)
   } catch (cause) {
     if (!(cause instanceof WrongBuild)) throw cause
     throw new Failure(
       "refused",
-      `this build cannot take over the group's actors: ${cause.message}`,
-      "correct it, and run the same command again",
+      `this build is incompatible with the group's existing actors: ${cause.message}`,
+      "fix the code, then run the same command again",
     )
   }
 }

@@ -19,9 +19,12 @@ interface UpgradeOptions extends GateOptions {
   readonly dryRun: boolean
 }
 
-/** Brings all replicas to the build that the manifest names. It remembers nothing, so it also goes on, and back, from wherever they are. */
+/**
+ * Runs `lockstep upgrade`: moves all replicas to the build in the manifest. No state is kept between runs, so
+ * the same command also resumes or rolls back a partial upgrade.
+ */
 export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
-  process.env["TZ"] = "UTC" // as in every replica
+  process.env["TZ"] = "UTC" // replicas always run in UTC
   const { manifest, classes } = await Deployment.read(options.manifest)
   checkAccepted(options.accept, classes)
   checkTemplate(options.restart, manifest)
@@ -36,12 +39,12 @@ export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
   const engine = survey.replicas.find((one) => one.engine !== candidate.build.parts.get("Node"))?.engine
   if (engine !== undefined)
     tell(
-      `Replicas run Node ${engine}. They must come back with this command's, ${process.versions.node}: it is a part of the build.`,
+      `Replicas run Node ${engine}. Restart them with Node ${process.versions.node}, which this command uses: the Node version is part of the build.`,
     )
   if (classes.mode.traits.decides !== "votes")
-    tell(`There is no gate: ${classes.mode.kind} has no votes to compare with.`)
+    tell(`Skipping the comparison of results: mode ${classes.mode.kind} has no votes to compare with.`)
   else if (executing.size !== 1 || !executing.has(build)) {
-    // restarts leave a fresh checkpoint, behind which a quiet group has no call
+    // each restart takes a checkpoint, so on a resumed upgrade an idle group has no calls left to compare
     const hasBegun = outdated(names, build, survey).length < names.length
     const stated =
       options.old === undefined ? undefined : await loadStated(deployment, options.old, executing)
@@ -49,30 +52,34 @@ export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
   }
   if (options.dryRun) {
     for (const name of outdated(names, build, survey)) print(`restart ${name}`)
-    return tell("Nothing was changed: this was a dry run.")
+    return tell("Dry run: nothing was changed.")
   }
   await roll(deployment, { build, template: options.restart })
   print(`${manifest.group} runs build ${build}`)
 }
 
 function checkRollable({ names, classes: { mode } }: Deployment, survey: Survey): void {
-  if (!areVoters(names, survey)) throw refusal("the voters are not the manifest's replicas", "lockstep apply")
+  if (!areVoters(names, survey))
+    throw refusal("the group's voters differ from the replicas in the manifest", "lockstep apply")
   if (
     survey.replicas.length > 0 &&
     !survey.replicas.some((one) => one.mode.kind === mode.kind && one.mode.quorum === mode.quorum)
   )
     throw refusal(
-      "the new build has another mode or quorum than the group",
-      "keep the mode, or make another group",
+      "the new build uses a different mode or quorum than the group",
+      "keep the current mode and quorum, or create a new group",
     )
   if (mode.storage === "shards")
     throw refusal(
-      "replicas with erasure-coded checkpoints cannot change their build one by one",
+      "a group with erasure-coded checkpoints does not support rolling upgrades",
       "use upgradeSchema (docs/guides/new-version.md)",
     )
 }
 
-/** Only the very build that has voted may stand in for the votes. */
+/**
+ * Loads the `--old` module. Its results replace the votes, so it must be exactly the build that the voters
+ * run.
+ */
 async function loadStated(
   { manifest }: Deployment,
   module: string,
@@ -83,8 +90,8 @@ async function loadStated(
   const build = old.build.digest.slice(0, 8)
   if (executing.has(build)) return old
   throw refusal(
-    `--old is build ${build} with this Node, and the voters execute ${[...executing].join(" and ") || "none"}`,
-    "name a copy of what they run, or leave --old out",
+    `--old is build ${build} on this Node version, but the voters run ${[...executing].join(" and ") || "none"}`,
+    "pass a copy of the module that the voters run, or omit --old",
   )
 }
 

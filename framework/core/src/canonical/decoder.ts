@@ -1,7 +1,7 @@
 import { type ByteReader, Malformed } from "../bytes.ts"
 import { BIG_MAX, type Canonical, DEPTH_MAX, type Purpose, Tag } from "./format.ts"
 
-/** Reads the next value, and throws {@link Malformed} unless it is written in the one way that is canonical. */
+/** Reads the next value. Throws {@link Malformed} unless its encoding is canonical. */
 export function readValue(reader: ByteReader, purpose: Purpose, depth: number): Canonical {
   const tag = reader.byte()
   switch (tag) {
@@ -40,7 +40,7 @@ export function readValue(reader: ByteReader, purpose: Purpose, depth: number): 
   }
 }
 
-/** Reads fields that were written as a state. */
+/** Reads the fields of an encoded state. */
 export function readFields(reader: ByteReader): { readonly [key: string]: Canonical } {
   return reader.byte() === Tag.Object ? readObject(reader, "state", 0) : raise("a state is an object")
 }
@@ -51,7 +51,8 @@ function readContainer(reader: ByteReader, tag: number, purpose: Purpose, depth:
     case Tag.Array: {
       const count = reader.count()
       if (count === 0) return []
-      // an empty array that something is put into gets room for seventeen, and most have one item
+      // Start with a literal: V8 grows an empty array to 17 slots on the first push, and most arrays have one
+      // item.
       const items = [readValue(reader, purpose, depth + 1)]
       for (let i = 1; i < count; i++) items.push(readValue(reader, purpose, depth + 1))
       return items
@@ -78,7 +79,7 @@ function readContainer(reader: ByteReader, tag: number, purpose: Purpose, depth:
   }
 }
 
-/** Map and Set turn −0 into 0, so no key of theirs is written as −0. */
+/** Reads a Map key or Set item. Rejects −0, which Map and Set normalise to 0. */
 function readKey(reader: ByteReader, purpose: Purpose, depth: number): Canonical {
   const key = readValue(reader, purpose, depth + 1)
   return Object.is(key, -0) ? raise("−0 is not a key") : key
@@ -111,7 +112,10 @@ function readName(reader: ByteReader): string {
   }
 }
 
-/** Objects list the keys that are indices first, in ascending order, whenever they were inserted. */
+/**
+ * Whether `key` can follow `previous` in an object's key order. JavaScript lists integer keys first,
+ * ascending, regardless of insertion order.
+ */
 function mayFollow(previous: string, key: string, object: object): boolean {
   if (Object.hasOwn(object, key)) return false
   return !isIndex(key) || (isIndex(previous) && Number(previous) < Number(key))
@@ -133,7 +137,7 @@ function readFloat(reader: ByteReader): number {
   return value
 }
 
-/** There are 2^53 − 2 ways to write NaN; one of them is canonical. */
+/** NaN has 2^53 − 2 bit patterns. Rejects all but the canonical one. */
 function requireNan(reader: ByteReader, start: number): void {
   if (reader.hexAt(start, 8) !== CANONICAL_NAN) throw new Malformed("NaN is not in its canonical form")
 }

@@ -1,7 +1,7 @@
 import type { ByteWriter } from "../bytes.ts"
 import { BIG_MAX, DEPTH_MAX, type Purpose, Tag } from "./format.ts"
 
-/** A value (or a part of one, at `path`) that has no canonical bytes. */
+/** A value cannot be encoded canonically. `path` locates the offending part. */
 export class Unsupported extends TypeError {
   readonly _tag = "Unsupported"
   override readonly name = "Unsupported"
@@ -15,17 +15,17 @@ export class Unsupported extends TypeError {
   }
 }
 
-/** What is written, and where in it the writer is. */
+/** The encoder's settings and its current path within the value. */
 export interface Writing {
   readonly purpose: Purpose
-  /** What was met so far, where each object may be met once. */
+  /** The objects visited so far. Set only for state, in which an object may appear only once. */
   readonly met: Set<object> | undefined
-  /** The tags of the containers on the way here, and the keys in them. Only an error reads them, so they are not yet a text. */
+  /** The container tags and keys along the current path. Formatted only when an error needs them. */
   readonly kinds: Array<number>
   readonly keys: Array<unknown>
 }
 
-/** Writes one value. What it throws has the path from that value on. */
+/** Writes one value. Throws {@link Unsupported} with a path relative to the root value. */
 export function writeValue(writer: ByteWriter, value: unknown, writing: Writing, depth: number): void {
   switch (typeof value) {
     case "string":
@@ -45,7 +45,7 @@ export function writeValue(writer: ByteWriter, value: unknown, writing: Writing,
   }
 }
 
-/** Writes the fields of an object of any class. */
+/** Writes the fields of an object, regardless of its class. */
 export function writeFields(writer: ByteWriter, value: object, writing: Writing): void {
   if (
     Array.isArray(value) ||
@@ -90,8 +90,8 @@ function writeBigint(writer: ByteWriter, value: bigint): void {
 }
 
 /**
- * A container is told by its very prototype: an instance of another class, though it extends Map, has behaviour that its
- * bytes would lose.
+ * Writes a container, identified by its exact prototype. A subclass, even of Map, has behaviour that the
+ * encoding would lose.
  */
 function writeContainer(writer: ByteWriter, value: object, writing: Writing, depth: number): void {
   if (depth >= DEPTH_MAX)
@@ -112,17 +112,17 @@ function writeAs(
     case Object.prototype:
       return writeObject(writer, value, writing, depth)
     case Map.prototype:
-      return writeMap(writer, value as Map<unknown, unknown>, writing, depth) // or reading it throws
+      return writeMap(writer, value as Map<unknown, unknown>, writing, depth) // a fake throws when read
     case Set.prototype:
-      return writeSet(writer, value as Set<unknown>, writing, depth) // or reading it throws
+      return writeSet(writer, value as Set<unknown>, writing, depth) // a fake throws when read
     case Date.prototype:
-      return writeDate(writer, value as Date, writing, depth) // or reading it throws
+      return writeDate(writer, value as Date, writing, depth) // a fake throws when read
     case Uint8Array.prototype:
-      return writeBytes(writer, value as Uint8Array) // or reading it throws
+      return writeBytes(writer, value as Uint8Array) // a fake throws when read
     case Buffer.prototype:
       if (writing.purpose === "state")
         throw refused(writing, depth, "is a Buffer: recovery makes it a Uint8Array, so keep it as one")
-      return writeBytes(writer, value as Buffer) // or reading it throws
+      return writeBytes(writer, value as Buffer) // a fake throws when read
     case null:
       if (writing.purpose === "state")
         throw refused(
@@ -148,8 +148,8 @@ const AT_HOME: ReadonlyMap<unknown, unknown> = new Map(
 )
 
 /**
- * The prototype here that does what this one does in another realm. Test runners and `node:vm` have globals of their own, and what Node itself makes, such as
- * the answer of a `fetch`, is not of them.
+ * Maps a built-in prototype from another realm to this realm's equivalent. Test runners and `node:vm` have
+ * their own globals, which objects created by Node itself, such as a `fetch` result, do not share.
  */
 function hereFor(prototype: unknown): unknown {
   if (typeof prototype !== "object" || prototype === null) return undefined
@@ -163,7 +163,7 @@ function hereFor(prototype: unknown): unknown {
 const NATIVE = /\{\s*\[native code\]\s*\}$/
 
 function meet(met: Set<object>, value: object, writing: Writing, depth: number): void {
-  // Two views of one buffer share what they hold.
+  // Two views of the same ArrayBuffer count as a shared object.
   const held = value instanceof Uint8Array ? value.buffer : value
   if (met.has(held))
     throw refused(
@@ -174,14 +174,14 @@ function meet(met: Set<object>, value: object, writing: Writing, depth: number):
   met.add(held)
 }
 
-/** Writes an array, whatever its prototype is. */
+/** Writes an array, regardless of its prototype. */
 export function writeArray(
   writer: ByteWriter,
   value: ReadonlyArray<unknown>,
   writing: Writing,
   depth: number,
 ): void {
-  const { length } = value // an item may be a getter, which may do anything
+  const { length } = value // read once: an item's getter could change it
   writer.byte(Tag.Array)
   writer.varint(length)
   writing.kinds[depth] = Tag.Array
@@ -192,7 +192,8 @@ export function writeArray(
       throw refused(writing, depth + 1, "is a hole: an array has a value at every index")
     writeValue(writer, item, writing, depth + 1)
   }
-  // A name per item is too dear where others only get a copy: that is its items.
+  // Listing keys allocates a string per item, so check only state. Arguments and results just lose extra
+  // properties.
   if (writing.purpose === "state" && Object.keys(value).length !== length)
     throw refused(writing, depth, "is an array with properties beside its items: they would be lost")
 }
@@ -259,13 +260,19 @@ function writeBytes(writer: ByteWriter, value: Uint8Array): void {
   writer.bytes(value)
 }
 
-/** A property of its own may also hide a method of its class, by which it is read. */
+/**
+ * Rejects own properties on a Map, Set or Date. They would be lost, and could shadow the methods used to read
+ * it.
+ */
 function refuseProperties(value: object, writing: Writing, depth: number): void {
   if (Object.getOwnPropertyNames(value).length > 0 || Object.getOwnPropertySymbols(value).length > 0)
     throw refused(writing, depth, "has properties of its own beside what it holds: they would be lost")
 }
 
-/** Careful: whatever is asked here may be something else than it is in every decent class. */
+/**
+ * Describes the object's class for an error message. Defensive, since `constructor` and `name` can be
+ * anything.
+ */
 function nameOfClass(value: object): string {
   const made: unknown = Object.getOwnPropertyDescriptor(Object.getPrototypeOf(value), "constructor")?.value
   return typeof made === "function" && typeof made.name === "string" && made.name !== ""
@@ -291,7 +298,7 @@ function step(kind: number | undefined, key: unknown): string {
   }
 }
 
-/** Objects are not asked how they want to be shown: they may not know. */
+/** Formats a Map key for an error path. Objects are elided, because converting them to a string may throw. */
 function shown(key: unknown): string {
   if (typeof key === "string") return JSON.stringify(key)
   return (typeof key === "object" && key !== null) || typeof key === "function" ? "…" : String(key)

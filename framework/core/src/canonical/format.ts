@@ -1,6 +1,6 @@
 /**
- * What has canonical bytes: undefined, null, boolean, number, bigint, string, Uint8Array, Date, Array, Map, Set and plain
- * objects.
+ * A value that has a canonical encoding: undefined, null, boolean, number, bigint, string, Uint8Array, Date,
+ * Array, Map, Set or a plain object.
  */
 export type Canonical =
   | undefined
@@ -16,7 +16,9 @@ export type Canonical =
   | ReadonlySet<Canonical>
   | { readonly [key: string]: Canonical }
 
-/** The first byte of a value. Part of the format: never renumber. */
+/**
+ * The type tag in the first byte of an encoded value. Part of the wire and storage format: never renumber.
+ */
 export const Tag = {
   Null: 0,
   Undefined: 1,
@@ -39,10 +41,13 @@ export const Tag = {
   Set: 18,
 } as const
 
-/** A `"value"` is what others get a copy of. A `"state"` goes on living: after recovery it must behave as before. */
+/**
+ * Selects the encoding rules. A `"value"` (argument or result) is only copied. A `"state"` must behave
+ * identically after recovery, so its rules are stricter.
+ */
 export type Purpose = "value" | "state"
 
-/** How deep values may nest; a cycle is deeper than any limit. */
+/** Maximum nesting depth of an encoded value. Also stops cycles. */
 export const DEPTH_MAX = 64
-/** A bigint above it, or below its negative, is written as bytes. */
+/** The largest magnitude of a bigint encoded as a varint. Larger ones are encoded as bytes. */
 export const BIG_MAX = BigInt(Number.MAX_SAFE_INTEGER)

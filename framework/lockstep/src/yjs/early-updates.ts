@@ -1,11 +1,12 @@
 import { applyUpdate, convertUpdateFormatV2ToV1, type Doc, mergeUpdates } from "yjs"
 
-/** No items and no deletions. Applying it makes Yjs retry what is pending. */
+/** A Yjs update with no items and no deletions. Applying it makes Yjs retry its pending updates. */
 const EMPTY_UPDATE = Uint8Array.of(0, 0)
 
 /**
- * Reports insertions and deletions that arrive before their cause. Yjs keeps them pending and emits no `update`
- * for them. The backlog is set aside during each transaction, so that only the new ones are reported.
+ * Reports insertions and deletions that arrive before their causal dependencies. Yjs keeps them pending and
+ * emits no `update` event for them. The existing backlog is set aside during each transaction, so only new
+ * ones are reported.
  */
 export function onEarlyUpdate(doc: Doc, report: (update: Uint8Array) => void): void {
   const { store } = doc

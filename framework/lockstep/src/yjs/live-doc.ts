@@ -4,17 +4,20 @@ import { applyUpdate, Doc, encodeStateAsUpdate, mergeUpdates } from "yjs"
 import { onEarlyUpdate } from "./early-updates.ts"
 import { PlainValues } from "./plain-values.ts"
 
-/** Estimated memory of all idle documents of a process, at most. */
+/** Limit on the estimated memory of all idle Yjs documents in a process. */
 const IDLE_BYTES_MAX = 512 * 1024 * 1024
 const DOC_OVERHEAD_BYTES = 16 * 1024
 const MEMORY_PER_STORED_BYTE = 16
 
 const COMPACTED_BYTES_MIN = 1024
-/** Updates are compacted at this multiple of the largest. Above two: concurrent compactions leave a state each. */
+/**
+ * Stored updates are compacted when their total size exceeds this multiple of the largest one. Must be above
+ * 2, because concurrent compactions each leave a full state.
+ */
 const COMPACTED_TIMES = 4
 const MERGED_AT_ONCE = 32
 
-/** The documents of one actor that no batch is using, by field. */
+/** One actor's cached documents that no batch is using, by field. */
 interface Idle {
   readonly docs: Map<string, LiveDoc>
   bytes: number
@@ -23,22 +26,23 @@ interface Idle {
 const IDLE = new RecentMap<object, Idle>(IDLE_BYTES_MAX, ({ bytes }) => bytes)
 
 /**
- * A Yjs document that stays in memory between batches. It is only a cache of the stored updates: it is reused if
- * everything in it is still stored, and rebuilt otherwise, as after a rollback or a refusal.
+ * A Yjs document that stays in memory between batches, as a cache of the stored updates. The document is
+ * reused if all its content is still stored. Otherwise, for example after a rollback or a refused command, it
+ * is rebuilt.
  */
 export class LiveDoc {
   readonly doc: Doc = new Doc()
   readonly #values = new PlainValues(this.doc, () => this.#awaitCallEnd())
-  /** For loading: Yjs warns when it is given updates of its own client. */
+  /** Client id used while loading, because Yjs warns when it receives updates from its own client id. */
   readonly #unusedClient = this.doc.clientID
   readonly #ownObservers: number
-  /** The updates that it held when its last batch ended. */
+  /** The stored updates that the document contained when its last batch ended. */
   #parts: Parts | undefined
   #site: Site | undefined
   #written: Array<Uint8Array> = []
   #isLoading = false
   #isInCall = false
-  /** It holds something that no update says. */
+  /** True if the document has content that is in no stored update, so it must not be reused. */
   #isSpoiled = false
 
   private constructor() {
@@ -46,7 +50,7 @@ export class LiveDoc {
     doc.on("update", (update) => this.#write(update))
     onEarlyUpdate(doc, (update) => this.#write(update))
     doc.on("afterTransaction", (transaction) => {
-      // Yjs would delete redundant formatting, which must not happen in a cache alone
+      // Stops Yjs from deleting redundant formatting, which would change only the cached copy.
       if (this.#isLoading) transaction["_needFormattingCleanup"] = false
     })
     doc.on("subdocs", ({ added }) => {
@@ -58,7 +62,7 @@ export class LiveDoc {
     this.#ownObservers = observersOf(doc)
   }
 
-  /** The document of this site, for the current batch alone. */
+  /** Returns the document stored at `ref`, for exclusive use by the current batch. */
   static borrow(site: Site): LiveDoc {
     const { lineage, writer } = site.draft
     const docs = lineage && IDLE.get(lineage)?.docs
@@ -73,12 +77,15 @@ export class LiveDoc {
     return live
   }
 
-  /** The stored updates that it lacks; undefined if it holds more than is stored. */
+  /**
+   * Returns the stored updates that the document is missing, or undefined if it has content that is not
+   * stored.
+   */
   #missing(parts: Parts): ReadonlyArray<unknown> | undefined {
     if (this.#isSpoiled || this.#parts === undefined) return undefined
     const { added, removed } = parts.tree.since(this.#parts.tree)
     const missing = new Set(added.map(({ value }) => value))
-    // the update of the last batch is among both: it has been given its dot since
+    // The last batch's update is both removed and added, because it has since been assigned its dot.
     return removed.every(({ value }) => missing.delete(value)) ? [...missing] : undefined
   }
 
@@ -97,7 +104,7 @@ export class LiveDoc {
     const idle = IDLE.get(lineage) ?? { docs: new Map<string, LiveDoc>(), bytes: 0 }
     idle.docs.set(site.name, this)
     const bytes = idle.docs.size * (DOC_OVERHEAD_BYTES + MEMORY_PER_STORED_BYTE * sizesOf(site).total)
-    // each `set` ages the cache, so it is told only of substantial growth
+    // Each `set` ages the cache, so only report substantial growth.
     if (bytes > 1.5 * idle.bytes) IDLE.set(lineage, Object.assign(idle, { bytes }))
   }
 
@@ -111,7 +118,7 @@ export class LiveDoc {
   #awaitCallEnd(): void {
     if (this.#isLoading || this.#isInCall) return
     const site = this.#site
-    if (site === undefined) this.#isSpoiled = true // used after its batch
+    if (site === undefined) this.#isSpoiled = true // used after its batch ended
     else site.draft.afterCall((kind) => this.#endCall(site, kind))
     this.#isInCall = true
   }
@@ -120,9 +127,9 @@ export class LiveDoc {
     const changed = this.#values.takeChanges()
     if (changed.size > 0) this.#isSpoiled = true
     if (changed.has("read") && kind === "command")
-      throw new Unsupported("a plain value in a YDoc", "was changed in place: set it again, or use a Y.Map")
+      throw new Unsupported("a plain value in a YDoc", "was mutated in place. Set it again, or use a Y.Map")
     this.#store(site)
-    this.#values.takeChanges() // compaction reads them all
+    this.#values.takeChanges() // compaction reads every value
     this.#isInCall = false
   }
 
@@ -131,7 +138,8 @@ export class LiveDoc {
     if (written.length === 0) return
     const { drafted } = site
     const { total, largest } = sizesOf(site)
-    // the state replaces the updates that it consists of, early ones included; concurrent ones stay beside it
+    // The full state replaces the updates it contains, including pending ones. Concurrent updates are kept
+    // alongside it.
     if (!this.#isSpoiled && total > COMPACTED_BYTES_MIN && total > COMPACTED_TIMES * largest)
       site.assign(textOf(encodeStateAsUpdate(this.doc), "update"))
     else site.put(textOf(merged(drafted === undefined ? written : [updateOf(drafted), ...written]), "update"))
@@ -140,16 +148,19 @@ export class LiveDoc {
   #refuseSubdoc(): void {
     this.#isSpoiled = true
     this.#site?.draft.afterCall(() => {
-      throw new Unsupported("a subdocument of a YDoc", "is not stored: give its content a YDoc of its own")
+      throw new Unsupported(
+        "a subdocument of a YDoc",
+        "cannot be stored. Put its content in a separate YDoc field",
+      )
     })
   }
 }
 
 function updateOf(stored: unknown): Uint8Array {
-  return valueOf(String(stored)) as Uint8Array // as it was written
+  return valueOf(String(stored)) as Uint8Array // stored as bytes
 }
 
-/** In rounds, because `mergeUpdates` takes quadratic time in the number of updates. */
+/** Merges updates in small groups, because `mergeUpdates` is quadratic in the number of updates. */
 function merged(updates: Array<Uint8Array>): Uint8Array {
   if (updates.length <= MERGED_AT_ONCE) return mergeUpdates(updates)
   const round: Array<Uint8Array> = []
@@ -158,7 +169,9 @@ function merged(updates: Array<Uint8Array>): Uint8Array {
   return merged(round)
 }
 
-/** Observers that a call has left behind must not fire in later batches. */
+/**
+ * Counts a document's observers, to detect any that a call left behind. Those must not fire in later batches.
+ */
 function observersOf(doc: Doc): number {
   let count = 0
   for (const observers of doc["_observers"].values()) count += observers.size
@@ -167,8 +180,9 @@ function observersOf(doc: Doc): number {
 }
 
 /**
- * Yjs names what was typed by client and number, so a client must never begin again with an older state. A
- * writer does not: a disk that may have lost something takes another name.
+ * Derives the Yjs client id from the writer id. Yjs identifies edits by client id and counter, so a client
+ * must never restart from an older state. Writer ids guarantee this: a replica whose disk may have lost data
+ * gets a new one.
  */
 function clientOf(writer: string): number {
   return Number.parseInt(digest(writer).slice(0, 13), 16) // 52 bits

@@ -14,12 +14,12 @@ import {
   UpdateEncoderV1,
 } from "yjs"
 
-/** How a call came to hold a value. */
+/** How the current call obtained its reference to a value. */
 type Access = "read" | "inserted"
 
 /**
- * Notices plain objects, arrays and bytes of a Yjs document that are changed in place. Yjs hands them out by
- * reference and emits no update for such a change, so it would exist in one replica's memory only.
+ * Detects in-place mutation of plain objects, arrays and byte arrays in a Yjs document. Yjs returns them by
+ * reference and emits no update when they change, so the change would exist only in one replica's memory.
  */
 export class PlainValues {
   readonly #doc: Doc
@@ -33,14 +33,17 @@ export class PlainValues {
     doc.on("beforeObserverCalls", (transaction) => this.#watchNew(transaction))
   }
 
-  /** How the values were obtained that have changed since, and are still in the document. Starts over. */
+  /**
+   * Finds values that were mutated and are still in the document, and returns how they were obtained. Resets
+   * the tracking.
+   */
   takeChanges(): ReadonlySet<Access> {
     const changed = new Set<Access>()
     for (const [value, { access, bytes }] of this.#held) {
       const id = this.#ids.get(value)
       if (id === undefined || getItem(this.#doc.store, id).deleted) continue
       if (!isDeepStrictEqual(bytesOf(value), bytes)) changed.add(access)
-      else if (!isPlain(value)) changed.add("inserted") // Yjs has stored something else, such as {} for a Date
+      else if (!isPlain(value)) changed.add("inserted") // Yjs stored a different value, such as {} for a Date
     }
     this.#held.clear()
     return changed
@@ -60,7 +63,10 @@ export class PlainValues {
     }
   }
 
-  /** Setting a changed value again makes the change count, if that removes it from where it was. */
+  /**
+   * Records a value's new location. Setting a mutated value again stores the mutation, provided that this
+   * deletes the old item.
+   */
   #replace(value: object, id: ID): void {
     const before = this.#ids.get(value)
     if (before !== undefined && getItem(this.#doc.store, before).deleted) this.#held.delete(value)

@@ -2,15 +2,21 @@ import { createPrivateKey, type KeyObject } from "node:crypto"
 import { identityIn, issueCredential, publicKeyOf } from "@lockstep/core"
 import { nkeys } from "@nats-io/transport-node"
 
-/** What a key file holds: an nkey seed, and below it, where `lockstep keys` made it, an authority and its credential. Printing it shows no secret. */
+/**
+ * A parsed key file: an nkey seed and, if `lockstep keys` created the file, the issuing authority and a
+ * credential. Printing this object reveals no secret.
+ */
 export interface Key {
-  /** The public half, as the servers' configuration names it. */
+  /** The public nkey, as it appears in the NATS server configuration. */
   readonly nkey: string
   readonly secret: KeyObject
   readonly issued?: { readonly authority: string; readonly holder: string; readonly credential: Buffer }
 }
 
-/** The text of a new key file. */
+/**
+ * Generates a key and returns the contents of its key file. With `issued`, the file includes a credential for
+ * `holder`, signed with the key `by`.
+ */
 export function makeKey(issued?: { readonly by: Key; readonly holder: string }): string {
   const seed = `${Buffer.from(nkeys.createUser().getSeed()).toString()}\n`
   if (issued === undefined) return seed
@@ -18,7 +24,7 @@ export function makeKey(issued?: { readonly by: Key; readonly holder: string }):
   return `${seed}authority ${publicKeyOf(issued.by.secret)}\ncredential ${credential.toString("base64url")}\n`
 }
 
-/** Throws TypeError, which repeats nothing of the text. */
+/** Parses the contents of a key file. Throws a TypeError if they are invalid; the error never quotes them. */
 export function parseKey(text: string): Key {
   const key = keyOf(SEED.exec(text)?.[0] ?? "")
   if (!/\b(authority|credential)\s/.test(text)) return key
@@ -26,11 +32,14 @@ export function parseKey(text: string): Key {
   const credential = Buffer.from(encoded, "base64url")
   const identity = authority === undefined ? undefined : identityIn(credential, authority)
   if (authority === undefined || !identity || publicKeyOf(identity.key) !== publicKeyOf(key.secret))
-    throw new TypeError("its credential is damaged, or of another key")
+    throw new TypeError("its credential is corrupt or belongs to a different key")
   return { ...key, issued: { authority, holder: identity.holder, credential } }
 }
 
-/** Where a holder is answered: permissions let nobody else listen there. */
+/**
+ * The inbox prefix on which a key holder receives replies. NATS permissions prevent other users from
+ * subscribing to it.
+ */
 export function inboxOf(holder: string): string {
   return `_INBOX.${holder}`
 }
@@ -38,15 +47,15 @@ export function inboxOf(holder: string): string {
 function keyOf(seed: string): Key {
   try {
     const pair = nkeys.fromSeed(Buffer.from(seed))
-    const raw = (pair as unknown as { getRawSeed(): Uint8Array }).getRawSeed() // its class has it
-    // the library signs 50 times more slowly
+    const raw = (pair as unknown as { getRawSeed(): Uint8Array }).getRawSeed() // the implementing class has this method
+    // Sign with node:crypto, which is 50 times faster than the nkeys library.
     const secret = createPrivateKey({ format: "der", type: "pkcs8", key: Buffer.concat([PKCS8, raw]) })
     return { nkey: pair.getPublicKey(), secret }
   } catch {
-    throw new TypeError("it holds no intact nkey seed of a user, which is 58 characters that begin with SU")
+    throw new TypeError("it contains no valid user nkey seed (58 characters starting with SU)")
   }
 }
 
 const SEED = /\bSU[A-Z2-7]{56}\b/
-/** What stands before the 32 bytes of an Ed25519 key (RFC 8410). */
+/** The PKCS #8 DER prefix that precedes the 32 bytes of an Ed25519 private key (RFC 8410). */
 const PKCS8 = Buffer.from("302e020100300506032b657004220420", "hex")

@@ -3,26 +3,38 @@ import { readFileSync } from "node:fs"
 import type { Authenticator, ConnectionOptions } from "@nats-io/transport-node"
 import { inboxOf, type Key, parseKey } from "./key.ts"
 
-/** Who connects: a key, or a user with a password. */
+/** NATS credentials: either a key, or a user name and password. */
 export interface LoginOptions {
   readonly user?: string
   readonly password?: string
-  /** The text of a key file: one that `lockstep keys` made, or an nkey seed. */
+  /** The contents of a key file created by `lockstep keys`, or a plain nkey seed. */
   readonly key?: string
-  /** The path of one. It is read again at each reconnection, so it can be replaced while the process runs. */
+  /**
+   * Path of a key file. The file is re-read on every reconnect, so the key can be rotated while the process
+   * runs.
+   */
   readonly keyFile?: string
-  /** Refuses servers without TLS. Paths of PEM files: who signed the servers' certificates, and this client's own certificate and its key. */
+  /**
+   * Requires TLS. Each value is the path of a PEM file: the CA that signed the server certificates, this
+   * client's certificate, and its private key.
+   */
   readonly tls?: { readonly caFile?: string; readonly certFile?: string; readonly keyFile?: string }
 }
 
-/** The same for the client library. Throws TypeError, which tells no secret. */
+/**
+ * Converts login options into options for the NATS client library. Throws a TypeError if they are invalid;
+ * the error contains no secrets.
+ */
 export function loginOf(options: LoginOptions): {
   readonly key: Key | undefined
   readonly login: ConnectionOptions
 } {
   const { user, password, tls } = options
   const ways = (["user", "key", "keyFile"] as const).filter((way) => options[way] !== undefined)
-  if (ways.length > 1) throw new TypeError(`${ways.join(" and ")} are given: give one. Nothing was sent.`)
+  if (ways.length > 1)
+    throw new TypeError(
+      `Conflicting login options: ${ways.join(" and ")}. Set only one of them. Nothing was sent.`,
+    )
   const key = keyOf(options)
   const login = {
     ...(user !== undefined && { user, pass: password ?? "" }),
@@ -39,7 +51,7 @@ function keyOf({ key, keyFile }: LoginOptions): Key | undefined {
     return text === undefined ? undefined : parseKey(text)
   } catch (cause) {
     if (!(cause instanceof TypeError)) throw cause
-    const message = `${keyFile ?? "`key`"} is no key: ${cause.message}. Nothing was sent. \`lockstep keys\` makes keys.`
+    const message = `${keyFile ?? "`key`"} is not a valid key: ${cause.message}. Nothing was sent. Create keys with \`lockstep keys\`.`
     throw new TypeError(message, { cause })
   }
 }
@@ -50,9 +62,10 @@ function authenticator(options: LoginOptions, first: Key): Authenticator {
     try {
       key = keyOf(options) ?? key
     } catch {
-      // the file is being replaced: the last key may still do
+      // The file may be in the middle of being replaced. The previous key may still work.
     }
-    // the key signs commands, too, and they have a zero byte: no server gets one signed as its nonce
+    // This key also signs commands, and those contain a zero byte. Refuse such nonces, so that a server
+    // cannot trick us into signing a command.
     if (nonce.includes("\0")) return { nkey: key.nkey, sig: "" }
     return { nkey: key.nkey, sig: sign(null, Buffer.from(nonce), key.secret).toString("base64") }
   }
@@ -60,23 +73,25 @@ function authenticator(options: LoginOptions, first: Key): Authenticator {
 
 function checked(tls: NonNullable<LoginOptions["tls"]>): Record<string, string> {
   if ((tls.certFile === undefined) !== (tls.keyFile === undefined))
-    throw new TypeError("tls.certFile and tls.keyFile go together: give both. Nothing was sent.")
+    throw new TypeError("tls.certFile and tls.keyFile must be set together. Nothing was sent.")
   const files = Object.entries(tls).filter(([, file]) => file !== undefined)
   for (const [name, file] of files) {
     if (!["caFile", "certFile", "keyFile"].includes(name))
-      throw new TypeError(`there is no tls.${name}, only caFile, certFile and keyFile. Nothing was sent.`)
+      throw new TypeError(
+        `Unknown option tls.${name}. The valid options are caFile, certFile and keyFile. Nothing was sent.`,
+      )
     if (!read(`tls.${name}`, file).includes("-----BEGIN "))
-      throw new TypeError(`${file}, which tls.${name} names, is not in PEM format. Nothing was sent.`)
+      throw new TypeError(`tls.${name} (${file}) is not in PEM format. Nothing was sent.`)
   }
   return Object.fromEntries(files)
 }
 
 function read(option: string, file: string): string {
   if (/S[A-Z2-7]{40}|-----BEGIN|\n/.test(file))
-    throw new TypeError(`${option} must be the path of a file, not its text. Nothing was sent.`)
+    throw new TypeError(`${option} must be a file path, not the file's contents. Nothing was sent.`)
   try {
     return readFileSync(file, "utf8")
   } catch (cause) {
-    throw new TypeError(`${option} cannot be read (${String(cause)}). Nothing was sent.`, { cause })
+    throw new TypeError(`Cannot read ${option} (${String(cause)}). Nothing was sent.`, { cause })
   }
 }

@@ -1,18 +1,24 @@
 import { Signer, Verifier } from "@lockstep/core"
 import type { Key } from "./key.ts"
 
-/** Which log it is, and, where its group is signed, the public key that issues credentials for it. */
+/**
+ * A log's unique id and, for a signed group, the public key of the authority that issues the group's
+ * credentials.
+ */
 export interface LogIdentity {
   readonly logId: string
   readonly authority?: string
 }
 
-/** A signed log has no `log_id`: releases that check no signatures refuse a log without one. */
+/**
+ * Encodes a log's identity as stream metadata. Signed logs omit `log_id`, so releases that do not verify
+ * signatures refuse to open them.
+ */
 export function identityMetadata({ logId, authority }: LogIdentity): Readonly<Record<string, string>> {
   return authority === undefined ? { log_id: logId } : { [SIGNED_ID]: logId, [AUTHORITY]: authority }
 }
 
-/** The id is empty where there is none. */
+/** Reads a log's identity from stream metadata. `logId` is empty if the metadata has no id. */
 export function logIdentityIn(metadata: Readonly<Record<string, string>> = {}): LogIdentity {
   const authority = metadata[AUTHORITY]
   return authority === undefined
@@ -20,7 +26,7 @@ export function logIdentityIn(metadata: Readonly<Record<string, string>> = {}): 
     : { logId: metadata[SIGNED_ID] ?? "", authority }
 }
 
-/** Of one partition of a group. */
+/** Returns the identity of one partition's log, given the group's log ids and authority. */
 export function logIdentityOf(
   { logIds, authority }: { readonly logIds: ReadonlyArray<string>; readonly authority?: string },
   partition: number,
@@ -28,7 +34,10 @@ export function logIdentityOf(
   return { logId: logIds[partition] ?? "", ...(authority !== undefined && { authority }) }
 }
 
-/** Throws TypeError where replicas would pass over all that this key signs. `"caller"`: any of them. */
+/**
+ * Throws a TypeError if the group is signed and `key` was not issued to `holder` by the group's authority:
+ * replicas would ignore everything the key signs. The holder `"caller"` matches any caller key.
+ */
 export function checkKey(
   key: Key | undefined,
   { authority }: Pick<LogIdentity, "authority">,
@@ -38,21 +47,22 @@ export function checkKey(
   const issued = key?.issued
   const isHolder = holder === "caller" ? issued?.holder.startsWith("caller-") : issued?.holder === holder
   if (issued?.authority === authority && isHolder === true) return
-  const owner = issued?.authority === authority ? issued.holder : "another authority"
-  const found = issued === undefined ? "no key with a credential was given" : `the key is of ${owner}`
+  const owner = issued?.authority === authority ? issued.holder : "a different authority"
+  const found =
+    issued === undefined ? "no key with a credential was provided" : `the provided key belongs to ${owner}`
   throw new TypeError(
-    `the group is signed, and ${found}. Nothing was sent. Give the ${holder} key that \`lockstep keys\` made for this group.`,
+    `The group is signed, but ${found}. Nothing was sent. Use the ${holder} key that \`lockstep keys\` created for this group.`,
   )
 }
 
-/** Undefined where the log is not signed, or the key cannot sign. */
+/** Returns a signer for the log, or undefined if the log is unsigned or the key has no credential. */
 export function signerOf(key: Key | undefined, { logId, authority }: LogIdentity): Signer | undefined {
   return authority === undefined
     ? undefined
     : key?.issued && new Signer(logId, key.secret, key.issued.credential)
 }
 
-/** Undefined where the log is not signed. */
+/** Returns a signature verifier for the log, or undefined if the log is unsigned. */
 export function verifierOf({ logId, authority }: LogIdentity): Verifier | undefined {
   return authority === undefined ? undefined : new Verifier({ logId, authority })
 }

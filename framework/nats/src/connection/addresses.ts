@@ -1,21 +1,22 @@
 import { randomInt } from "node:crypto"
 import { type ServerInfo, Servers } from "@nats-io/transport-node"
 
-/** One address, as the client library knows it. */
+/** The NATS client library's record of one server address. */
 export type Address = ReturnType<Servers["getServers"]>[number]
 
-/** An address that servers announce no longer is still tried for so long where no other answers, milliseconds. */
+/** How long an address stays available as a fallback after the cluster stops advertising it. */
 const FORMER_MS_MAX = 5 * 60_000
 
 /**
- * The addresses that were given, for ever, and those that servers announce, as long as they do. A server that is cut off from the others announces them no longer,
- * and is to be left for them: so they are remembered for a while.
+ * The NATS addresses a connection may dial: the configured ones, plus those the cluster currently advertises.
+ * A partitioned server stops advertising its peers just when the client needs to fail over to them, so
+ * withdrawn addresses are remembered for `WITHDRAWN_RETENTION_MS`.
  */
 export class Addresses extends Servers {
-  /** When an address was missing first, by `performance.now()`. */
+  /** When each address stopped being advertised, on the `performance.now()` clock. */
   readonly #formerMs = new Map<string, number>()
   readonly #first: Address | undefined
-  /** Whether the first given address is tried before all others. */
+  /** Whether the first configured address is tried before all others. */
   prefersFirst = false
 
   constructor(given: ReadonlyArray<string>) {
@@ -31,7 +32,7 @@ export class Addresses extends Servers {
 
   copy(): Addresses {
     const copy = new Addresses(this.getServers().map(({ listen }) => listen))
-    // a certificate is for the name that led to the address
+    // Certificates are checked against the host name that resolved to the address.
     for (const address of copy.getServers()) address.tlsName = this.find(address)?.tlsName ?? ""
     return copy
   }
@@ -44,7 +45,10 @@ export class Addresses extends Servers {
     return changes
   }
 
-  /** Those that are known now: a preferred one first, the current one last, and the others in any order: so that not everybody goes to the same server. */
+  /**
+   * The known addresses in dial order: the preferred one first, the current one last, and the rest shuffled
+   * to spread clients across servers.
+   */
   get known(): ReadonlyArray<Address> {
     const current = this.getCurrentServer()
     const others = this.getServers().filter((address) => address !== current)
@@ -53,7 +57,7 @@ export class Addresses extends Servers {
     return preferred === undefined ? all : [preferred, ...all.filter((address) => address !== preferred)]
   }
 
-  /** Those that were announced until lately: they are known again, until a server announces others. */
+  /** Adds recently withdrawn addresses back to the list. They stay until a server advertises a new list. */
   recall(): void {
     const nowMs = performance.now()
     for (const [address, sinceMs] of this.#formerMs) {
@@ -63,7 +67,10 @@ export class Addresses extends Servers {
   }
 }
 
-/** One text may name several, with commas. The client library wants host and port, and looks for the port in a password, too. */
+/**
+ * Splits comma-separated server URLs, and strips credentials and trailing slashes. The NATS client library
+ * expects only host and port, and would mistake part of a password for the port.
+ */
 export function addressesIn(servers: string | ReadonlyArray<string>): ReadonlyArray<string> {
   const texts = typeof servers === "string" ? [servers] : servers
   return texts

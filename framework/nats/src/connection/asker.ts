@@ -1,13 +1,16 @@
 import type { Connection } from "./connection.ts"
 
-/** Sends messages, and tells where nobody listened. */
+/** Publishes NATS requests and reports those that had no responders. */
 export interface Asker {
-  /** At most once. Where nobody listens on the subject at that moment, the token is told. */
+  /** Publishes at most once. If the subject has no subscribers, `onNoResponders` is called with `token`. */
   ask(subject: string, bytes: Uint8Array, token: number): void
   close(): void
 }
 
-/** With one subscription for all that is not heard: the server answers by itself where a subject has no listener. */
+/**
+ * Creates a {@link RequestSender}. A single subscription receives all "no responders" (503) statuses, which
+ * the server sends when a subject has no subscribers.
+ */
 export function openAsker(connection: Connection, onUnheard: (token: number) => void): Asker {
   const { nats } = connection
   const inbox = `${connection.inbox()}.`

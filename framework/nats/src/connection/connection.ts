@@ -13,66 +13,92 @@ import { loginOf, type LoginOptions } from "../auth/login.ts"
 import { isNewEnough, SERVER_VERSION_MIN } from "../dev-server/server-version.mjs"
 
 export interface ConnectionOptions extends LoginOptions {
-  /** NATS servers, such as `"nats://127.0.0.1:4222"`: a list, or one text with commas. */
+  /** NATS server URLs, such as `"nats://127.0.0.1:4222"`, as an array or a comma-separated string. */
   readonly servers: string | ReadonlyArray<string>
-  /** Shown in the servers' connection lists. */
+  /** The connection name shown in NATS server monitoring. */
   readonly name: string
 }
 
-/** Told, once for each kind of subject, if a permission is missing or a publish fails. The message is lost. */
+/**
+ * Called when a NATS permission is missing or a publish fails, once per subject prefix. The message is
+ * dropped.
+ */
 export type ForbiddenListener = (detail: string, subject: string) => void
 
-/** A connection that reconnects for ever. What is published while it is down is lost: callers send again. */
+/**
+ * A NATS connection that reconnects indefinitely. Messages published while it is down may be lost, so callers
+ * must retry.
+ */
 export interface Connection extends AsyncDisposable {
-  /** @internal The client library's own connection. */
+  /** @internal The underlying connection of the NATS client library. */
   readonly nats: NatsConnection
-  /** What it was opened with. */
+  /** The key used to log in, if any. */
   readonly key: Key | undefined
-  /** The name of the server that it is connected to, or was last. */
+  /** The name of the current server, or of the last one while disconnected. */
   readonly server: string | undefined
-  /** A new subject on which it may be answered. */
+  /** Returns a new, unique subject on which this connection may receive replies. */
   inbox(): string
-  /** The `max_payload` of its current or last server. It may change at a reconnection. */
+  /** The `max_payload` of the current or last server. May change after a reconnect. */
   readonly payloadBytesMax: number
   /** Core NATS: at most once. Never throws: a message that cannot be sent is dropped and reported. */
   publish(subject: string, bytes: Uint8Array, options?: { readonly reply: string }): void
-  /** The same for an answer. A long one is lost where the connection is congested: whoever needs it asks again. */
+  /**
+   * Like `publish`, but drops a large message while the connection is congested. Use it for replies, which
+   * the requester can request again.
+   */
   offer(subject: string, bytes: Uint8Array): void
   /**
-   * So much of what was published is still here, and not with the server, that nobody should be told more on request: who asks pays a few bytes for an
-   * answer of megabytes.
+   * True if the outgoing backlog is so large that requests should not be served. A request of a few bytes can
+   * trigger a reply of megabytes.
    */
   readonly isCongested: boolean
-  /** Returns the function that unsubscribes. */
+  /** Subscribes to a subject. Returns a function that unsubscribes. */
   subscribe(subject: string, onMessage: (subject: string, bytes: Uint8Array) => void): () => void
   onReconnect(handler: () => void): () => void
   /**
-   * Goes to another server, where more than one is known: this one answers, and what is asked of it leads to nothing. One that was
-   * cut off from its peers is like that. What is on the way is lost, as at any reconnection.
+   * Reconnects to a different server, if one is known. Use it when the current server is reachable but
+   * requests make no progress, for example because it is partitioned from its peers. In-flight messages are
+   * lost, as on any reconnect.
    */
   leave(): void
-  /** If it was given one address only, it returns there from now on whenever that server is back. */
+  /**
+   * If exactly one address was configured, switches back to that server whenever it becomes available again.
+   */
   preferGivenServer(): void
-  /** A connection of its own to another server, as the same user. Rejects where no other is there. */
+  /**
+   * Opens a separate connection to a different server with the same credentials. Rejects if no other server
+   * is reachable.
+   */
   beside(): Promise<Connection>
-  /** What the server says comes late, because the line is busy with what was sent before, or dead: its silence says nothing of the log. */
+  /**
+   * True if incoming messages are delayed because the connection is backlogged or dead. Silence then does not
+   * imply that the log is down.
+   */
   readonly isLate: boolean
-  /** All that the server had for us by then is here, as far as is known; on `performance`'s clock. */
+  /**
+   * Everything the server had queued for this client by this time has arrived, as far as is known. Uses the
+   * `performance.now()` clock.
+   */
   readonly heardMs: number
   readonly closed: Promise<void>
-  /** Why the servers cannot be used any more, such as a password or a certificate, while they are there: it tries again all the same. */
+  /**
+   * Why reachable servers reject this connection, such as a wrong password or a bad certificate; otherwise
+   * undefined. Reconnect attempts continue regardless.
+   */
   readonly refusal: string | undefined
   flush(): Promise<void>
-  /** Sends what is buffered and disconnects: within two seconds, even if the server is gone. */
+  /**
+   * Flushes buffered messages and disconnects. Takes at most two seconds, even if the server is unreachable.
+   */
   close(): Promise<void>
 }
 
-/** Bytes that may have been published and not be with the server before a connection is congested. */
+/** The connection is congested once this many published bytes have not been acknowledged by the server. */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
-/** An answer is long from so many bytes on. */
+/** Replies of at least this size are dropped while the connection is congested. */
 const LONG_BYTES_MIN = 64 * 1024
 
-/** No server answered at these addresses. Nothing was sent. */
+/** NATS or JetStream could not be reached or used at the given addresses. Nothing was sent. */
 export class LogUnavailable extends Error {
   readonly _tag = "LogUnavailable"
   override readonly name = "LogUnavailable"
@@ -82,16 +108,16 @@ export class LogUnavailable extends Error {
   constructor(
     servers: string | ReadonlyArray<string>,
     detail: string,
-    remedy = "Check that one runs there.",
+    remedy = "Check that a NATS server is running at that address.",
   ) {
     const list = typeof servers === "string" ? servers : servers.join(", ")
-    super(`no NATS server could be used at ${list || "no address"} (${detail}); nothing was sent. ${remedy}`)
+    super(`Cannot use NATS at ${list || "an empty address list"} (${detail}). Nothing was sent. ${remedy}`)
     this.servers = list
     this.detail = detail
   }
 }
 
-/** The server is older than what the log relies on. Nothing was sent. */
+/** The nats-server version is older than the minimum that Lockstep supports. Nothing was sent. */
 export class ServerTooOld extends Error {
   readonly _tag = "ServerTooOld"
   override readonly name = "ServerTooOld"
@@ -100,7 +126,7 @@ export class ServerTooOld extends Error {
 
   constructor(found: string) {
     super(
-      `nats-server ${found} is too old: ${SERVER_VERSION_MIN} or newer is needed, because older ones ignore settings that the log relies on, or lose streams. Nothing was sent.`,
+      `nats-server ${found} is too old. Upgrade to ${SERVER_VERSION_MIN} or newer: older versions ignore settings that the log relies on, or lose streams. Nothing was sent.`,
     )
     this.found = found
     this.needed = SERVER_VERSION_MIN
@@ -108,7 +134,8 @@ export class ServerTooOld extends Error {
 }
 
 /**
- * Rejects with {@link LogUnavailable} or {@link ServerTooOld}. `"messages"`: whoever can do without the log connects to a server that cannot reach JetStream, too.
+ * Connects to NATS. With `needs` set to `"messages"`, also accepts a server that cannot reach JetStream.
+ * Rejects with {@link LogUnavailable} or {@link ServerTooOld}.
  */
 export async function openConnection(
   options: ConnectionOptions & { readonly prefersFirstServer?: boolean },
@@ -117,9 +144,9 @@ export async function openConnection(
 ): Promise<Connection> {
   const { servers, name, prefersFirstServer = false } = options
   const addresses = [...addressesIn(servers)]
-  if (addresses.length === 0) throw new LogUnavailable(servers, "no server was named")
+  if (addresses.length === 0) throw new LogUnavailable(servers, "no server address was configured")
   if (hasWsProtocol({ servers: addresses }))
-    throw new LogUnavailable(servers, "web sockets are not supported")
+    throw new LogUnavailable(servers, "WebSocket URLs are not supported")
   const { key, login: who } = loginOf(options)
   const login = { ...who, servers: addresses, name, prefersFirstServer }
   let opened: { readonly nats: NatsConnection; readonly line: Line }
@@ -135,8 +162,7 @@ export async function openConnection(
   const { nats } = opened
   const version = nats.info?.version
   try {
-    if (version === undefined || !isNewEnough(version))
-      throw new ServerTooOld(version ?? "of an unknown version")
+    if (version === undefined || !isNewEnough(version)) throw new ServerTooOld(version ?? "(unknown version)")
     if (needs === "log") await checkServesLogs({ nats })
   } catch (cause) {
     await nats.close()
@@ -145,32 +171,37 @@ export async function openConnection(
   return connectionOf(opened, { login, key }, onForbidden)
 }
 
-/** Rejects with {@link LogUnavailable} where nobody here has JetStream. */
+/**
+ * Rejects with {@link LogUnavailable} if neither the connected server nor its cluster has JetStream enabled.
+ */
 export async function checkServesLogs({ nats }: Pick<Connection, "nats">): Promise<void> {
   if (await servesLogs(nats)) return
-  const remedy = "Start it with JetStream: -js."
-  throw new LogUnavailable(nats.getServer(), "the server runs without JetStream", remedy)
+  const remedy = "Start nats-server with the -js flag."
+  throw new LogUnavailable(nats.getServer(), "JetStream is not enabled on the server", remedy)
 }
 
 function remedyFor(cause: unknown): string | undefined {
   if (cause instanceof AuthorizationError)
-    return "Give the right `user` and `password`. Or a `keyFile` that the servers know: they learn of a new key at a reload."
-  // the reset may overtake the alert that names the certificate
+    return "Check `user` and `password`, or use a `keyFile` that the servers know. Servers accept a new key only after a configuration reload."
+  // The TCP reset can arrive before the TLS alert about the certificate.
   if (cause instanceof Error && /ECONNRESET|EPIPE/.test(cause.message))
-    return "Check that one runs there. If it asks for a certificate, give `tls.certFile`."
+    return "Check that a NATS server is running at that address. If it requires a client certificate, set `tls.certFile`."
   return cause instanceof Error && /certificate/i.test(cause.message)
-    ? "Renew the server's certificate, or trust who signed it: `tls.caFile` or NODE_EXTRA_CA_CERTS names a file. Where it asks for yours, give `tls.certFile`."
+    ? "Renew the server's certificate, or trust its CA with `tls.caFile` or NODE_EXTRA_CA_CERTS. If the server requires a client certificate, set `tls.certFile`."
     : undefined
 }
 
-/** Whether it has JetStream, or is in a cluster with servers that have: whoever is connected to one may use the others. */
+/**
+ * Whether JetStream is available through this connection, either on the connected server or elsewhere in its
+ * cluster.
+ */
 async function servesLogs(nats: NatsConnection): Promise<boolean> {
   if (nats.info?.jetstream === true) return true
   try {
     await nats.request("$JS.API.STREAM.NAMES", "", { timeout: ANSWER_MS_MAX })
     return true
   } catch (cause) {
-    // a cluster that is electing says nothing yet
+    // A timeout is inconclusive: the cluster may be electing a leader.
     return !(cause instanceof RequestError && cause.isNoResponders())
   }
 }
@@ -202,7 +233,7 @@ function connectionOf(
     },
     publish,
     offer(subject, bytes) {
-      // The fragments of a long answer are long too, however small the server makes them.
+      // With a small `max_payload`, the fragments of a large reply must still count as large.
       const isShort = bytes.length < Math.min(LONG_BYTES_MIN, payloadBytesMax() / 4)
       if (isShort || line.waitingBytes < WAITING_BYTES_MAX) publish(subject, bytes)
     },
@@ -250,13 +281,13 @@ function publisherOn(nats: NatsConnection, onForbidden: ForbiddenListener): Conn
     } catch (cause) {
       if (nats.isDraining() || reported.has(kindOf(subject))) return
       reported.add(kindOf(subject))
-      const detail = `a message of ${bytes.length} bytes on ${subject} was dropped: ${String(cause)}`
+      const detail = `dropped a message of ${bytes.length} bytes on ${subject}: ${String(cause)}`
       apart(() => onForbidden(detail, subject))
     }
   }
 }
 
-/** A subject without its last parts, which differ for each client or inbox. */
+/** Returns the first three tokens of a subject, omitting those that vary by client or inbox. */
 function kindOf(subject: string): string {
   return subject.split(".").slice(0, 3).join(".")
 }
@@ -266,7 +297,8 @@ function subscribe(
   subject: string,
   onMessage: Parameters<Connection["subscribe"]>[1],
 ): () => void {
-  // whoever may read a log can have its entries delivered to any subject, past all permissions: they come under their own
+  // Anyone who may read a log can have its entries delivered to any subject, bypassing publish permissions.
+  // Such entries keep their original subject, so filter on it.
   const [start = ""] = subject.split(/[*>]/)
   const subscription = nats.subscribe(subject, {
     callback: (error, message) => {
@@ -283,16 +315,19 @@ async function disconnect(nats: NatsConnection): Promise<void> {
   if (nats.isClosed()) return
   const giveUp = setTimeout(() => void nats.close(), CLOSE_MS_MAX)
   try {
-    // where it is closed meanwhile, the client library never says that it is drained
+    // `drain()` never settles if the connection closes in the meantime.
     await Promise.race([nats.drain(), nats.closed()])
   } catch {
-    await nats.close() // it was reconnecting: there is nothing to drain into
+    await nats.close() // draining fails while reconnecting
   } finally {
     clearTimeout(giveUp)
   }
 }
 
-/** What a handler throws would end the client library's read loop: it becomes an uncaught exception of the process instead. */
+/**
+ * Runs a handler and rethrows its error as an uncaught exception. Otherwise the error would stop the client
+ * library's read loop.
+ */
 function apart(handle: () => void): void {
   try {
     handle()
@@ -316,7 +351,7 @@ async function watch(
     const kind = `${operation} ${kindOf(subject)}`
     if (told.has(kind)) continue
     told.add(kind)
-    const what = operation === "publish" ? "publish on" : "subscribe to"
-    apart(() => onForbidden(`this user may not ${what} ${subject}`, subject))
+    const what = operation === "publish" ? "publish to" : "subscribe to"
+    apart(() => onForbidden(`this NATS user has no permission to ${what} ${subject}`, subject))
   }
 }

@@ -1,28 +1,34 @@
 import { connect, type Socket } from "node:net"
 import { ConnectionError, type Server, type ServerInfo, TimeoutError } from "@nats-io/transport-node"
 
-/** A server that answered at an address: it speaks first. */
+/** An open socket to a NATS server that has sent its initial INFO line. Login has not happened yet. */
 export interface Greeting {
   readonly address: Server
   readonly socket: Socket
   readonly info: ServerInfo
-  /** All that was read from the socket, which is paused. */
+  /** The bytes read so far. The socket is paused. */
   readonly bytes: Uint8Array
 }
 
 export interface Greeted {
-  /** Undefined where nobody did who is welcome. */
+  /** Undefined if no acceptable server responded. */
   readonly greeting: Greeting | undefined
-  /** Why the others did not, by address. */
+  /** The error of each failed attempt, by address. */
   readonly failures: ReadonlyMap<string, unknown>
 }
 
-/** So long a server may take to say something, milliseconds. */
+/** Timeout for each step of connecting to a server: DNS lookup, INFO line and login. */
 export const ANSWER_MS_MAX = 2000
-/** After so long without an answer the next address is tried beside it, milliseconds: a server that is gone, or stands still, holds nobody up. */
+/**
+ * Delay before the next address is dialed in parallel, so that a dead or hung server does not hold up the
+ * connection.
+ */
 const HEAD_START_MS = 250
 
-/** Tries one address after the other, and takes the first server that greets. Leaves no socket open but that one. */
+/**
+ * Dials the addresses with staggered starts, and returns the first acceptable server that sends its INFO
+ * line. Closes all other sockets.
+ */
 export function firstToGreet(
   addresses: ReadonlyArray<Server>,
   isWelcome: (info: ServerInfo) => boolean,
@@ -89,7 +95,7 @@ function knock(address: Server, signal: AbortSignal): Promise<Greeting | { reado
       const end = bytes.indexOf("\r\n")
       if (end === -1 && bytes.length < GREETING_BYTES_MAX) return
       const info = infoIn(bytes.subarray(0, Math.max(0, end)).toString())
-      if (info === undefined) return fail(new ConnectionError("no NATS server listens there"))
+      if (info === undefined) return fail(new ConnectionError("the address is not a NATS server"))
       leave()
       socket.pause()
       resolve({ address, socket, info, bytes })
@@ -101,7 +107,7 @@ const GREETING_BYTES_MAX = 64 * 1024
 
 function infoIn(line: string): ServerInfo | undefined {
   try {
-    return line.startsWith("INFO ") ? (JSON.parse(line.slice(5)) as ServerInfo) : undefined // the server's own
+    return line.startsWith("INFO ") ? (JSON.parse(line.slice(5)) as ServerInfo) : undefined // INFO comes from the server
   } catch {
     return undefined
   }
@@ -110,8 +116,8 @@ function infoIn(line: string): ServerInfo | undefined {
 const PARTS = 10
 
 /**
- * Calls back after so long, unless the function that it returns is called first. Where this thread is busy meanwhile, and could not have heard an answer, that
- * counts as a tenth of the time at most.
+ * Like `setTimeout`, but an event loop stall counts for at most a tenth of `ms`, because no reply can be read
+ * during a stall. Returns a function that cancels the timer.
  */
 export function afterListening(ms: number, callback: () => void): () => void {
   let parts = 0

@@ -20,21 +20,21 @@ import { afterListening, ANSWER_MS_MAX, firstToGreet, type Greeting } from "./gr
 import { LOOK_MS, Pulse } from "./pulse.ts"
 import { Wire } from "./wire.ts"
 
-/** After so many bytes the server is asked whether it has them. */
+/** A PING is sent after this many published bytes. Its PONG confirms that the server received them. */
 const ASK_BYTES = 128 * 1024
-/** The server is asked after so many looks where nothing is on the way. */
+/** If no PING is outstanding, one is sent every this many liveness checks (once a second). */
 const ASK_LOOKS = 1000 / LOOK_MS
-/** An answer is late after so many looks. */
+/** The connection is lagging once a PING has been outstanding for this many liveness checks. */
 const LATE_LOOKS = 2
-/** So much may wait for a server that has not let us in yet. */
+/** Limit on bytes buffered while disconnected. Further messages are dropped. */
 const WAITING_BYTES_MAX = 1024 * 1024
-/** Between two rounds of all servers, milliseconds. */
+/** Delay before retrying after every server has been tried. */
 const ROUND_MS = 100
-/** The same while they refuse this user: each refusal is a line in their logs. */
+/** Maximum retry backoff while servers reject the login. Each rejection adds a line to their logs. */
 const REFUSED_MS_MAX = 5000
-/** A first connection is tried so often while this thread is too busy to log in. */
+/** Maximum attempts at the first connection if logins time out because the event loop is blocked. */
 const BUSY_ROUNDS_MAX = 10
-/** Between two probes of the preferred server. It doubles while that server greets but cannot be used. */
+/** Interval between probes of the preferred server. Doubles while that server responds but is unusable. */
 const PROBE_MS = 1000
 const PROBE_MS_MAX = 60_000
 
@@ -43,24 +43,25 @@ interface Given {
   readonly prefersFirstServer?: boolean
 }
 
-/** Where a server may be, and the address that led there. */
+/** A resolved server, and the address it was resolved from. */
 interface Door {
   readonly address: Address
   readonly server: Server
 }
 
-/** Why a server could not be used. */
+/** The reason a connection attempt failed. */
 interface Failure {
   readonly cause: unknown
   /**
-   * `"refused"`: it was there, and said no, or what it said of itself is not to be trusted. `"late"`: it waited for our login, and this thread was busy. `"away"`: all else.
+   * `"refused"`: the server rejected the login, or could not be trusted. `"late"`: the server timed out
+   * waiting for our login because the event loop was blocked. `"away"`: any other failure.
    */
   readonly kind: "refused" | "late" | "away"
 }
 
 /**
- * The client library's connection, with a judgement of its own about which servers to go to, and when to give one up. The library's goes by the clock on the wall,
- * takes a busy server for a dead one, and waits for a dead one to read.
+ * Replaces the NATS client library's server selection and failure detection. The library's own logic uses
+ * wall-clock time, mistakes a busy server for a dead one, and blocks on writes to a dead one.
  */
 export class Line extends ProtocolHandler {
   readonly #addresses: Addresses
@@ -69,20 +70,20 @@ export class Line extends ProtocolHandler {
   #wire: Wire | undefined
   #looking: NodeJS.Timeout | undefined
   #looks = 0
-  /** For each question to the server that is open, how much was published before it, and when it was asked. */
+  /** Outstanding PINGs, each with the total bytes published before it and its send time. */
   #questions: Array<{ readonly bytes: number; readonly askedMs: number }> = []
-  /** When the last one was asked that is answered. */
+  /** Send time of the latest PING that received a PONG. */
   #heardMs = 0
-  /** How much the server has. */
+  /** Total published bytes that the server is known to have received. */
   #arrivedBytes = 0
   #lateLooks = 0
-  /** The id of the server that is not to be used at all. */
+  /** The id of a server that this connection must never use. */
   readonly #besides: string | undefined
-  /** The id of the server that was left. */
+  /** The id of the server that `switchServer()` left. It is used again only as a last resort. */
   #left: string | undefined
   #refusal: string | undefined
 
-  /** `beside`: a line to another server than that one's. */
+  /** If `other` is given, this connection avoids the server that `other` is connected to. */
   constructor(options: ConnectionOptions & Given, publisher: Publisher, beside: Line | undefined) {
     super(options, publisher)
     this.#addresses = beside?.addresses.copy() ?? new Addresses(options.servers)
@@ -96,39 +97,42 @@ export class Line extends ProtocolHandler {
     return this.#addresses
   }
 
-  /** Why the servers cannot be used, while they are there and cannot be. */
+  /** Why reachable servers reject this connection; undefined if they do not. */
   get refusal(): string | undefined {
     return this.#refusal
   }
 
-  /** What was published, and is not with the server as far as we know. */
+  /** Published bytes that the server has not yet confirmed with a PONG. */
   get waitingBytes(): number {
     return this.outBytes - this.#arrivedBytes
   }
 
-  /** What the server says comes late: the line carries what was sent before, or nobody is there. */
+  /** True if incoming messages are delayed because the connection is backlogged or dead. */
   get isLate(): boolean {
-    // a part of a message is here
+    // `msgBuf` is set while a message is only partly received.
     return this.#lateLooks >= LATE_LOOKS || this.parser.msgBuf !== undefined
   }
 
-  /** All that the server had for us by then is here, as far as we know; on `performance`'s clock. Servers answer in their order. */
+  /**
+   * Everything the server had queued for this client by this time has arrived, as far as is known, because a
+   * server sends in order. Uses the `performance.now()` clock.
+   */
   get heardMs(): number {
     return this.isLate ? this.#heardMs : performance.now()
   }
 
-  /** Goes to another server, where another address is known. */
+  /** Reconnects to a different server, if another address is known. */
   leave(): void {
     if (!this.connected || this.addresses.known.length < 2) return
     this.#left = this.info?.server_id
     void this.reconnect()
   }
 
-  /** From now on it uses other servers only while the first given one is away. */
+  /** From now on, uses other servers only while the first configured one is unavailable. */
   preferFirstServer(): void {
     if (this.#addresses.prefersFirst) return
     this.#addresses.prefersFirst = true
-    this.#keepReturning().catch(() => undefined) // it rejects when the line ends
+    this.#keepReturning().catch(() => undefined) // rejects when the connection closes
   }
 
   override publish(subject: string, payload?: Payload, options?: PublishOptions): void {
@@ -166,14 +170,16 @@ export class Line extends ProtocolHandler {
     this.end()
   }
 
-  /** Leaves nothing open. */
+  /** Cancels pending dials and timers, and destroys the socket. */
   end(): void {
     this.#ending.abort()
     clearInterval(this.#looking)
     this.#wire?.discard()
   }
 
-  /** Until a server lets us in; at the first time only until all were asked. */
+  /**
+   * Retries until a server accepts the login. The initial connection fails once every server has been tried.
+   */
   override async dodialLoop(): Promise<void> {
     for (let [rounds, refusals] = [1, 0]; ; rounds++) {
       const failure = await this.#tryAll()
@@ -189,7 +195,7 @@ export class Line extends ProtocolHandler {
     }
   }
 
-  /** Asks each server once. Returns the most telling of what went wrong, or undefined where one let us in. */
+  /** Tries each server once. Returns the most informative failure, or undefined on success. */
   async #tryAll(): Promise<Failure | undefined> {
     let failure: Failure = { cause: new ConnectionError("connection refused"), kind: "away" }
     const tried = new Set<string>()
@@ -221,7 +227,8 @@ export class Line extends ProtocolHandler {
         }
       } else if (isLastTry) return failure
       else {
-        // nobody else is there: the one that was left, and those that were announced until lately
+        // No other server is reachable. Fall back to the abandoned server and to recently withdrawn
+        // addresses.
         isLastTry = true
         if (this.#left !== this.#besides) unwelcome.delete(this.#left)
         this.#left = undefined
@@ -241,7 +248,10 @@ export class Line extends ProtocolHandler {
     }
   }
 
-  /** Reconnects if another server than the current one greets at this address. Returns whether it did. */
+  /**
+   * Reconnects if the server at `address` responds and is not the current one. Returns true if it started a
+   * reconnect.
+   */
   async #returnTo(address: Address): Promise<boolean> {
     const servers = (await doorsOf(address)).map(({ server }) => server)
     const { greeting } = await firstToGreet(servers, () => true, this.#ending.signal)
@@ -249,7 +259,7 @@ export class Line extends ProtocolHandler {
     if (greeting === undefined || !this.connected) return false
     const isElsewhere = greeting.info.server_id !== this.info?.server_id
     if (isElsewhere) void this.reconnect()
-    else this.#enter(address) // the same server, reached by an address that it announced
+    else this.#enter(address) // same server, reached through an advertised address
     return isElsewhere
   }
 
@@ -269,7 +279,7 @@ export class Line extends ProtocolHandler {
     const wire = new Wire(greeting)
     this.#wire = wire
     this.transport = wire
-    // the library's own first question
+    // Account for the PING that the library sends with CONNECT.
     const answer = deferred<void>()
     answer.catch(() => undefined)
     this.pongs.unshift(answer)
@@ -297,7 +307,7 @@ export class Line extends ProtocolHandler {
     this.#left = undefined
     this.#refusal = undefined
     this.sendSubscriptions()
-    this.#ask() // and so sends what was published meanwhile
+    this.#ask() // also flushes messages published while disconnected
     this.#pulse.begin(wire.readBytes)
     clearInterval(this.#looking)
     this.#looking = setInterval(() => this.#look(wire), LOOK_MS)
@@ -320,7 +330,7 @@ export class Line extends ProtocolHandler {
     try {
       for await (const bytes of wire) parser.parse(bytes)
     } catch {
-      wire.disconnect() // what it says is not understood
+      wire.disconnect() // protocol error
     }
   }
 
@@ -333,11 +343,14 @@ export class Line extends ProtocolHandler {
   }
 
   #ask(): void {
-    this.flush().catch(() => undefined) // at a disconnection nothing waits any more
+    this.flush().catch(() => undefined) // rejects on disconnect
   }
 }
 
-/** A name may stand for several servers. One that cannot be looked up now stands for those of the last time. */
+/**
+ * Resolves a host name to its servers. Falls back to the previous result if the DNS lookup fails or times
+ * out.
+ */
 async function doorsOf(address: Address): Promise<ReadonlyArray<Door>> {
   const looking = address.resolve({ fn: nodeResolveHost }).catch(() => undefined)
   const tooLong = deferred<undefined>()
@@ -355,16 +368,19 @@ function kindOf(cause: unknown): Failure["kind"] {
 function refusalOf(cause: unknown): string {
   const detail = cause instanceof Error ? cause.message : String(cause)
   return cause instanceof AuthorizationError
-    ? `the servers refuse this user: ${detail}`
-    : `the servers cannot be used: ${detail}`
+    ? `the NATS servers rejected this user's credentials: ${detail}`
+    : `cannot connect to the NATS servers: ${detail}`
 }
 
-/** Rejects with what the most telling server said, or with what became of the last address. Nothing is left open then. */
+/**
+ * Connects and logs in to a NATS server. If all servers fail, closes every socket and rejects with the most
+ * informative error: a rejected login if there was one, otherwise the last failure.
+ */
 export async function openLine(
   options: ConnectionOptions & Given,
   beside?: Line,
 ): Promise<{ readonly nats: NatsConnection; readonly line: Line }> {
-  const nats = Reflect.construct(NatsConnectionImpl, [options]) as NatsConnectionImpl // private to its connect(), which would make a connection of its own
+  const nats = Reflect.construct(NatsConnectionImpl, [options]) as NatsConnectionImpl // the constructor is private, and connect() would dial by itself
   const { servers, prefersFirstServer = false } = options
   const line = new Line({ ...nats.options, servers, prefersFirstServer }, nats, beside)
   nats.protocol = line
@@ -374,5 +390,5 @@ export async function openLine(
     line.end()
     throw cause
   }
-  return { nats: nats as NatsConnection, line } // as the library's connect() says
+  return { nats: nats as NatsConnection, line } // same cast as in the library's connect()
 }

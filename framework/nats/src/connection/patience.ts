@@ -2,16 +2,16 @@ import { setTimeout as sleep } from "node:timers/promises"
 import type { Connection } from "./connection.ts"
 import { streamState } from "../log/stream.ts"
 
-/** How long a server may lead to nothing before it is left for another, milliseconds: longer than electing a leader takes. */
+/** Time without progress before the client fails over to another server. Longer than a leader election. */
 export const PATIENCE_MS = 5000
 
 /**
- * When a server is to be left: what was asked of it, again and again, came to nothing for too long. A server that is cut off from
- * its peers still answers pings, so that nothing else shows it.
+ * Triggers a failover when repeated requests get no reply for `FAILOVER_TIMEOUT_MS`. A NATS server that is
+ * partitioned from its peers still answers pings, so lack of progress is the only symptom.
  */
 export class Patience {
   readonly #leave: () => void
-  /** Since when nothing came of what was asked. */
+  /** Send time of the first request since the last reply. */
   #sinceMs: number | undefined
   #askedMs = 0
 
@@ -19,7 +19,9 @@ export class Patience {
     this.#leave = leave
   }
 
-  /** Something is asked, or asked again. Whoever had nothing to ask for a while did not wait either. */
+  /**
+   * Records a request or a retry. The timer restarts after an idle period, which does not count as waiting.
+   */
   asked(nowMs: number): void {
     if (this.#sinceMs === undefined || nowMs - this.#askedMs > PATIENCE_MS) this.#sinceMs = nowMs
     this.#askedMs = nowMs
@@ -28,27 +30,30 @@ export class Patience {
     this.#leave()
   }
 
-  /** The log answered. */
+  /** Resets the timer after a reply from the log. */
   answered(): void {
     this.#sinceMs = undefined
   }
 }
 
-/** Connections for which it is looked now whether another server knows better. */
+/** Connections for which another server is currently being probed. */
 const looking = new WeakSet<Connection>()
-/** So long that is looked for: an election may take that. */
+/** How long to probe another server. Long enough for a leader election. */
 const LOOK_MS_MAX = 10_000
 const LOOK_AGAIN_MS = 250
-/** Whoever leads the log answers within so long, or the server is cut off from it. */
+/**
+ * A server that cannot get a reply from the stream leader within this time is considered partitioned from it.
+ */
 const ANSWER_MS_MAX = 500
 
 /**
- * With the server of this connection, which is left where another one hears from the log's leader, and it does not. Where there is no leader, as for some seconds after
- * the last one died, every server leads to nothing, and none is better.
+ * Creates a timer that switches the connection to another server, but only if that server can reach the
+ * stream leader and the current one cannot. During an election no server makes progress, so switching would
+ * not help.
  */
 export function patienceWith(connection: Connection, stream: string): Patience {
   return new Patience(() => {
-    // where the line is busy, its silence says nothing
+    // Silence on a backlogged connection is not evidence of a partition.
     if (connection.isLate || looking.has(connection)) return
     looking.add(connection)
     void isBetterElsewhere(connection, stream).then((isBetter) => {
@@ -67,7 +72,7 @@ async function isBetterElsewhere(connection: Connection, stream: string): Promis
       await sleep(LOOK_AGAIN_MS)
     }
   } catch {
-    // there is no other
+    // No other server is reachable.
   }
   return false
 }

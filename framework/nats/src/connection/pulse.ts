@@ -1,29 +1,38 @@
-/** How often a line is looked at, milliseconds. */
+/** Interval between liveness checks of a NATS connection. */
 export const LOOK_MS = 250
-/** So long a server that was asked may say nothing at all, milliseconds. */
+/** Maximum time without any incoming byte while a PING is outstanding. */
 const SILENCE_MS_MAX = 2000
-/** The slowest line on which nobody is given up at first: what was sent before a question may take that long to get there, bytes a second. */
+/**
+ * Assumed minimum throughput. The timeout is extended by the time needed to transfer the data queued ahead of
+ * a PING.
+ */
 const BYTES_PER_SECOND = 256 * 1024
-/** A line that was given up while it carried much may have been slower than that: then the next is given more time, up to so many times as much. */
+/**
+ * A connection that timed out with a large backlog may just have been slow. Each such timeout doubles the
+ * transfer allowance, up to this factor.
+ */
 const LENIENCE_MAX = 8
 const MUCH_BYTES = 64 * 1024
 
 /**
- * Whether the server at the other end is still there. Any byte from it says so, be it in the middle of an answer that takes minutes. Time is counted in looks: one
- * that comes late, because this thread was busy, is one look all the same.
+ * Detects a dead NATS server. Any incoming byte counts as a sign of life, even in the middle of a very large
+ * message. Time is counted in checks, not on a clock, so a blocked event loop cannot cause a false timeout.
  */
 export class Pulse {
   #readBytes = 0
   #silentLooks = 0
   #lenience = 1
 
-  /** A new connection, from which so much was read. */
+  /** Restarts the silence count. `readBytes` is the number of bytes read from the socket so far. */
   begin(readBytes: number): void {
     this.#readBytes = readBytes
     this.#silentLooks = 0
   }
 
-  /** `aheadBytes`: what was sent before the oldest question that is not answered, and since the last that is. Undefined where none is open. */
+  /**
+   * Runs one liveness check. `aheadBytes` is the unacknowledged data sent before the oldest outstanding PING,
+   * or undefined if no PING is outstanding.
+   */
   look(readBytes: number, aheadBytes: number | undefined): "alive" | "dead" {
     if (readBytes !== this.#readBytes || aheadBytes === undefined) {
       this.begin(readBytes)

@@ -3,7 +3,10 @@ import type { ConnectionOptions, Server, ServerInfo } from "@nats-io/transport-n
 import { NodeTransport } from "@nats-io/transport-node/lib/node_transport.js"
 import type { Greeting } from "./greeting.ts"
 
-/** The client library's transport, over a socket on which a server has greeted. It can be cut: the library's own waits until all is sent, for ever where nobody reads. */
+/**
+ * A NATS client transport over a socket whose INFO line has already been read. Disconnects immediately,
+ * whereas the library's transport waits for pending writes, forever if the peer has stopped reading.
+ */
 export class Wire extends NodeTransport {
   readonly #greeting: Greeting
 
@@ -12,12 +15,15 @@ export class Wire extends NodeTransport {
     this.#greeting = greeting
   }
 
-  /** Bytes that came from the server, also those of a message that is not complete. */
+  /** Total bytes received from the server, including those of incomplete messages. */
   get readBytes(): number {
     return this.socket?.bytesRead ?? 0
   }
 
-  /** The library would check the certificate of a server that has an address and no name against "localhost". */
+  /**
+   * Sets the TLS host explicitly. For an IP address, the library would verify the certificate against
+   * "localhost".
+   */
   override connect(server: Server, options: ConnectionOptions): Promise<void> {
     const tls = options.tls && { ...options.tls, host: server.hostname }
     return super.connect(server, { ...options, ...(tls && { tls }) })
@@ -41,7 +47,7 @@ export class Wire extends NodeTransport {
     this.socket?.destroy()
   }
 
-  /** Also before anybody logged in. */
+  /** Destroys the socket, even if login has not completed. */
   override discard(): void {
     super.discard()
     this.#greeting.socket.destroy()

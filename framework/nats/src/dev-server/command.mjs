@@ -3,12 +3,14 @@ import { existsSync } from "node:fs"
 import { delimiter, join } from "node:path"
 import { promisify } from "node:util"
 
-/** @param {string} tool */
+/**
+ * Returns a message if `tool` is not on PATH, otherwise undefined.
+ *
+ * @param {string} tool
+ */
 export function lacking(tool) {
   const folders = (process.env["PATH"] ?? "").split(delimiter)
-  return folders.some((folder) => existsSync(join(folder, tool)))
-    ? undefined
-    : `there is no ${tool} on this machine`
+  return folders.some((folder) => existsSync(join(folder, tool))) ? undefined : `${tool} is not on PATH`
 }
 
 /**
@@ -28,7 +30,7 @@ export async function run(command, args, limitS, options = {}) {
     return (await running).stdout
   } catch (cause) {
     const { killed, stderr, stdout } = /** @type {import("node:child_process").ExecFileException} */ (cause)
-    const why = killed ? `no end after ${limitS} s` : (stderr || stdout || "").trim() || reason(cause)
+    const why = killed ? `timed out after ${limitS} s` : (stderr || stdout || "").trim() || reason(cause)
     throw new Error(`${command} ${args.join(" ")}: ${why}`, { cause })
   }
 }
@@ -36,7 +38,7 @@ export async function run(command, args, limitS, options = {}) {
 /** @param {unknown} cause */
 export function reason(cause) {
   if (!(cause instanceof Error)) return String(cause)
-  // fetch says only that it failed, and has the reason as its cause
+  // `fetch` reports only "fetch failed". The real reason is in `cause`.
   return cause instanceof TypeError && cause.cause instanceof Error
     ? `${cause.message} (${cause.cause.message})`
     : cause.message

@@ -1,4 +1,7 @@
-/** The same text as infra/nats/development.conf (a test compares them), for users who install the package alone. */
+/**
+ * The nats-server configuration for development. A copy of infra/nats/development.conf, which is not in the
+ * published package; a test checks that the two match.
+ */
 export const DEVELOPMENT_CONFIG = `# One nats-server for a developer's machine, for \`npm start\` and for tests. Entries are on the disk before they are
 # acknowledged; there is one copy of them. Start it by hand with
 #   nats-server -c infra/nats/development.conf -p 4222 -sd ./store

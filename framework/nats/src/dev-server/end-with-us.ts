@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from "node:child_process"
 import { rmSync } from "node:fs"
 
-/** Processes that must not outlive this one. */
+/** Child processes that must not outlive this process. */
 const children = new Map<ChildProcess, Charge>()
 const SIGNALS = ["SIGHUP", "SIGINT", "SIGTERM"] as const
 
@@ -11,8 +11,17 @@ interface Charge {
 }
 
 /**
- * Kills the child when this process exits, or is ended by a signal that it does not handle, and removes its folder. Where this thread or process is
- * ended without a word (a worker that is terminated, SIGKILL), a shell does it, on systems that have one.
+ * Kills `child`, and removes `directory` if given, when this process exits or is terminated by an unhandled
+ * signal. Except on Windows, a watchdog shell also covers abrupt termination, such as SIGKILL or a terminated
+ * worker thread.
+ *
+ * @example
+ * ```ts
+ * import { spawn } from "node:child_process"
+ * import { killOnParentExit } from "lockstep/develop"
+ *
+ * killOnParentExit(spawn(process.execPath, ["worker.js"]))
+ * ```
  */
 export function endWithUs(child: ChildProcess, directory?: string): void {
   if (children.size === 0) listen()
@@ -25,7 +34,7 @@ export function endWithUs(child: ChildProcess, directory?: string): void {
 
 function listen(): void {
   process.on("exit", endAll)
-  // first, so that what the program itself handles once is still counted
+  // Run first, while the application's `once` listeners are still registered and can be counted.
   for (const signal of SIGNALS) process.prependListener(signal, onSignal)
 }
 
@@ -34,7 +43,10 @@ function unlisten(): void {
   for (const signal of SIGNALS) process.off(signal, onSignal)
 }
 
-/** A listener keeps a signal from ending the process. Where there is no other, it ends as if there were none at all. */
+/**
+ * Registering a listener disables a signal's default action. If this is the only listener, cleans up and
+ * re-raises the signal.
+ */
 function onSignal(signal: NodeJS.Signals): void {
   if (process.listenerCount(signal) > 1) return
   endAll()
@@ -46,31 +58,33 @@ function endAll(): void {
   for (const child of children.keys()) child.kill("SIGKILL")
   for (const { directory, watch } of children.values()) {
     watch.end()
-    if (directory !== undefined) rmSync(directory, { recursive: true, force: true, maxRetries: 10 }) // it may write for a moment yet
+    // the child may still be writing
+    if (directory !== undefined) rmSync(directory, { recursive: true, force: true, maxRetries: 10 })
   }
 }
 
 interface Watch {
-  /** Nothing is left to be ended. */
+  /** Stops the watchdog without killing the child. */
   end(): void
 }
 
 /**
- * Its input ends with whoever started it, however that ended. A line says before that there is nothing to do. What it kills may write for a moment yet, so it
- * removes the folder twice.
+ * Shell script that blocks on stdin, which closes however the parent dies. End of input kills the child; a
+ * line of input cancels the watchdog. Directory removal is retried once, because the child may still be
+ * writing.
  */
 const WATCH = `read -r line || { kill -9 "$0"; [ -z "$1" ] || rm -rf "$1" || { sleep 1; rm -rf "$1"; }; }`
 
 function watchOver({ pid }: ChildProcess, directory = ""): Watch {
   if (pid === undefined || process.platform === "win32") return { end: () => undefined }
-  // in a session of its own: what ends a terminal's processes is not to end this one before them
+  // Detached, so that signals sent to the terminal's process group do not kill the watchdog first.
   const shell = spawn("/bin/sh", ["-c", WATCH, String(pid), directory], {
     stdio: ["pipe", "ignore", "ignore"],
     cwd: "/",
     detached: true,
   })
   const { stdin } = shell
-  shell.once("error", () => undefined) // there is no shell: then nobody watches
+  shell.once("error", () => undefined) // no shell available: run without a watchdog
   stdin.once("error", () => undefined)
   shell.unref()
   if ("unref" in stdin && typeof stdin.unref === "function") stdin.unref()

@@ -2,8 +2,9 @@ import { randomInt } from "node:crypto"
 import { createServer } from "node:net"
 
 /**
- * Ports on loopback that were free a moment ago, for servers that keep theirs over restarts, and so cannot choose one themselves. They are none of those that a
- * system gives to whoever asks for any (from 32768 on Linux, from 49152 elsewhere): somebody would have them before the server listens, or while it is away.
+ * Returns loopback ports that were free a moment ago, for servers that must keep their port across restarts.
+ * Avoids the ephemeral range (from 32768 on Linux, 49152 elsewhere), in which the OS could reassign a port
+ * while the server is not listening.
  */
 export async function freePorts(count: number): Promise<ReadonlyArray<number>> {
   const ports = new Set<number>()

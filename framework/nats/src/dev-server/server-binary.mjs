@@ -1,5 +1,5 @@
-// Gets a nats-server without root and without changing the system. Plain JavaScript that imports nothing of ours: a clone
-// runs it with Node 20 before anything is built.
+// Installs a nats-server binary without root and without modifying the system. This is plain JavaScript with
+// no workspace imports, so a fresh clone can run it on Node 20 before anything is built.
 import { mkdir, mkdtemp, readdir, rename, rm, stat } from "node:fs/promises"
 import { homedir } from "node:os"
 import { isAbsolute, join } from "node:path"
@@ -7,25 +7,28 @@ import { reason, say } from "./command.mjs"
 import { answerOf, fault, faultIn, SERVER_VERSION_MIN, versionIn } from "./server-version.mjs"
 import { WAYS } from "./server-ways.mjs"
 
-/** @import { Wanted, Way } from "./server-ways.mjs" */
+/** @import { InstallOptions, ServerSource } from "./server-ways.mjs" */
 
-/** A working folder that is older was left by a process that was killed, milliseconds. */
+/** A work directory older than this was left behind by a killed process. */
 const ABANDONED_MS = 3_600_000
 
 /**
- * @typedef {{ readonly _tag: "Found", readonly file: string } | { readonly _tag: "Missing", readonly detail: string }} Obtained
- *   The path of one that is new enough; or why there is none, and how to get one.
+ * The path of a supported nats-server binary, or why none is available and how to install one.
+ *
+ * @typedef {{ readonly _tag: "Found", readonly file: string } | { readonly _tag: "Missing", readonly detail:
+ * string }} Obtained
  */
 
 /** @type {Map<string, Promise<Obtained>>} */
 const underWay = new Map()
 
 /**
- * The path of a nats-server that is new enough: `NATS_SERVER` (trusted or refused, never passed over), the cache, or the first of
- * {@link WAYS} that gives one, which is then in the cache. Says on stderr what it does. Calls at the same time share one attempt; processes
- * at the same time each make their own, and put what they got in place with one rename.
+ * Finds or installs a supported nats-server binary. If `NATS_SERVER` is set, only that path is considered.
+ * Otherwise uses the cache, filling it from the first of {@link SERVER_SOURCES} that works. Logs progress to
+ * stderr. Concurrent calls share one attempt; concurrent processes each make their own and install the result
+ * with an atomic rename.
  *
- * @param {Wanted} wanted
+ * @param {InstallOptions} wanted
  * @returns {Promise<Obtained>}
  */
 export function obtainServer(wanted) {
@@ -36,7 +39,10 @@ export function obtainServer(wanted) {
   return obtained
 }
 
-/** Where a user's machine keeps what Lockstep fetched: `LOCKSTEP_CACHE_DIR`, or the place that the system has for it. */
+/**
+ * Returns the directory for Lockstep's downloads: `LOCKSTEP_CACHE_DIR`, or the platform's user cache
+ * directory.
+ */
 export function userCache() {
   const { LOCKSTEP_CACHE_DIR: own, XDG_CACHE_HOME: xdg } = process.env
   if (own) return own
@@ -45,7 +51,9 @@ export function userCache() {
 }
 
 /**
- * @param {Wanted} wanted
+ * Makes one attempt to find or install the binary.
+ *
+ * @param {InstallOptions} wanted
  * @returns {Promise<Obtained>}
  */
 async function obtain(wanted) {
@@ -59,7 +67,7 @@ async function obtain(wanted) {
       _tag: "Missing",
       detail:
         `NATS_SERVER is set to ${own}, but ${wrong}.\n` +
-        `Point it at nats-server ${SERVER_VERSION_MIN} or newer, or unset it to have one installed into ${dir}.`,
+        `Set it to the path of nats-server ${SERVER_VERSION_MIN} or newer, or unset it to install one into ${dir} automatically.`,
     }
   }
   if ((await fault(target)) === undefined) return { _tag: "Found", file: target }
@@ -69,7 +77,7 @@ async function obtain(wanted) {
     await removeAbandoned(dir)
     work = await mkdtemp(join(dir, "work-"))
   } catch (cause) {
-    const detail = `no nats-server ${SERVER_VERSION_MIN} or newer, and no place for one: ${reason(cause)}.\nLOCKSTEP_CACHE_DIR names another folder.`
+    const detail = `nats-server ${SERVER_VERSION_MIN} or newer was not found, and the cache directory is not writable: ${reason(cause)}.\nSet LOCKSTEP_CACHE_DIR to a writable directory.`
     return { _tag: "Missing", detail }
   }
   try {
@@ -80,8 +88,10 @@ async function obtain(wanted) {
 }
 
 /**
- * @param {ReadonlyArray<Way>} ways
- * @param {{ wanted: Wanted, work: string, target: string }} places
+ * Tries each source in order, and moves the first supported binary to `target`.
+ *
+ * @param {ReadonlyArray<ServerSource>} ways
+ * @param {{ wanted: InstallOptions, work: string, target: string }} places
  * @returns {Promise<Obtained>}
  */
 async function firstOf(ways, { wanted, work, target }) {
@@ -98,27 +108,27 @@ async function firstOf(ways, { wanted, work, target }) {
       const file = await get(await mkdtemp(join(work, "way-")), wanted)
       const answer = await answerOf(file)
       const wrong = faultIn(answer)
-      if (wrong !== undefined) throw new Error(`installed, but ${wrong}`)
-      // on the same file system: others see the old binary or the new one, never half of one
+      if (wrong !== undefined) throw new Error(`the installed binary is unusable: ${wrong}`)
+      // A rename within one file system is atomic, so other processes never see a partial binary.
       await rename(file, target)
       say(
-        `${versionIn(answer)} from ${name} in ${((performance.now() - startedMs) / 1000).toFixed(1)} s: ${target}`,
+        `installed ${versionIn(answer)} from ${name} in ${((performance.now() - startedMs) / 1000).toFixed(1)} s: ${target}`,
       )
       return { _tag: "Found", file: target }
     } catch (cause) {
       reasons.push(`${name}: ${reason(cause)}`)
-      if (about !== undefined) say(`${name} did not work`)
+      if (about !== undefined) say(`${name} failed`)
     }
   }
   const detail =
-    `no nats-server ${SERVER_VERSION_MIN} or newer. Tried:\n` +
+    `Could not find or install nats-server ${SERVER_VERSION_MIN} or newer. Tried:\n` +
     reasons.map((line) => `  - ${line.replaceAll("\n", "\n    ")}\n`).join("") +
-    `Any one of these gives it; then run this again:\n` +
-    `  - put a nats-server ${SERVER_VERSION_MIN} or newer on PATH (brew install nats-server, or a release of nats-io/nats-server)\n` +
-    `  - NATS_SERVER=/path/to/nats-server, for a binary that is not on PATH\n` +
-    `  - on Debian or Ubuntu: apt, dpkg and the package debian-archive-keyring; DEBIAN_MIRROR names another mirror\n` +
-    `  - access to the releases of nats-io/nats-server; LOCKSTEP_NATS_RELEASES names a mirror of them\n` +
-    `  - Go 1.26 or newer on PATH, with access to its module proxy`
+    `Do one of the following, then try again:\n` +
+    `  - put nats-server ${SERVER_VERSION_MIN} or newer on PATH (brew install nats-server, or download a release of nats-io/nats-server)\n` +
+    `  - set NATS_SERVER=/path/to/nats-server to use a binary that is not on PATH\n` +
+    `  - on Debian or Ubuntu, install apt, dpkg and debian-archive-keyring (set DEBIAN_MIRROR to use another mirror)\n` +
+    `  - allow access to the GitHub releases of nats-io/nats-server, or set LOCKSTEP_NATS_RELEASES to a mirror\n` +
+    `  - put Go 1.26 or newer on PATH, with access to a Go module proxy`
   return { _tag: "Missing", detail }
 }
 
@@ -127,7 +137,7 @@ async function removeAbandoned(dir) {
   for (const name of await readdir(dir)) {
     if (!name.startsWith("work-")) continue
     const folder = join(dir, name)
-    const found = await stat(folder).catch(() => undefined) // its owner may remove it meanwhile
+    const found = await stat(folder).catch(() => undefined) // its owner may have just removed it
     if (found !== undefined && Date.now() - found.mtimeMs > ABANDONED_MS)
       await rm(folder, { recursive: true, force: true })
   }

@@ -1,27 +1,27 @@
 import { existsSync } from "node:fs"
 import { run } from "./command.mjs"
 
-/** The oldest nats-server that serves, and the one that is fetched. */
+/** The oldest supported nats-server version, and the version that is installed automatically. */
 export const SERVER_VERSION_MIN = "2.15.1"
 
 /**
- * Why a program that answers this to `--version` cannot serve; undefined if it can.
+ * Returns why a binary with this `--version` output is unusable, or undefined if it is supported.
  *
  * @param {string} answer
  */
 export function faultIn(answer) {
   const version = versionIn(answer)
-  if (version === undefined) return "it does not run, or is no nats-server"
-  return isNewEnough(version) ? undefined : `it is version ${version}`
+  if (version === undefined) return "it cannot be run or is not nats-server"
+  return isNewEnough(version) ? undefined : `it is version ${version}, which is too old`
 }
 
 /**
- * Why this file cannot serve; undefined if it can.
+ * Returns why `file` is not a usable nats-server binary, or undefined if it is one.
  *
  * @param {string} file
  */
 export async function fault(file) {
-  return existsSync(file) ? faultIn(await answerOf(file)) : "there is no such file"
+  return existsSync(file) ? faultIn(await answerOf(file)) : "the file does not exist"
 }
 
 /** @param {string} file */

@@ -8,7 +8,8 @@ import { lacking, reason, run, say } from "./command.mjs"
 import { fault, isNewEnough, SERVER_VERSION_MIN } from "./server-version.mjs"
 
 /**
- * The SHA-256 of that release's archives, as its file SHA256SUMS states them. Another version has others.
+ * SHA-256 checksums of the `SERVER_VERSION_MIN` release archives, from the release's SHA256SUMS file. Update
+ * them together with the version.
  *
  * @type {Readonly<Record<string, string>>}
  */
@@ -24,20 +25,24 @@ const RELEASE_S_MAX = 120
 const RELEASE_BYTES_MAX = 100_000_000
 
 /**
- * @typedef {object} Wanted
- * @property {string} cache The folder that keeps it, as `nats-server/nats-server`.
- * @property {string} [sha256] Of the release's archive. Default: what the official one for this machine has.
+ * Options for installing nats-server.
+ *
+ * @typedef {object} InstallOptions
+ * @property {string} cache Cache directory. The binary is stored as `nats-server/nats-server` in it.
+ * @property {string} [sha256] Expected checksum of the release archive. Default: the official one.
  */
 
 /**
- * @typedef {object} Way
+ * One method of obtaining a nats-server binary.
+ *
+ * @typedef {object} ServerSource
  * @property {string} name
- * @property {string} [about] How long it takes. One that takes no time is not told of.
- * @property {(wanted: Wanted) => string | undefined} [hindrance] Why it need not be tried here.
- * @property {(work: string, wanted: Wanted) => Promise<string>} get Resolves with a binary in the folder `work`.
+ * @property {string} [about] Expected duration. Sources without it are tried silently.
+ * @property {(wanted: InstallOptions) => string | undefined} [hindrance] Returns a reason to skip it.
+ * @property {(work: string, wanted: InstallOptions) => Promise<string>} get Puts a binary in `work`.
  */
 
-/** @type {ReadonlyArray<Way>} */
+/** @type {ReadonlyArray<ServerSource>} */
 export const WAYS = [
   { name: "PATH", get: fromPath },
   {
@@ -60,10 +65,10 @@ export const WAYS = [
   },
 ]
 
-/** @type {Way["get"]} */
+/** @type {ServerSource["get"]} */
 async function fromPath(work) {
   const folders = (process.env["PATH"] ?? "").split(delimiter).filter(Boolean)
-  // Debian puts it into sbin, which users do not have on PATH
+  // Debian installs it in sbin, which is not on a regular user's PATH.
   const all = new Set([...folders, ...folders.map((folder) => join(folder, "../sbin"))])
   const faults = []
   for (const file of [...all].map((folder) => join(folder, "nats-server")).filter(existsSync)) {
@@ -74,7 +79,7 @@ async function fromPath(work) {
     }
     faults.push(`${file}: ${wrong}`)
   }
-  throw new Error(faults.join("; ") || "has no nats-server")
+  throw new Error(faults.join("; ") || "nats-server was not found")
 }
 
 function noDebian() {
@@ -89,13 +94,13 @@ function debianKeyring() {
   return process.env["DEBIAN_KEYRING"] ?? "/usr/share/keyrings/debian-archive-keyring.gpg"
 }
 
-/** @type {Way["get"]} */
+/** @type {ServerSource["get"]} */
 async function fromDebian(work) {
-  // the machine's own mirror of the main archive, so proxies and mirrors keep working
-  // (--print-uris reads only the sources, so it works before any `apt-get update` and as any user)
+  // Use this machine's Debian mirror, so that its proxy and mirror settings keep working. `--print-uris`
+  // reads only the source lists, so it needs neither root nor a prior `apt-get update`.
   const uris = await run("apt-get", ["update", "--print-uris"], 30)
   const uri = process.env["DEBIAN_MIRROR"] ?? /^'(\S+\/debian)\/dists\/[^/']+\/InRelease'/m.exec(uris)?.[1]
-  if (!uri) throw new Error("no Debian mirror in this machine's apt sources; set DEBIAN_MIRROR")
+  if (!uri) throw new Error("no Debian mirror found in this machine's apt sources; set DEBIAN_MIRROR")
   const folders = ["state/lists/partial", "cache/archives/partial", "sources.d", "preferences.d", "out"]
   for (const folder of folders) await mkdir(join(work, folder), { recursive: true })
   await writeFile(
@@ -114,7 +119,10 @@ async function fromDebian(work) {
     .flatMap((line) => line.split("|")[1]?.trim() || [])
   const pick =
     versions.find((version) => version.startsWith(`${SERVER_VERSION_MIN}-`)) ?? versions.find(isNewEnough)
-  if (pick === undefined) throw new Error(`the archive has ${versions.join(", ") || "no nats-server"}`)
+  if (pick === undefined)
+    throw new Error(
+      `the Debian archive has no supported version (available: ${versions.join(", ") || "none"})`,
+    )
   await run("apt-get", ["download", "-q", `nats-server=${pick}`], 60, options)
   const deb = (await readdir(options.cwd)).find((file) => file.endsWith(".deb"))
   await run("dpkg-deb", ["-x", deb ?? "", join(work, "x")], 30, options)
@@ -122,7 +130,8 @@ async function fromDebian(work) {
 }
 
 /**
- * APT_CONFIG is read before the command line and after /etc/apt/apt.conf.d: proxies stay, hooks go.
+ * Returns an apt configuration that confines apt to `work`. APT_CONFIG is read after /etc/apt/apt.conf.d and
+ * before the command line, so proxy settings still apply while hooks are cleared.
  *
  * @param {string} work
  */
@@ -151,17 +160,18 @@ function aptConfiguration(work) {
   ].join("\n")
 }
 
-/** @type {NonNullable<Way["hindrance"]>} */
+/** @type {NonNullable<ServerSource["hindrance"]>} */
 function noRelease({ sha256 = ARCHIVES[PLATFORM] }) {
-  if (process.env["LOCKSTEP_NATS_RELEASES"] === "off") return "LOCKSTEP_NATS_RELEASES is off"
-  return sha256 === undefined ? `none is known for ${PLATFORM}` : lacking("tar")
+  if (process.env["LOCKSTEP_NATS_RELEASES"] === "off") return "disabled by LOCKSTEP_NATS_RELEASES=off"
+  return sha256 === undefined ? `no release checksum is known for ${PLATFORM}` : lacking("tar")
 }
 
 /**
- * `LOCKSTEP_NATS_RELEASES` names a mirror, which has the archives where the official releases have them, such as
- * `v2.15.1/nats-server-v2.15.1-linux-amd64.tar.gz`. It need not be trusted: what counts is the checksum.
+ * Downloads the official release. `LOCKSTEP_NATS_RELEASES` selects a mirror with the same layout, such as
+ * `v2.15.1/nats-server-v2.15.1-linux-amd64.tar.gz`. The mirror need not be trusted, because the checksum is
+ * verified.
  *
- * @type {Way["get"]}
+ * @type {ServerSource["get"]}
  */
 async function fromRelease(work, { sha256 = ARCHIVES[PLATFORM] }) {
   const releases = (process.env["LOCKSTEP_NATS_RELEASES"] || RELEASES).replace(/\/+$/, "")
@@ -169,7 +179,8 @@ async function fromRelease(work, { sha256 = ARCHIVES[PLATFORM] }) {
   const url = `${releases}/v${SERVER_VERSION_MIN}/${name}.tar.gz`
   const archive = await download(url)
   const found = createHash("sha256").update(archive).digest("hex")
-  if (found !== sha256) throw new Error(`${url} is not used: its SHA-256 is ${found}, not ${sha256}`)
+  if (found !== sha256)
+    throw new Error(`checksum mismatch for ${url}: expected SHA-256 ${sha256}, got ${found}`)
   await writeFile(join(work, "archive.tar"), await promisify(gunzip)(archive))
   await run("tar", ["-xf", "archive.tar"], 30, { cwd: work })
   return join(work, name, "nats-server")
@@ -179,17 +190,17 @@ async function fromRelease(work, { sha256 = ARCHIVES[PLATFORM] }) {
 async function download(url) {
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(RELEASE_S_MAX * 1000) })
-    if (!response.ok || response.body === null) throw new Error(`the answer is ${response.status}`)
+    if (!response.ok || response.body === null) throw new Error(`HTTP status ${response.status}`)
     const chunks = []
     let bytes = 0
     let saidMs = performance.now()
     for await (const chunk of response.body) {
       chunks.push(chunk)
       bytes += chunk.length
-      if (bytes > RELEASE_BYTES_MAX) throw new Error("it does not end")
+      if (bytes > RELEASE_BYTES_MAX) throw new Error(`the download exceeds ${RELEASE_BYTES_MAX} bytes`)
       if (performance.now() - saidMs < 5000) continue
       saidMs = performance.now()
-      say(`${(bytes / 1e6).toFixed(1)} MB so far`)
+      say(`downloaded ${(bytes / 1e6).toFixed(1)} MB so far`)
     }
     return Buffer.concat(chunks)
   } catch (cause) {
@@ -197,7 +208,7 @@ async function download(url) {
   }
 }
 
-/** @type {Way["get"]} */
+/** @type {ServerSource["get"]} */
 async function fromGo(work) {
   await run("go", ["install", `github.com/nats-io/nats-server/v2@v${SERVER_VERSION_MIN}`], 300, {
     env: { ...process.env, GOBIN: work, CGO_ENABLED: "0" },

@@ -10,42 +10,50 @@ import { freePorts } from "./free-ports.ts"
 import { obtainServer, userCache } from "./server-binary.mjs"
 import { fault, faultIn, SERVER_VERSION_MIN } from "./server-version.mjs"
 
-/** A nats-server of our own, for development and tests. */
+/** A nats-server child process for development and tests. */
 export interface Server extends AsyncDisposable {
   readonly url: string
   readonly pid: number
-  /** Sends the signal. SIGKILL and SIGTERM resolve when the process is gone, SIGSTOP and SIGCONT at once. */
+  /**
+   * Sends a signal to the server (default: SIGKILL). Resolves immediately for SIGSTOP and SIGCONT, otherwise
+   * once the process has exited.
+   */
   kill(signal?: NodeJS.Signals): Promise<void>
-  /** Starts it again after it ended, on the same port and store. */
+  /** Restarts the server with the same port and store, killing it first if it is still running. */
   restart(): Promise<void>
-  /** Ends it, and removes its store if that was temporary. */
+  /** Kills the server and removes its store directory if that is temporary. */
   stop(): Promise<void>
 }
 
 export interface ServerOptions {
-  /** Default: a temporary folder. */
+  /** The JetStream store directory. Default: a temporary directory. */
   readonly storeDir?: string
-  /** When entries reach the disk. Default: `"always"`, so that an acknowledged entry survives a power failure. */
+  /**
+   * The JetStream `sync_interval`. Default: `"always"`, so that acknowledged entries survive a power failure.
+   */
   readonly syncInterval?: string
-  /** Default: a free one. */
+  /** The client port. Default: a free port. */
   readonly port?: number
-  /** A configuration file in place of the development one. It takes its store from NATS_STORE; address and port are overridden. */
+  /**
+   * A nats-server configuration file that replaces the development configuration. It should read its store
+   * directory from `NATS_STORE`. Its address and port are overridden.
+   */
   readonly configFile?: string
-  /** The environment that the configuration refers to. */
+  /** Environment variables that the configuration refers to. */
   readonly env?: Readonly<Record<string, string>>
-  /** More lines of configuration. */
+  /** Extra lines to append to the nats-server configuration. */
   readonly config?: string
 }
 
-/** There is no nats-server that is new enough. Says how to get one. */
+/** No supported nats-server binary could be found or installed. The message explains how to install one. */
 export class NatsServerMissing extends Error {
   readonly _tag = "NatsServerMissing"
   override readonly name = "NatsServerMissing"
 }
 
 /**
- * The path of a nats-server that is there: NATS_SERVER, then a workspace's cache, then PATH if new enough. Throws {@link NatsServerMissing} where
- * {@link startServer} would get one.
+ * Returns the path of an installed, supported nats-server, looking at `NATS_SERVER`, the workspace cache and
+ * PATH. Unlike {@link startServer}, never installs one: throws {@link NatsServerMissing} instead.
  */
 export function findServer(): string {
   const found = places().find((file) => existsSync(file) && isNewEnough(file))
@@ -53,11 +61,13 @@ export function findServer(): string {
   const given = process.env["NATS_SERVER"]
   const tried = given ? `NATS_SERVER=${given}` : `NATS_SERVER, ${CACHED}, PATH`
   throw new NatsServerMissing(
-    `no nats-server ${SERVER_VERSION_MIN} or newer was found (tried ${tried}). Install one, such as with "go install github.com/nats-io/nats-server/v2@latest", and put it on PATH, or set NATS_SERVER to its path. (In Lockstep's own workspace, "npm run setup:nats" gets one.)`,
+    `nats-server ${SERVER_VERSION_MIN} or newer was not found (tried ${tried}). Install it, for example with "go install github.com/nats-io/nats-server/v2@latest", then put it on PATH or set NATS_SERVER to its path. In the Lockstep repository, run "npm run setup:nats".`,
   )
 }
 
-/** The one that {@link findServer} finds, or else one in the user's cache, where it is fetched once. */
+/**
+ * Like {@link findServerBinary}, but falls back to the user's cache and installs a binary there if necessary.
+ */
 async function getServer(): Promise<string> {
   for (const file of places()) if ((await fault(file)) === undefined) return file
   const obtained = await obtainServer({ cache: userCache() })
@@ -65,7 +75,7 @@ async function getServer(): Promise<string> {
   return obtained.file
 }
 
-/** Where a nats-server may be. One that NATS_SERVER names is the only one. */
+/** Paths to search for nats-server, in order. If `NATS_SERVER` is set, it is the only candidate. */
 function places(): ReadonlyArray<string> {
   const given = process.env["NATS_SERVER"]
   if (given !== undefined && given !== "") return [given]
@@ -75,9 +85,21 @@ function places(): ReadonlyArray<string> {
 }
 
 /**
- * Starts one server on loopback, with JetStream on files. Where this machine has no nats-server that is new enough, it first gets one into the user's cache
- * (`LOCKSTEP_CACHE_DIR` names another folder), and says so on stderr: from Debian's signed packages, from the official releases (`LOCKSTEP_NATS_RELEASES` names a
- * mirror of them, or is `off`), or with `go install`. Where none can be had, it rejects with {@link NatsServerMissing}.
+ * Starts a nats-server on loopback, with file-backed JetStream.
+ *
+ * If no supported version is found, first installs one into the user's cache (or `LOCKSTEP_CACHE_DIR`) and
+ * logs progress to stderr. It tries Debian's signed packages, the official releases, then `go install`. Set
+ * `LOCKSTEP_NATS_RELEASES` to a mirror of the releases, or to `off`. Rejects with {@link NatsServerMissing}
+ * if every source fails.
+ *
+ * @example
+ * ```ts
+ * import { startServer } from "lockstep/develop"
+ *
+ * const server = await startServer()
+ * console.log(server.url) // nats://127.0.0.1:<port>
+ * await server.stop()
+ * ```
  */
 export async function startServer(options: ServerOptions = {}): Promise<Server> {
   const program = await getServer()
@@ -92,7 +114,7 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
         )
       : await readFile(options.configFile, "utf8")
   const config = `${base}\n${options.config ?? ""}\n`
-  // nats-server takes the store from a flag or from its file, not from both
+  // nats-server rejects a store directory that is set both by flag and in the configuration file.
   const flags = options.configFile === undefined ? ["-sd", storeDir] : []
   const env = { NATS_PORT: String(port), NATS_STORE: storeDir, ...options.env }
   const server = new ServerProcess({ program, config, port, directory, flags, env })
@@ -105,7 +127,7 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
   return server
 }
 
-/** Three servers, or more, that hold streams together. */
+/** A local cluster of three or more nats-servers that replicate JetStream streams. */
 export interface Cluster extends AsyncDisposable {
   readonly servers: ReadonlyArray<Server>
   readonly urls: ReadonlyArray<string>
@@ -113,8 +135,8 @@ export interface Cluster extends AsyncDisposable {
 }
 
 /**
- * Starts a cluster on loopback, in which streams of as many copies can be made. A `configFile` finds the addresses of its
- * nodes in the environment, as infra/nats/production.conf does.
+ * Starts a NATS cluster on loopback with `nodes` servers (default: 3). A custom `configFile` reads the node
+ * addresses from environment variables, as infra/nats/production.conf does.
  */
 export async function startCluster(
   options: ServerOptions & { readonly nodes?: number } = {},
@@ -217,13 +239,13 @@ class ServerProcess implements Server {
     return this.stop()
   }
 
-  /** The server writes this file once it listens. */
+  /** Waits for the ports file, which the server writes once it is listening. */
   async #ready(child: ChildProcess): Promise<void> {
     const portsFile = join(this.#directory, `nats-server_${child.pid}.ports`)
     const deadline = performance.now() + START_MS_MAX
     while (!existsSync(portsFile)) {
       if (child.exitCode !== null || child.signalCode !== null || performance.now() > deadline)
-        throw new Error(`nats-server did not start; the end of its log:\n${this.#log}`)
+        throw new Error(`nats-server failed to start. Its last log lines:\n${this.#log}`)
       await sleep(10)
     }
   }

@@ -4,15 +4,20 @@ import { freePorts } from "./free-ports.ts"
 import { type Cluster, type ServerOptions, startServer } from "./server.ts"
 import { streamInfo } from "../log/stream.ts"
 
-/** A cluster of servers at several sites, one at each, and a network between the sites that can be cut. */
+/**
+ * A local NATS cluster with one server per simulated site. The network between the sites can be partitioned.
+ */
 export interface Sites extends Cluster {
-  /** From here on no site hears of another. */
+  /** Partitions every site from all the others. */
   cut(): void
-  /** The sites find each other again, within two seconds or so. */
+  /** Heals the partition. The sites reconnect within about two seconds. */
   join(): void
 }
 
-/** Starts them on loopback: for development, and for tests of what goes on at each site while it is alone. */
+/**
+ * Starts a {@link SiteCluster} on loopback, for development and for testing how sites behave while
+ * partitioned.
+ */
 export async function startSites(options: ServerOptions & { readonly sites?: number } = {}): Promise<Sites> {
   const stack = new AsyncDisposableStack()
   try {
@@ -21,7 +26,7 @@ export async function startSites(options: ServerOptions & { readonly sites?: num
     for (const cable of cables) stack.use(cable)
     const starting = cables.map((own, site) => {
       const routes = cables.filter((cable) => cable !== own).map(({ address }) => `"nats://${address}"`)
-      // servers tell each other where the others are: over the cables, too
+      // Advertise the proxy's address, so that routes discovered by gossip also go through the proxies.
       const listening = `host: "127.0.0.1", port: ${ports[site]}, cluster_advertise: "${own.address}"`
       const config = `server_name: site${site}\ncluster { name: lockstep, ${listening}, routes: [${routes.join(", ")}] }`
       return startServer({ ...options, config: `${config}\n${options.config ?? ""}` })
@@ -44,7 +49,10 @@ export async function startSites(options: ServerOptions & { readonly sites?: num
   }
 }
 
-/** Resolves when this server knows who leads JetStream: on a busy machine an election may fail some times, and each takes seconds. */
+/**
+ * Resolves once the server knows the JetStream leader. On a busy machine this can take several elections of a
+ * few seconds each.
+ */
 async function elected(servers: string): Promise<void> {
   await using connection = await openConnection({ servers, name: "lockstep-sites" }, undefined, "messages")
   for (let attempt = 1; ; attempt++)
@@ -58,7 +66,7 @@ async function elected(servers: string): Promise<void> {
 
 const ELECTIONS_MAX = 4
 
-/** The way to one server for the others. */
+/** A TCP proxy in front of one server's cluster port. Cutting it blocks routes from the other servers. */
 class Cable implements AsyncDisposable {
   readonly #sockets = new Set<Socket>()
   #isCut = false
@@ -81,7 +89,7 @@ class Cable implements AsyncDisposable {
   }
 
   get address(): string {
-    return `127.0.0.1:${(this.#entrance.address() as AddressInfo).port}` // it listens on TCP
+    return `127.0.0.1:${(this.#entrance.address() as AddressInfo).port}` // a TCP listener
   }
 
   cut(): void {
@@ -101,7 +109,7 @@ class Cable implements AsyncDisposable {
   #carry(from: Socket, to: Socket): void {
     this.#sockets.add(from)
     from.pipe(to)
-    from.on("error", () => undefined) // it closes, too
+    from.on("error", () => undefined) // "close" follows and cleans up
     from.on("close", () => {
       this.#sockets.delete(from)
       to.destroy()

@@ -3,19 +3,20 @@ import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import type { LogSettings } from "./settings.ts"
 import { patiently } from "../log/stream.ts"
 
-/** What is to happen where a group is there already, and its settings are others than are asked for. */
+/** How to handle an existing group whose log settings differ from the requested ones. */
 export interface Adjustment {
-  /** `"grow"`: its logs are given what they lack. `"leave"`: nothing is changed. */
+  /** `"grow"`: raise any limit that is lower than requested. `"leave"`: change nothing. */
   readonly how: "grow" | "leave"
-  /** What was asked for in so many words. */
+  /** The settings that the caller requested explicitly, without defaults. */
   readonly wanted: Partial<LogSettings> & { readonly checkpointEveryBatches?: number | undefined }
-  /** Told of each setting that stays as it is. */
+  /** Called for each differing setting that is left unchanged. */
   readonly onDifference: (detail: string) => void
 }
 
 /**
- * Gives an existing log more room, longer entries or more copies, where that was asked for. It takes nothing away: an operator may have given the
- * log more since, and a start script goes on saying what it said at first.
+ * Raises an existing log's size limit, entry size limit or number of copies to the requested value. Never
+ * lowers them: an operator may have raised them since, while a startup script still passes the original
+ * values.
  */
 export async function adjustLog(
   connection: Connection,
@@ -30,15 +31,15 @@ export async function adjustLog(
   ] as const
   for (const [name, key, is, asked] of settings) {
     if (asked === undefined || bound(is) === bound(asked)) continue
-    const difference = `${config.name} has ${name} ${is}, and ${asked} was asked for`
-    if (bound(asked) < bound(is)) onDifference(`${difference}: it keeps what it has`)
-    else if (how === "leave") onDifference(`${difference}: say so to createGroup`)
+    const difference = `stream ${config.name} has ${name} ${is}, but ${asked} was requested`
+    if (bound(asked) < bound(is)) onDifference(`${difference}: the existing, higher value is kept`)
+    else if (how === "leave") onDifference(`${difference}: call createGroup() with the new value to raise it`)
     else await grow(connection, config.name, { [key]: asked }, (why) => onDifference(`${difference}: ${why}`))
   }
   const batches = wanted.checkpointEveryBatches
   if (batches !== undefined && batches !== checkpointEveryBatches)
     onDifference(
-      `${config.name} has checkpointEveryBatches ${checkpointEveryBatches}, and ${batches} was asked for: that is for good`,
+      `stream ${config.name} has checkpointEveryBatches ${checkpointEveryBatches}, but ${batches} was requested: this setting cannot be changed after the group is created`,
     )
 }
 
@@ -49,15 +50,15 @@ async function grow(
   onRefused: (why: string) => void,
 ): Promise<void> {
   try {
-    await patiently(connection, "it could not be changed", (streams) => streams.update(stream, change))
+    await patiently(connection, "updating the stream failed", (streams) => streams.update(stream, change))
   } catch (cause) {
-    // the group serves all the same
+    // Not fatal: the group still works with its old settings.
     if (!(cause instanceof LogUnavailable)) throw cause
     onRefused(cause.detail)
   }
 }
 
-/** To a server, nothing and less than that is no bound. */
+/** Converts a JetStream limit to a comparable number. Zero or less means unlimited. */
 function bound(setting: number): number {
   return setting > 0 ? setting : Number.POSITIVE_INFINITY
 }

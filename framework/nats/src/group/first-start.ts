@@ -5,10 +5,16 @@ import type { Log } from "./membership.ts"
 import { patiently } from "../log/stream.ts"
 import { entrySubject, streamName } from "../log/subjects.ts"
 
-/** Set in the metadata of logs whose replicas have recorded their first starts since the log was created. */
+/**
+ * Stream metadata key that marks a log in which replicas have recorded their first start ever since the log
+ * was created.
+ */
 export const STARTS_KEY = "lockstep.starts"
 
-/** Only the entry's subject matters. It is no envelope, so readers of the log skip it. */
+/**
+ * Payload of a start marker. Only the entry's subject matters. The payload is not a valid envelope, so log
+ * readers skip it.
+ */
 const STARTED = Buffer.from("started")
 
 /**
@@ -19,18 +25,23 @@ export function recordStart(connection: Connection, log: Log, replica: ReplicaId
   const stream = streamName(log.group, log.partition)
   const subject = entrySubject(log.group, log.partition, { replica })
   let ownSeq: number | undefined
-  return patiently(connection, `the start of ${replica} was not recorded on ${subject}`, async (streams) => {
-    if (ownSeq === undefined) {
-      const { config, state } = await streams.info(stream, { subjects_filter: subject })
-      if (config.metadata?.[STARTS_KEY] === undefined || state.subjects?.[subject] !== undefined) return false
-      const result = await append(connection, { ...log, writer: { replica } }, STARTED)
-      if (result._tag !== "Appended") throw new Error(result.detail)
-      ownSeq = result.seq
-    }
-    // The first read may have been stale. One that includes this entry includes all earlier ones.
-    const { state } = await streams.info(stream, { subjects_filter: subject })
-    if (state.last_seq < ownSeq) throw new Error("the server's copy of the log is behind")
-    const isComplete = state.messages === state.last_seq
-    return isComplete && state.subjects?.[subject] === 1
-  })
+  return patiently(
+    connection,
+    `could not record the start of replica ${replica} on ${subject}`,
+    async (streams) => {
+      if (ownSeq === undefined) {
+        const { config, state } = await streams.info(stream, { subjects_filter: subject })
+        if (config.metadata?.[STARTS_KEY] === undefined || state.subjects?.[subject] !== undefined)
+          return false
+        const result = await append(connection, { ...log, writer: { replica } }, STARTED)
+        if (result._tag !== "Appended") throw new Error(result.detail)
+        ownSeq = result.seq
+      }
+      // The first read may have been stale. A read that includes this entry also includes all earlier ones.
+      const { state } = await streams.info(stream, { subjects_filter: subject })
+      if (state.last_seq < ownSeq) throw new Error("the server's copy of the log is behind")
+      const isComplete = state.messages === state.last_seq
+      return isComplete && state.subjects?.[subject] === 1
+    },
+  )
 }

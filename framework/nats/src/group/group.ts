@@ -20,44 +20,50 @@ import { identityMetadata, logIdentityIn } from "../auth/signed-log.ts"
 import { addStream, manager, streamInfo } from "../log/stream.ts"
 import { streamName } from "../log/subjects.ts"
 
-/** What callers and replicas of a group must agree on. It is kept in the metadata of the group's streams. */
+/**
+ * The group configuration that all clients and replicas must agree on. Stored in the metadata of the group's
+ * streams.
+ */
 export interface GroupDescriptor {
   readonly group: GroupName
-  /** The replicas that it was made with. */
+  /** The replicas that the group was created with. */
   readonly replicas: ReadonlyArray<ReplicaId>
-  /** Who votes and who follows now, by partition, as far as is written beside the logs. */
+  /** The current roster of each partition, according to the copy in the stream metadata. */
   readonly rosters: ReadonlyArray<Roster>
   readonly partitions: number
-  /** By partition. */
+  /** The unique id of each partition's log. */
   readonly logIds: ReadonlyArray<string>
-  /** Of a signed group: the public key that issues the credentials of its callers, replicas and operators. */
+  /**
+   * For a signed group, the public key of the authority that issues credentials to callers, replicas and
+   * operators.
+   */
   readonly authority?: string
   /** The version of the execution rules that the group was created with; undefined before version 3. */
   readonly semantics?: number
-  /** Bytes of one entry, at most. */
+  /** Maximum size of one log entry. */
   readonly entryBytesMax: number
-  /** Batches from one checkpoint to the next. */
+  /** Number of batches between checkpoints. */
   readonly checkpointEveryBatches: number
-  /** Bytes of batches from one checkpoint to the next; Infinity where it was made before there was this bound. */
+  /** Bytes of batches between checkpoints. Infinity if the group's metadata has no such limit. */
   readonly checkpointEveryBytes: number
 }
 
-/** There is no such group on these servers. Nothing was sent. */
+/** The group does not exist on these NATS servers. Nothing was sent. */
 export class UnknownGroup extends Error {
   readonly _tag = "UnknownGroup"
   override readonly name = "UnknownGroup"
   readonly group: string
 
   constructor(group: GroupName, known: ReadonlyArray<string>) {
-    const there = known.length === 0 ? "there are none yet" : `there are ${known.join(", ")}`
+    const there = known.length === 0 ? "no groups exist yet" : `existing groups: ${known.join(", ")}`
     super(
-      `there is no group ${JSON.stringify(group)} on these servers (${there}): make it with createGroup, or by starting its replicas with \`create\` (LOCKSTEP_CREATE_REPLICAS), or correct the name. Where it was there before, its logs are lost: docs/operating/backup.md says what to do first`,
+      `Group ${JSON.stringify(group)} does not exist on these NATS servers (${there}). Check the name, or create the group with createGroup() or by starting its replicas with \`create\` (LOCKSTEP_CREATE_REPLICAS). If the group existed before, its logs have been lost: read docs/operating/backup.md before recreating it.`,
     )
     this.group = group
   }
 }
 
-/** The group exists, and is another one than was asked for. Nothing was changed. */
+/** The group already exists with a configuration different from the requested one. Nothing was changed. */
 export class GroupMismatch extends Error {
   readonly _tag = "GroupMismatch"
   override readonly name = "GroupMismatch"
@@ -67,15 +73,18 @@ export class GroupMismatch extends Error {
     what: string,
     found: string,
     wanted: string,
-    remedy = "use the existing ones, or another name",
+    remedy = "use the existing value or a different group name",
   ) {
     super(
-      `the group ${JSON.stringify(group)} exists with ${what} ${found}, and ${wanted} was asked for: ${remedy}`,
+      `Group ${JSON.stringify(group)} already exists with ${what} ${found}, but ${wanted} was requested: ${remedy}`,
     )
   }
 }
 
-/** Makes the group, or finds it made: several replicas may call this at once. Rejects with GroupMismatch or UnsafeSetting. */
+/**
+ * Creates the group's logs unless they exist. Several replicas may call this concurrently. Rejects with
+ * GroupMismatch or UnsafeSetting.
+ */
 export async function createGroup(
   connection: Connection,
   options: {
@@ -86,9 +95,12 @@ export async function createGroup(
     readonly log: LogSettings
     readonly environment: Environment
     readonly accept: ReadonlyArray<Acceptance>
-    /** Left out: a new group is not signed, and one that is there may be. */
+    /**
+     * Public key of the signing authority. If omitted, a new group is unsigned, and an existing group is
+     * accepted whether signed or not.
+     */
     readonly authority?: string | undefined
-    /** Left out: a group that is there stays as it is, and nobody is told. */
+    /** How to handle differing log settings of an existing group. If omitted, differences are ignored. */
     readonly adjustment?: Adjustment
   },
 ): Promise<GroupDescriptor> {
@@ -106,19 +118,20 @@ export async function createGroup(
       [META.checkpoints]: String(options.checkpointEveryBatches),
       [META.checkpointBytes]: String(checkpointEveryBytes(log)),
     })
-  // what is unsafe is refused whether or not the log is to be had at this moment
-  checkLog(configOf(0) as Parameters<typeof checkLog>[0], options) // what was just made up is complete
+  // Reject unsafe settings even if JetStream is currently unavailable.
+  checkLog(configOf(0) as Parameters<typeof checkLog>[0], options) // has every field that is checked
   for (let index = 0; index < partitions; index++) {
     const config = configOf(index)
     const found = await streamInfo(connection, config.name)
     if (found === undefined) await addStream(connection, config)
     else if (adjustment !== undefined) {
       if (index === 0) checkSame(found, options)
-      // first: a log of one copy is to have more where that is asked for
+      // Adjust before the safety check, so that a single-copy log can be given more copies.
       await adjustLog(connection, found, adjustment, Number(found.config.metadata?.[META.checkpoints]))
     }
     if (index > 0) continue
-    // it is there already, or another operator was quicker: where theirs is another group, it gets no log of this one
+    // Partition 0 may predate this call or come from a concurrent one. Check that it matches before adding
+    // more logs to the group.
     const first = await awaitLog(connection, group, Partition(0), options)
     checkSame(first, options)
     authority = logIdentityIn(first.config.metadata).authority
@@ -131,17 +144,18 @@ type Wanted = Parameters<typeof createGroup>[1]
 function checkCounts({ partitions, checkpointEveryBatches }: Wanted): void {
   if (!Number.isSafeInteger(partitions) || partitions < 1 || partitions > PARTITIONS_MAX)
     throw new RangeError(
-      `partitions must be a whole number from 1 to ${PARTITIONS_MAX}, not ${JSON.stringify(partitions)}`,
+      `partitions must be an integer from 1 to ${PARTITIONS_MAX}, not ${JSON.stringify(partitions)}`,
     )
   if (!Number.isSafeInteger(checkpointEveryBatches) || checkpointEveryBatches < 1)
     throw new RangeError(
-      `checkpointEveryBatches must be a whole number from 1, not ${JSON.stringify(checkpointEveryBatches)}`,
+      `checkpointEveryBatches must be a positive integer, not ${JSON.stringify(checkpointEveryBatches)}`,
     )
 }
 
 /**
- * Throws {@link GroupMismatch} where the group was made with other replicas or partitions. Who has replaced whom since does not
- * matter: a start script goes on saying what it said at first.
+ * Throws {@link GroupMismatch} if the group was created with different replicas, partitions or signing
+ * authority. Later membership changes are ignored, because startup scripts keep passing the original
+ * replicas.
  */
 function checkSame(log: StreamInfo, { group, replicas, partitions, authority }: Wanted): void {
   const metadata = log.config.metadata ?? {}
@@ -155,12 +169,16 @@ function checkSame(log: StreamInfo, { group, replicas, partitions, authority }: 
 
 function checkAuthority(group: GroupName, log: StreamInfo, wanted = "nobody"): void {
   const { authority = "nobody" } = logIdentityIn(log.config.metadata)
-  const remedy = "that is settled when a group is made, so use the keys of then, or another name"
+  const remedy =
+    "the signing authority is fixed when a group is created, so use the original keys or a different group name"
   if (authority !== wanted)
     throw new GroupMismatch(group, "signing keys issued by", authority, wanted, remedy)
 }
 
-/** Reads what the group is, and checks its logs' settings. Rejects with UnknownGroup or UnsafeSetting. */
+/**
+ * Reads a group's descriptor from its stream metadata and validates the log settings. Rejects with
+ * UnknownGroup or UnsafeSetting.
+ */
 export async function describeGroup(
   connection: Connection,
   group: GroupName,
@@ -171,7 +189,7 @@ export async function describeGroup(
 ): Promise<GroupDescriptor> {
   const settings = options.environment === "development" ? undefined : await readSyncSettings(connection)
   const first = await streamInfo(connection, streamName(group, Partition(0)))
-  // one of another cluster answers as well, and never holds this log
+  // Servers in other clusters also reply, but never hold this log.
   const cluster = first?.cluster?.name
   const near = settings?.filter((one) => cluster === undefined || (one.cluster ?? cluster) === cluster)
   checkVersions(near, options.environment)
@@ -203,14 +221,14 @@ export async function describeGroup(
   })
 }
 
-/** What the log takes, and the server. */
+/** Returns the lower of the stream's `max_msg_size` and the server's `max_payload`. */
 function entryBytesMax({ nats }: Connection, { config }: StreamInfo): number {
-  // -1 is no bound
+  // -1 means unlimited.
   const ofLog = config.max_msg_size > 0 ? config.max_msg_size : Number.POSITIVE_INFINITY
   return Math.min(ofLog, nats.info?.max_payload ?? ofLog)
 }
 
-/** Logs of one group, at most: each is a Raft group of its own. */
+/** Maximum number of partitions in a group. Each partition's log is a separate Raft group in JetStream. */
 export const PARTITIONS_MAX = 256
 const META = {
   semantics: "lockstep.semantics",
@@ -220,17 +238,21 @@ const META = {
 }
 
 /**
- * So that several checkpoints are due while a log fills up: it is not truncated without them, and what replicas attest of them takes room in it, too. Stated once, where
- * the group is made: an operator may give the log more room later, and all replicas must go on with one number.
+ * Returns a checkpoint interval that yields several checkpoints before the log fills up: truncation needs
+ * checkpoints, and their attestations take log space too. The value is fixed at group creation, because all
+ * replicas must keep using the same one even if an operator enlarges the log.
  */
 function checkpointEveryBytes({ maxBytes }: LogSettings): number {
-  // to a server, nothing and less than that is no bound
+  // JetStream treats zero or less as unlimited.
   return maxBytes > 0
     ? Math.min(CHECKPOINT_BYTES_MAX, Math.ceil(maxBytes / CHECKPOINTS_PER_LOG))
     : CHECKPOINT_BYTES_MAX
 }
 
-/** What has changed since the last checkpoint is in the memory of all replicas alike, however large the log is. */
+/**
+ * Caps the checkpoint interval for large logs, because every replica holds all changes since the last
+ * checkpoint in memory.
+ */
 const CHECKPOINT_BYTES_MAX = 128 * 1024 * 1024
 
 const CHECKPOINTS_PER_LOG = 8
@@ -246,7 +268,10 @@ async function readLog(
   return info
 }
 
-/** The first partition exists, so the others are being made at this moment, or somebody deleted one. */
+/**
+ * Waits up to two seconds for a partition's log. Partition 0 exists, so a missing log is either still being
+ * created or was deleted.
+ */
 async function awaitLog(
   connection: Connection,
   group: GroupName,
@@ -262,8 +287,8 @@ async function awaitLog(
     group,
     "the log of partition",
     `${partition} missing`,
-    "one for each partition",
-    "where createGroup was cut off, say it again; where somebody deleted that log, what its replicas promised is gone with it",
+    "one log per partition",
+    "if createGroup() was interrupted, call it again; if the log was deleted, the writes acknowledged in that partition were lost with it",
   )
 }
 

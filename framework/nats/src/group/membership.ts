@@ -13,13 +13,16 @@ import { metadataOf, rosterOf, type StatedRoster } from "./roster.ts"
 import { manager, patiently } from "../log/stream.ts"
 import { entrySubject, streamName } from "../log/subjects.ts"
 
-/** One partition's log. */
+/** Identifies the log of one partition of a group. */
 export interface Log {
   readonly group: GroupName
   readonly partition: Partition
 }
 
-/** Reads the copy. Rejects with LogUnavailable, at once: whoever asks will ask again. */
+/**
+ * Reads the copy of the roster in the stream metadata. Rejects with LogUnavailable without retrying; callers
+ * retry themselves.
+ */
 export async function readRoster(connection: Connection, log: Log): Promise<Roster> {
   try {
     const { config } = await (await manager(connection)).streams.info(streamName(log.group, log.partition))
@@ -32,7 +35,10 @@ export async function readRoster(connection: Connection, log: Log): Promise<Rost
   }
 }
 
-/** The roster that the log states: whatever operators wrote after the copy was made. Rejects with LogUnavailable. */
+/**
+ * Returns the current roster by applying the valid reconfiguration entries in the log to `copy`, the roster
+ * from the stream metadata. Rejects with LogUnavailable.
+ */
 export async function statedRoster(
   connection: Connection,
   log: Log,
@@ -51,15 +57,18 @@ export async function statedRoster(
   return current
 }
 
-/** States a roster in the log, in an operator's name. */
+/** Appends a roster change to the log as the operator. */
 export function stateRoster(connection: Connection, log: Log, roster: Roster): Promise<AppendResult> {
   return append(connection, { ...log, writer: OPERATOR }, encodeReconfiguration(roster))
 }
 
-/** Copies the roster beside the log. Rejects with LogUnavailable, also where it is not permitted. */
+/**
+ * Writes a copy of the roster to the stream metadata. Rejects with LogUnavailable, including when permission
+ * is denied.
+ */
 export function copyRoster(connection: Connection, log: Log, stated: StatedRoster): Promise<void> {
   const stream = streamName(log.group, log.partition)
-  return patiently(connection, `the metadata of ${stream} could not be changed`, async (streams) => {
+  return patiently(connection, `could not update the metadata of stream ${stream}`, async (streams) => {
     const { config } = await streams.info(stream)
     await streams.update(stream, {
       metadata: { ...config.metadata, ...metadataOf(stated) },

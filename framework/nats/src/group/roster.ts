@@ -1,36 +1,45 @@
 import { Epoch, genesisRoster, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 
-// The roster is stated in the log. Beside the log, in the metadata of its stream, there is a copy for those who do not read the log:
-// callers, and replicas for whom its beginning is gone.
+// The log is the source of truth for the roster. The stream metadata holds a copy for clients, which do not
+// read the log, and for replicas that start after the log was truncated.
 
-/** Where the metadata of a stream keeps the replicas that the group was made with. */
+/** Stream metadata key for the replicas that the group was created with. */
 export const GENESIS_KEY = "lockstep.replicas"
 const ROSTER_KEY = "lockstep.roster"
 
-/** A roster, and its position in the log; undefined where the log need not hold it any more. */
+/**
+ * A roster and the log position (`since`) of the entry that set it. `since` is undefined if that entry may
+ * have been truncated.
+ */
 export interface StatedRoster {
   readonly roster: Roster
   readonly since: number | undefined
-  /** The one that it follows, where it was read in the log. */
+  /** The preceding roster. Set only if this roster was read from the log. */
   readonly before?: Roster
 }
 
-/** The replicas that the group was made with. */
+/** Returns the replicas that the group was created with, from stream metadata. */
 export function genesisOf(metadata: Readonly<Record<string, string>> = {}): ReadonlyArray<ReplicaId> {
   return (metadata[GENESIS_KEY] ?? "").split(",").map(ReplicaId)
 }
 
-/** The copy of the roster; where there is none, the one that the group was made with. Throws Malformed. */
+/**
+ * Returns the roster copy in the stream metadata, or the initial roster if there is no copy. Throws
+ * Malformed.
+ */
 export function rosterOf(metadata?: Readonly<Record<string, string>>): Roster {
   return copyIn(metadata).roster
 }
 
-/** The same, and from where on it counts, where the copy says so. Throws Malformed. */
+/**
+ * Like {@link rosterFromMetadata}, but also returns the log position at which the roster took effect, if
+ * recorded. Throws Malformed.
+ */
 export function copyIn(metadata: Readonly<Record<string, string>> = {}): StatedRoster {
   const text = metadata[ROSTER_KEY]
   if (text === undefined) return { roster: genesisRoster(genesisOf(metadata)), since: undefined }
   try {
-    const { epoch, voters, standbys, previous, since } = JSON.parse(text) as Roster & { since?: number } // each part of it is checked here
+    const { epoch, voters, standbys, previous, since } = JSON.parse(text) as Roster & { since?: number } // every field is validated below
     const roster = {
       epoch: Epoch(epoch),
       voters: voters.map(ReplicaId),
@@ -39,11 +48,11 @@ export function copyIn(metadata: Readonly<Record<string, string>> = {}): StatedR
     }
     return { roster, since: Number.isSafeInteger(since) ? since : undefined }
   } catch {
-    throw new Malformed(`the metadata ${ROSTER_KEY} is no roster: ${text.slice(0, 200)}`)
+    throw new Malformed(`stream metadata ${ROSTER_KEY} is not a valid roster: ${text.slice(0, 200)}`)
   }
 }
 
-/** What to write there. */
+/** Encodes a roster and its log position as stream metadata. */
 export function metadataOf({ roster, since }: StatedRoster): Readonly<Record<string, string>> {
   return { [ROSTER_KEY]: JSON.stringify({ ...roster, since }) }
 }

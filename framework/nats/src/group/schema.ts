@@ -5,12 +5,15 @@ import { envelopesOn } from "../log/envelopes.ts"
 import type { Log } from "./membership.ts"
 import { attestationsSubject, entrySubject, streamName } from "../log/subjects.ts"
 
-/** States a schema in the log, in an operator's name. */
+/** Appends a schema upgrade entry to the log as the operator. */
 export function stateSchema(connection: Connection, log: Log, schema: Schema): Promise<AppendResult> {
   return append(connection, { ...log, writer: OPERATOR }, encodeUpgrade(schema))
 }
 
-/** What operators wrote of schemas, as far as the log reaches back, whether or not it takes effect. Rejects with LogUnavailable. */
+/**
+ * Returns every schema upgrade entry still in the log, whether or not it took effect. Rejects with
+ * LogUnavailable.
+ */
 export async function statedSchemas(
   connection: Connection,
   log: Log,
@@ -25,7 +28,10 @@ export async function statedSchemas(
   return stated
 }
 
-/** What replicas attest from this position on, each under its own name. Rejects with LogUnavailable. */
+/**
+ * Returns the checkpoint attestations in the log from `fromSeq` on, skipping any that were not written by the
+ * replica they name. Rejects with LogUnavailable.
+ */
 export async function attestations(
   connection: Connection,
   log: Log,

@@ -5,10 +5,13 @@ import { isNewEnough } from "../dev-server/server-version.mjs"
 import { logIdentityIn } from "../auth/signed-log.ts"
 import { entriesSubject, streamName } from "../log/subjects.ts"
 
-/** Where a group runs: production refuses what development accepts. Whatever is not said to be development is held for production. */
+/**
+ * The deployment environment. Production rejects unsafe settings that development allows. Any value other
+ * than `"development"` is treated as production.
+ */
 export type Environment = "development" | "production"
 
-/** Unsafe settings that an operator may accept, by name. */
+/** The name of an unsafe setting that an operator can explicitly accept in production. */
 export type Acceptance =
   | "single-copy-log"
   | "sync-interval"
@@ -17,30 +20,33 @@ export type Acceptance =
   | "unverified-callers"
 
 export interface LogSettings {
-  /** Servers that hold each entry: 1 in development, 3 or 5 in production. */
+  /** Number of NATS servers that store each entry: 1 in development, 3 or 5 in production. */
   readonly copies: 1 | 3 | 5
-  /** Bytes of the log, at most: when it is full, new entries are refused. */
+  /** Maximum size of the log in bytes. A full log rejects new entries. */
   readonly maxBytes: number
-  /** Bytes of one entry, at most: from 8 KiB, and no more than the servers' `max_payload`. */
+  /** Maximum size of one entry in bytes. At least 8 KiB, and at most the servers' `max_payload`. */
   readonly maxEntryBytes: number
 }
 
-/** Room for a command beside what goes with it, and for the longest roster. */
+/** Large enough for a command with its envelope, and for the largest roster. */
 const ENTRY_BYTES_MIN = 8 * 1024
 
-/** Throws RangeError. A server takes what is no number for no bound, and a group that takes no command would be there for good. */
+/**
+ * Throws a RangeError for invalid log settings. JetStream treats a non-numeric limit as unlimited, and too
+ * small an entry limit would create a group that accepts no commands.
+ */
 export function checkSizes({ copies, maxBytes, maxEntryBytes }: LogSettings): void {
   if (![1, 3, 5].includes(copies)) throw wrongSize("copies", "1, 3 or 5", copies)
-  if (!Number.isSafeInteger(maxBytes)) throw wrongSize("maxBytes", "a whole number", maxBytes)
+  if (!Number.isSafeInteger(maxBytes)) throw wrongSize("maxBytes", "an integer", maxBytes)
   if (!Number.isSafeInteger(maxEntryBytes) || maxEntryBytes < ENTRY_BYTES_MIN)
-    throw wrongSize("maxEntryBytes", `a whole number from ${ENTRY_BYTES_MIN}`, maxEntryBytes)
+    throw wrongSize("maxEntryBytes", `an integer of at least ${ENTRY_BYTES_MIN}`, maxEntryBytes)
 }
 
 function wrongSize(name: keyof LogSettings, wanted: string, found: unknown): RangeError {
   return new RangeError(`log.${name} must be ${wanted}, not ${JSON.stringify(found) ?? "undefined"}`)
 }
 
-/** A setting that would break a promise. Nothing was sent. */
+/** A NATS server or stream setting would break a durability or consistency guarantee. Nothing was sent. */
 export class UnsafeSetting extends Error {
   readonly _tag = "UnsafeSetting"
   override readonly name = "UnsafeSetting"
@@ -58,9 +64,9 @@ export class UnsafeSetting extends Error {
   }) {
     const found = JSON.stringify(unsafe.found) ?? "not set"
     const accept =
-      unsafe.accept === undefined ? "" : ` To run with it knowingly, accept ${JSON.stringify(unsafe.accept)}.`
+      unsafe.accept === undefined ? "" : ` To run anyway, add ${JSON.stringify(unsafe.accept)} to \`accept\`.`
     super(
-      `${unsafe.where}: ${unsafe.setting} is ${found} and must be ${unsafe.wanted}: ${unsafe.why}.${accept}`,
+      `Unsafe setting on ${unsafe.where}: ${unsafe.setting} is ${found} but must be ${unsafe.wanted}, because ${unsafe.why}.${accept}`,
     )
     this.setting = unsafe.setting
     this.found = found
@@ -68,7 +74,7 @@ export class UnsafeSetting extends Error {
   }
 }
 
-/** The stream that is one partition's log. */
+/** Returns the JetStream stream configuration for one partition's log. */
 export function logConfig(
   group: GroupName,
   partition: Partition,
@@ -84,16 +90,19 @@ export function logConfig(
     max_msg_size: settings.maxEntryBytes,
     duplicate_window: 120e9,
     metadata: { ...metadata },
-  } as Partial<StreamConfig> & { readonly name: string } // the constants below are members of the library's enums
+  } as Partial<StreamConfig> & { readonly name: string } // the string constants match the library's enums
 }
 
-/** Throws {@link UnsafeSetting} for the first setting of an existing stream that would break a promise. */
+/**
+ * Throws {@link UnsafeSetting} for the first stream setting that would break a durability or consistency
+ * guarantee.
+ */
 export function checkLog(
   config: StreamConfig,
   options: { readonly environment: Environment; readonly accept: ReadonlyArray<Acceptance> },
 ): void {
   const where = `stream ${config.name}`
-  const found = config as unknown as Readonly<Record<string, unknown>> // its settings are compared by name
+  const found = config as unknown as Readonly<Record<string, unknown>> // settings are looked up by name
   for (const [setting, { wanted, why }] of Object.entries(REQUIRED)) {
     const value = found[setting]
     if (!wanted.includes(value))
@@ -105,7 +114,7 @@ export function checkLog(
       setting: "metadata.log_id",
       found: config.metadata?.["log_id"],
       wanted: "a UUID",
-      why: "without it a log that was deleted and made again cannot be told from the old one",
+      why: "without it a recreated log cannot be distinguished from the original",
     })
   const { environment, accept } = options
   if (found["persist_mode"] === "async" && environment !== "development" && !accept.includes("sync-interval"))
@@ -114,7 +123,7 @@ export function checkLog(
       setting: "persist_mode",
       found: "async",
       wanted: '"default"',
-      why: "otherwise entries are acknowledged before they are on a disk, whatever the server's sync_interval is",
+      why: "otherwise entries are acknowledged before they reach disk, regardless of the server's sync_interval",
       accept: "sync-interval",
     })
   if (
@@ -127,15 +136,17 @@ export function checkLog(
       setting: "num_replicas",
       found: 1,
       wanted: "3 or 5",
-      why: "the log is the only copy of what was promised, and one disk can fail",
+      why: "a single disk failure would lose acknowledged writes",
       accept: "single-copy-log",
     })
 }
 
-/** How a server that may hold logs writes entries to disk: before it acknowledges them, or at intervals. */
+/**
+ * One JetStream server's fsync setting: whether it syncs before acknowledging an entry, or only periodically.
+ */
 export interface SyncSetting {
   readonly server: string
-  /** Undefined where it answered, but did not say. */
+  /** True for `sync_interval: always`. Undefined if the server replied without its configuration. */
   readonly always: boolean | undefined
   readonly version?: string | undefined
   readonly cluster?: string | undefined
@@ -147,7 +158,10 @@ interface SettingsAnswer {
   readonly error?: unknown
 }
 
-/** What every server with JetStream says of itself, or undefined where the account may not ask (infra/nats shows how to allow it). */
+/**
+ * Queries the fsync setting and version of every JetStream server. Returns undefined if the account may not
+ * query them; infra/nats shows how to allow it.
+ */
 export async function readSyncSettings(
   connection: Connection,
 ): Promise<ReadonlyArray<SyncSetting> | undefined> {
@@ -160,7 +174,7 @@ export async function readSyncSettings(
     })
     for await (const answer of answers) {
       const { server = {}, data, error } = answer.json<SettingsAnswer>()
-      // one without JetStream holds no log
+      // A server without JetStream holds no logs.
       if (data?.disabled === true) continue
       const isKnown = error === undefined && data?.config !== undefined
       const always = isKnown ? data.config?.sync_always === true : undefined
@@ -177,7 +191,10 @@ export async function readSyncSettings(
   return settings.length === 0 ? undefined : settings
 }
 
-/** Except in development: throws {@link ServerTooOld} for a server of the cluster that is, whichever of them is connected to. */
+/**
+ * Throws {@link ServerTooOld} if any server in the cluster is too old, not only the connected one. Does
+ * nothing in development.
+ */
 export function checkVersions(
   settings: ReadonlyArray<SyncSetting> | undefined,
   environment: Environment,
@@ -187,7 +204,10 @@ export function checkVersions(
     if (version !== undefined && !isNewEnough(version)) throw new ServerTooOld(`${version} (${server})`)
 }
 
-/** Except in development: throws {@link UnsafeSetting} for a server that acknowledges entries before they are on its disk. */
+/**
+ * Throws {@link UnsafeSetting} if a server acknowledges entries before they reach disk, or if its setting
+ * cannot be read. Does nothing in development.
+ */
 export function checkSync(
   settings: ReadonlyArray<SyncSetting> | undefined,
   options: { readonly environment: Environment; readonly accept: ReadonlyArray<Acceptance> },
@@ -196,9 +216,9 @@ export function checkSync(
   const unsafe = {
     setting: "jetstream.sync_interval",
     wanted: "always",
-    why: "otherwise entries that were acknowledged in the last two minutes are lost at a power failure",
+    why: "otherwise a power failure can lose the last two minutes of acknowledged entries",
   }
-  // first: to accept what cannot be read is not to accept what can
+  // Check this first: accepting an unverified setting does not accept one that is known to be unsafe.
   const lax = settings?.find(({ always }) => always === false)
   if (lax !== undefined && !options.accept.includes("sync-interval"))
     throw new UnsafeSetting({
@@ -212,16 +232,16 @@ export function checkSync(
   if (settings !== undefined && silent === undefined) return
   throw new UnsafeSetting({
     ...unsafe,
-    where: silent === undefined ? "the servers" : `server ${silent.server}`,
+    where: silent === undefined ? "the NATS servers" : `server ${silent.server}`,
     found:
       silent === undefined
-        ? "not readable with these credentials (infra/nats/production.conf shows the import that allows it)"
-        : "not known: it answered without its settings",
+        ? "unreadable with these credentials (see infra/nats/production.conf for the required import)"
+        : "unknown (the server replied without its settings)",
     accept: "unverified-sync-interval",
   })
 }
 
-/** The settings of every log, whatever its size. */
+/** Stream settings shared by every log, regardless of its size. */
 const ALWAYS = {
   retention: "limits",
   storage: "file",
@@ -238,12 +258,13 @@ const ALWAYS = {
 }
 
 const NEVER = [false, undefined] as const
-const HOLES = "entries would go, or come, by themselves, and replicas could not agree on the log"
+const HOLES =
+  "otherwise the server could add or remove entries by itself, and replicas would disagree about the log"
 const REQUIRED: Readonly<Record<string, { readonly wanted: ReadonlyArray<unknown>; readonly why: string }>> =
   {
     retention: { wanted: ["limits"], why: HOLES },
-    storage: { wanted: ["file"], why: "a log in memory is gone with its server" },
-    discard: { wanted: ["new"], why: "a full log must refuse new entries, not forget old ones" },
+    storage: { wanted: ["file"], why: "an in-memory log is lost when its server stops" },
+    discard: { wanted: ["new"], why: "a full log must reject new entries instead of discarding old ones" },
     max_age: { wanted: [0, undefined], why: HOLES },
     max_msgs: { wanted: [-1, undefined], why: HOLES },
     max_msgs_per_subject: { wanted: [-1, undefined], why: HOLES },
@@ -251,12 +272,12 @@ const REQUIRED: Readonly<Record<string, { readonly wanted: ReadonlyArray<unknown
     allow_msg_ttl: { wanted: NEVER, why: HOLES },
     allow_msg_counter: { wanted: NEVER, why: HOLES },
     allow_msg_schedules: { wanted: NEVER, why: HOLES },
-    deny_delete: { wanted: [true], why: "nobody may delete an entry" },
+    deny_delete: { wanted: [true], why: "deleting an entry would leave a gap in the log" },
     allow_direct: {
       wanted: NEVER,
-      why: "followers would answer reads of the log's end with old news",
+      why: "otherwise followers could return a stale end of the log",
     },
-    mirror: { wanted: [undefined], why: "a mirror is not sequenced by its own consensus" },
-    sources: { wanted: [undefined], why: "entries would come from elsewhere" },
-    sealed: { wanted: NEVER, why: "a sealed log takes no entries" },
+    mirror: { wanted: [undefined], why: "a mirror does not order entries through its own consensus" },
+    sources: { wanted: [undefined], why: "otherwise entries from other streams would enter the log" },
+    sealed: { wanted: NEVER, why: "a sealed stream accepts no new entries" },
   }

@@ -6,30 +6,36 @@ import { signerOf } from "../auth/signed-log.ts"
 import { streamState } from "./stream.ts"
 import { entrySubject, sourceOf, streamName, type Writer } from "./subjects.ts"
 
-/** Why an entry is not taken: there is no room, or it is too large, or the log takes none at all. */
+/**
+ * Why the log rejected an entry: storage is full, the entry is too large, or the log accepts no entries at
+ * all.
+ */
 export type Refusal = "full" | "too-large" | "closed"
 
-/** What the log said of an entry. */
+/** The result of appending one entry to the log. */
 export type AppendResult =
   | { readonly _tag: "Appended"; readonly seq: number }
-  /** It is certainly not in the log. */
+  /** The entry is definitely not in the log. */
   | {
       readonly _tag: "Refused"
       readonly reason: Refusal
       readonly detail: string
     }
-  /** It may or may not be in the log. */
+  /** The entry may or may not be in the log. */
   | { readonly _tag: "Unknown"; readonly detail: string }
 
 export interface Appender {
-  /** Sends one entry. The result comes with the same token, or never: the caller's protocol has timers of its own. */
+  /**
+   * Sends one entry. Its result is reported with the same `token`, or never; the caller is responsible for
+   * timeouts.
+   */
   append(payload: Uint8Array, token: number): void
   close(): void
 }
 
 /**
- * Appends entries to one partition's log, with one subscription for all acknowledgements: 1.3–5 times quicker than the
- * client library's own publish.
+ * Creates an appender for one partition's log. All acknowledgements share one subscription, which is 1.3–5
+ * times faster than the client library's JetStream publish.
  */
 export function openAppender(
   connection: Connection,
@@ -63,7 +69,7 @@ export function openAppender(
       try {
         nats.publish(subject, bytes, { reply: `${inbox}${token}` })
       } catch {
-        // the one thing that the client library refuses by itself is a payload over the server's max_payload
+        // The client library throws here only if the payload exceeds the server's `max_payload`.
         onResult(token, { _tag: "Refused", reason: "too-large", detail: TOO_LARGE })
       }
     },
@@ -73,7 +79,10 @@ export function openAppender(
   }
 }
 
-/** Appends one entry, signed where the log is, and waits for what the log says of it, for a while: what came to nothing is unknown. */
+/**
+ * Appends one entry, signing it if the log is signed, and waits for the acknowledgement. Returns `Unknown` on
+ * timeout.
+ */
 export async function append(
   connection: Connection,
   log: { readonly group: GroupName; readonly partition: Partition; readonly writer: Writer },
@@ -84,7 +93,7 @@ export async function append(
     if (connection.key?.issued !== undefined)
       signer = signerOf(connection.key, await streamState(connection, streamName(log.group, log.partition)))
   } catch (cause) {
-    return { _tag: "Unknown", detail: `the log does not say whether it is signed: ${String(cause)}` }
+    return { _tag: "Unknown", detail: `could not determine whether the log is signed: ${String(cause)}` }
   }
   return new Promise((resolve) => {
     const end = (result: AppendResult): void => {
@@ -93,19 +102,23 @@ export async function append(
       resolve(result)
     }
     const appender = openAppender(connection, { ...log, signer }, (_, result) => end(result))
-    const timer = setTimeout(() => end({ _tag: "Unknown", detail: "the log said nothing" }), APPEND_MS_MAX)
+    const timer = setTimeout(
+      () =>
+        end({ _tag: "Unknown", detail: `the log did not acknowledge the entry within ${APPEND_MS_MAX} ms` }),
+      APPEND_MS_MAX,
+    )
     appender.append(payload, 0)
   })
 }
 
 const APPEND_MS_MAX = 5000
-const TOO_LARGE = "the entry is larger than the log allows"
+const TOO_LARGE = "the entry exceeds the log's maximum entry size"
 
 function resultOf(message: Msg, stream: string): AppendResult {
   if (message.headers !== undefined && message.headers.code >= 500)
-    return { _tag: "Unknown", detail: "nobody listens for the log's entries at this moment" }
+    return { _tag: "Unknown", detail: "no NATS server is currently accepting entries for the log" }
   const text = message.string()
-  // as the server writes it: parsed as JSON, it costs a caller with one call at a time 8 µs more
+  // Fast path for the server's exact format. JSON.parse would add 8 µs per call for a sequential caller.
   const taken = `{"stream":"${stream}","seq":`
   const seq = text.startsWith(taken) ? Number.parseInt(text.slice(taken.length), 10) : 0
   if (seq > 0) return { _tag: "Appended", seq }
@@ -113,11 +126,14 @@ function resultOf(message: Msg, stream: string): AppendResult {
   try {
     ack = JSON.parse(text) as PubAck // checked field by field below
   } catch {
-    return { _tag: "Unknown", detail: "the acknowledgement is not understood" }
+    return { _tag: "Unknown", detail: "the server's acknowledgement is not valid JSON" }
   }
   if (ack.error !== undefined) return refusalOf(ack.error)
   if (ack.stream === stream && typeof ack.seq === "number") return { _tag: "Appended", seq: ack.seq }
-  return { _tag: "Unknown", detail: `the entry was stored in ${String(ack.stream)}, not in ${stream}` }
+  return {
+    _tag: "Unknown",
+    detail: `the entry was stored in stream ${String(ack.stream)} instead of ${stream}`,
+  }
 }
 
 interface PubAck {
@@ -126,15 +142,19 @@ interface PubAck {
   readonly error?: { readonly err_code?: number; readonly description?: string }
 }
 
-/** JetStream error codes that say that the entry was not stored. Everything else is ambiguous. */
+/**
+ * JetStream error codes which guarantee that the entry was not stored. After any other error the result is
+ * unknown.
+ */
 const REFUSALS: ReadonlyMap<number, readonly [reason: Refusal, said: string]> = new Map([
-  [10077, ["full", "the log is full: it must be truncated, or given more room"]], // with discard: new
+  [10077, ["full", "the log is full: truncate it or raise log.maxBytes"]], // with discard: new
   [10054, ["too-large", TOO_LARGE]], // larger than max_msg_size
-  [10023, ["full", "the server that leads the log has no disk space left for it"]], // or is at its max_file
-  [10002, ["full", "the servers give this account no more room for its logs"]],
-  [10047, ["full", "the servers have no room left for the log"]],
-  [10120, ["closed", "the servers give this account no room for a log of so many copies"]],
-  [10109, ["closed", "somebody sealed the log"]],
+  // disk full, or max_file reached
+  [10023, ["full", "the NATS server that leads the log is out of storage"]],
+  [10002, ["full", "the NATS account has reached its JetStream storage limit"]],
+  [10047, ["full", "the NATS servers have no storage left for the log"]],
+  [10120, ["closed", "the NATS account has no storage quota for a log with this number of copies"]],
+  [10109, ["closed", "the log's stream has been sealed"]],
 ])
 
 function refusalOf(error: { readonly err_code?: number; readonly description?: string }): AppendResult {
@@ -142,7 +162,7 @@ function refusalOf(error: { readonly err_code?: number; readonly description?: s
   const refusal = REFUSALS.get(error.err_code ?? 0)
   if (refusal === undefined) return { _tag: "Unknown", detail }
   const [reason, said] = refusal
-  // of what the log itself bounds the server says no more than this
+  // For the stream's own limits, the server's message adds nothing.
   const isOfLog = error.err_code === 10077 || reason === "too-large"
-  return { _tag: "Refused", reason, detail: isOfLog ? said : `${said} (the server says: ${detail})` }
+  return { _tag: "Refused", reason, detail: isOfLog ? said : `${said} (server error: ${detail})` }
 }

@@ -1,42 +1,51 @@
 import { nuid } from "@nats-io/transport-node"
 import type { Connection } from "../connection/connection.ts"
 
-/** A push consumer of one copy, in the memory of one server. It begins to deliver when somebody listens to its inbox. */
+/**
+ * An unreplicated, in-memory JetStream push consumer of a log. Delivery starts when a client subscribes to
+ * its inbox.
+ */
 export interface Consumer {
   readonly name: string
   readonly inbox: string
-  /** The server that it lives on, where there are several: the cluster chooses. */
+  /** The server that hosts the consumer, chosen by the cluster. Undefined without a cluster. */
   readonly host: string | undefined
-  /** The first position that it delivers. */
+  /** The first log position that the consumer delivers. */
   readonly fromSeq: number
-  /** Its server has answered for it just now. */
+  /** True if the consumer was just created, so its server is known to be up. False for a spare. */
   readonly isNew: boolean
 }
 
-/** A consumer says that it is there each time that it had nothing to deliver for so long, milliseconds. */
+/** Interval at which an idle JetStream consumer sends heartbeats. */
 export const HEARTBEAT_MS = 500
 
-/** So long a consumer is kept to which nobody listens, milliseconds. */
+/** The server deletes a consumer that has had no subscriber for this long. */
 const UNHEARD_MS_MAX = 10_000
-/** So long one is kept in reserve, milliseconds: then it may be far behind, or gone with its server. */
+/** A spare consumer is replaced after this long, because it may be far behind or its server may have died. */
 const SPARE_MS_MAX = 60_000
-/** Nor one that begins so many entries back: to read them again takes a replica some tenths of a second. */
+/**
+ * A spare consumer is also replaced once it is this many entries behind. Re-reading them takes a replica a
+ * few tenths of a second.
+ */
 const SPARE_ENTRIES_MAX = 20_000
-/** However that is, none is asked for again for so long, milliseconds. */
+/** Minimum interval between attempts to create a spare consumer. */
 const SPARE_WAIT_MS = 5000
-/** One is made at random until it is where it is wanted. */
+/**
+ * The cluster places consumers at random, so creation is retried up to this many times to get a suitable
+ * server.
+ */
 const PLACES_TRIED_MAX = 12
 
 /**
- * The consumers of one reader of a log. One delivers, and one is in reserve on another server: when a server dies, a new one may have to wait for the
- * cluster's election, which takes seconds.
+ * Manages the JetStream consumers of one log reader: an active one, and a spare on another server. Creating a
+ * consumer after a server dies may have to wait seconds for an election; the spare avoids that wait.
  */
 export class Consumers {
   readonly #connection: Connection
   readonly #stream: string
-  /** Servers that hold the log, and are up. */
+  /** Servers that hold the log and are online. */
   #hosts: ReadonlyArray<string> = []
-  /** Servers whose copy of the log is suspect, the last one last. */
+  /** Servers whose copy of the log is suspect, most recent last. */
   #suspects: ReadonlyArray<string>
   #spare: (Consumer & { readonly sinceMs: number }) | undefined
   #spareTriedAtMs = Number.NEGATIVE_INFINITY
@@ -52,28 +61,31 @@ export class Consumers {
     return this.#suspects
   }
 
-  /** Says which servers hold the log just now. */
+  /** Updates the list of online servers that hold the log. */
   found(hosts: ReadonlyArray<string>): void {
     this.#hosts = hosts
-    // what was in the memory of one that went down is gone
+    // An in-memory consumer is lost when its server goes down.
     if (this.#spare !== undefined && !hosts.includes(this.#spare.host ?? "")) this.#spare = undefined
   }
 
-  /** From now on consumers are to live elsewhere, where there is another server. */
+  /** Places future consumers on other servers than `host`, if possible. */
   suspect(host: string): void {
     this.#suspects = [...this.#suspects.filter((other) => other !== host), host]
     if (this.#spare?.host === host) this.#drop()
   }
 
-  /** One that delivers from this position on, or from an earlier one. Rejects where the cluster makes none at this moment. */
+  /**
+   * Returns a consumer that starts at or before `fromSeq`, using the spare if possible. Rejects if the
+   * cluster cannot create one right now.
+   */
   async take(fromSeq: number, besides?: string): Promise<Consumer> {
     const spare = this.#spare
     if (spare !== undefined && spare.fromSeq <= fromSeq) {
       this.#spare = undefined
       return { ...spare, isNew: false }
     }
-    this.#drop() // it begins too late
-    // where all are suspect, the last one is
+    this.#drop() // the spare starts after `fromSeq`
+    // If every server is suspect, avoid only the most recent suspect.
     if (this.#hosts.every((host) => this.#suspects.includes(host))) this.#suspects = this.#suspects.slice(-1)
     return this.#make(fromSeq, UNHEARD_MS_MAX, [
       ...this.#suspects,
@@ -81,7 +93,7 @@ export class Consumers {
     ])
   }
 
-  /** Sees to it that there is one in reserve, on another server than this one, that begins about here. */
+  /** Ensures that a spare consumer starting near `fromSeq` exists on a server other than `avoidHost`. */
   async keepSpare(besides: string | undefined, fromSeq: number): Promise<void> {
     const [former, nowMs] = [this.#spare, performance.now()]
     if (besides === undefined || this.#isClosed || nowMs - this.#spareTriedAtMs < SPARE_WAIT_MS) return
@@ -96,8 +108,8 @@ export class Consumers {
       this.#drop()
       this.#spare = { ...spare, sinceMs: performance.now() }
     } catch (cause) {
-      if (!(cause instanceof NoMoreConsumers)) return // it is tried again
-      // somebody may have none at all, and needs this place
+      if (!(cause instanceof NoMoreConsumers)) return // retried on a later call
+      // Free the slot: another reader may have no consumer at all.
       this.#drop()
       this.#spareTriedAtMs = nowMs + NO_SPARE_MS
     }
@@ -118,7 +130,10 @@ export class Consumers {
     this.#spare = undefined
   }
 
-  /** On another server than these, where the cluster chooses one in time. */
+  /**
+   * Creates a consumer, retrying a limited number of times until the cluster places it on a server outside
+   * `unwanted`.
+   */
   async #make(fromSeq: number, unheardMs: number, unwanted: ReadonlyArray<string>): Promise<Consumer> {
     const isChoice = this.#hosts.some((host) => !unwanted.includes(host))
     for (let left = PLACES_TRIED_MAX; ; left--) {
@@ -151,23 +166,23 @@ export class Consumers {
       .request(subject, JSON.stringify(request), { timeout: CREATE_MS_MAX })
       .catch((cause: unknown) => {
         const detail = cause instanceof Error ? cause.message : String(cause)
-        throw new Error(`the servers make no consumer of the log: ${detail}`, { cause })
+        throw new Error(`could not create a JetStream consumer for the log: ${detail}`, { cause })
       })
     const { error, cluster } = reply.json<{
       readonly error?: { readonly description?: string; readonly err_code?: number }
       readonly cluster?: { readonly leader?: string }
     }>()
     if (error?.err_code === CONSUMERS_LIMIT) throw new NoMoreConsumers(error.description)
-    if (error !== undefined) throw new Error(error.description ?? "the consumer was refused")
+    if (error !== undefined) throw new Error(error.description ?? "the server refused to create a consumer")
     return { name, inbox, host: cluster?.leader, fromSeq, isNew: true }
   }
 }
 
-/** The stream, or the account, has as many as it may have. */
+/** The stream or account has reached its maximum number of consumers. */
 class NoMoreConsumers extends Error {}
 
-/** JetStream's code for that. */
+/** JetStream error code for "maximum consumers limit reached". */
 const CONSUMERS_LIMIT = 10026
-/** After that, none is kept in reserve for so long, milliseconds. */
+/** After hitting the consumer limit, no spare is created for this long. */
 const NO_SPARE_MS = 600_000
 const CREATE_MS_MAX = 2000

@@ -3,21 +3,28 @@ import type { Connection } from "../connection/connection.ts"
 import { streamInfo } from "./stream.ts"
 import { streamName } from "./subjects.ts"
 
-/** What one server says of its copy of a log. */
+/** The state of one NATS server's copy of a log, as reported by that server. */
 export interface LogCopy {
   readonly server: string
-  /** Others follow it: what it lacks replicas are not given. */
+  /**
+   * Whether this server leads the stream. Entries missing from the leader's copy are not delivered to
+   * replicas.
+   */
   readonly isLeader: boolean
-  /** Entries that it has lost, as far as it knows: at least so many. Nobody may delete one. */
+  /**
+   * A lower bound on the number of entries that this copy has lost. Entries cannot be deleted, so any gap is
+   * a loss.
+   */
   readonly missing: number
   readonly bytes: number
-  /** What the log may take; Infinity without a bound. */
+  /** The log's size limit, or Infinity if it has none. */
   readonly bytesMax: number
 }
 
 /**
- * What the servers say of their copies, by partition. Whoever leads a log says what it has noticed to be lost; of the others it shows only where entries are missing between
- * those that they have, and only where the account may ask them (infra/nats shows how to allow it).
+ * Returns the state of every server's copy of each partition's log. The stream leader reports the losses it
+ * has detected. For followers only gaps between stored entries are visible, and only if the account may query
+ * them (infra/nats shows how to allow it).
  */
 export async function readCopies(
   connection: Connection,
@@ -25,7 +32,7 @@ export async function readCopies(
 ): Promise<ReadonlyArray<ReadonlyArray<LogCopy>>> {
   const answers = await askAll(connection)
   const read = async (name: string): Promise<ReadonlyArray<LogCopy>> => {
-    // without details a server does not say what it has lost
+    // The server reports lost entries only if `deleted_details` is set.
     const info: Described | undefined = await streamInfo(connection, name, { deleted_details: true })
     if (info === undefined) return []
     const leader = info.cluster?.leader ?? answers[0]?.server ?? "the only server"
@@ -40,7 +47,7 @@ export async function readCopies(
   )
 }
 
-/** As servers describe a stream, in what is read here. */
+/** The fields of a server's stream description that this module reads. */
 interface Described {
   readonly name?: string
   readonly config?: { readonly max_bytes?: number }
@@ -74,7 +81,7 @@ async function askAll(
       found.push({ server: server?.name ?? "unknown", streams })
     }
   } catch {
-    // nobody may ask, or nobody answers: what was heard counts
+    // Permission denied or no responders: return the replies received so far.
   }
   return found
 }
@@ -82,7 +89,7 @@ async function askAll(
 function copyOf(server: string, { state, config }: Described, role: "leads" | "follows"): LogCopy {
   const { messages, bytes, first_seq: first, last_seq: last, lost } = state
   const bytesMax = config?.max_bytes ?? 0
-  // one that holds nothing says that it begins behind its end, or at 0
+  // An empty stream reports a first sequence of 0 or past its last.
   const gaps = messages === 0 ? 0 : last - first + 1 - messages
   const noticed = Math.max(lost?.msgs?.length ?? 0, (lost?.bytes ?? 0) > 0 ? 1 : 0)
   return {

@@ -1,20 +1,20 @@
 import type { Entry } from "@lockstep/core"
 import type { Msg } from "@nats-io/transport-node"
 
-/** An entry, and what the server says of its delivery. */
+/** A log entry with its JetStream delivery metadata. */
 export interface Delivery {
   readonly entry: Entry
-  /** The consumer numbers its deliveries from 1. */
+  /** The consumer's delivery sequence number, starting at 1. */
   readonly ordinal: number
-  /** Entries that are still to come. */
+  /** Number of entries that the consumer has yet to deliver. */
   readonly pending: number
 }
 
 /**
- * Reads a delivery; undefined where its reply subject is in neither of the forms that servers use:
+ * Parses a JetStream message. Returns undefined unless its reply subject has one of these forms:
  *
- * `$JS.ACK.<stream>.<consumer>.<delivered>.<stream seq>.<consumer seq>.<timestamp ns>.<pending>`, or, with the server's feature flag `js_ack_fc_v2`,
- * `$JS.ACK.<domain>.<account>.<stream>.` and the same from there on, after which there may be more.
+ * - `$JS.ACK.<stream>.<consumer>.<delivered>.<stream seq>.<consumer seq>.<timestamp ns>.<pending>`
+ * - `$JS.ACK.<domain>.<account>.<stream>.…` (feature flag `js_ack_fc_v2`); extra tokens may follow.
  */
 export function deliveryOf({ reply = "", subject, data }: Msg): Delivery | undefined {
   if (!reply.startsWith("$JS.ACK.")) return undefined
@@ -35,14 +35,17 @@ export function deliveryOf({ reply = "", subject, data }: Msg): Delivery | undef
 const SHORT_TOKENS = 9
 const LONG_TOKENS_MIN = 11
 
-/** The server delivers to our inbox under the entry's own subject: `cmd.<group>.<partition>.<source>`. */
+/**
+ * Extracts the writer from an entry's subject, `cmd.<group>.<partition>.<source>`. Deliveries to an inbox
+ * keep that subject.
+ */
 function sourceOf(subject: string): string {
   let start = 0
   for (let left = 3; left > 0; left--) start = subject.indexOf(".", start) + 1
   return subject.slice(start)
 }
 
-/** Where the dots of the text were that was looked at last. (To split it took a replica twice as long: every entry is one.) */
+/** Dot offsets from the last `findDots` call. This runs for every entry, and `split()` took twice as long. */
 const dots: Array<number> = []
 
 function findDots(text: string): number {
@@ -52,7 +55,7 @@ function findDots(text: string): number {
   return count
 }
 
-/** One of the tokens of that text, counted from 0. */
+/** Returns the token at a zero-based index. `text` must be the string last passed to `findDots`. */
 function tokenAt(text: string, index: number): string {
   return text.slice((dots[index - 1] ?? -1) + 1, dots[index])
 }

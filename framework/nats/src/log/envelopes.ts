@@ -3,7 +3,10 @@ import type { Connection } from "../connection/connection.ts"
 import { logIdentityIn, verifierOf } from "../auth/signed-log.ts"
 import { patiently, streamInfo } from "./stream.ts"
 
-/** The entries on a subject that are no garbage, one after the other, until there are no more. Rejects with LogUnavailable. */
+/**
+ * Iterates over the envelopes on a subject, in log order, up to the end of the log. Skips malformed and
+ * forged entries. Rejects with LogUnavailable.
+ */
 export async function* envelopesOn(
   connection: Connection,
   {
@@ -15,7 +18,7 @@ export async function* envelopesOn(
   const verifier = verifierOf(logIdentityIn((await streamInfo(connection, stream))?.config.metadata))
   for (let seq = fromSeq; ;) {
     const query = { seq, next_by_subj: subject }
-    const message = await patiently(connection, `the log ${stream} could not be read`, (streams) =>
+    const message = await patiently(connection, `could not read log ${stream}`, (streams) =>
       streams.getMessage(stream, query),
     )
     if (message === null) return

@@ -12,7 +12,9 @@ import { copyIn } from "../group/roster.ts"
 import { logIdentityIn } from "../auth/signed-log.ts"
 import { streamName } from "./subjects.ts"
 
-/** What a stream holds just now, as far as the server that answers knows: another may know more. */
+/**
+ * Reads a log's identity, bounds and roster copy. The result may be stale, depending on which server replies.
+ */
 export async function streamState(
   connection: Connection,
   stream: string,
@@ -23,9 +25,12 @@ export async function streamState(
   readonly lastSeq: number
   readonly roster: Roster
   readonly rosterSince: number | undefined
-  /** Whether a majority of the stream's servers stands behind the answer: one that was cut off tells what it held before. */
+  /**
+   * Whether the stream has a leader that is in contact with a majority. If false, the result may come from a
+   * partitioned server and be stale.
+   */
   readonly isLed: boolean
-  /** The servers that hold it and are up, where there are several. */
+  /** The online servers that hold the stream. Empty without a cluster. */
   readonly hosts: ReadonlyArray<string>
 }> {
   const info = await (await manager(connection)).streams.info(stream)
@@ -42,24 +47,33 @@ function hostsOf({ cluster }: StreamInfo): ReadonlyArray<string> {
   return leader === undefined ? up : [leader, ...up]
 }
 
-/** A leader that is cut off goes on leading for 10 to 20 s: what it says of those who follow shows it sooner. */
+/**
+ * Whether the stream's leader is in contact with a majority. A partitioned leader takes 10 to 20 s to step
+ * down; follower activity reveals the partition sooner.
+ */
 function isLed({ cluster }: StreamInfo): boolean {
-  if (cluster === undefined) return true // there is one server only
+  if (cluster === undefined) return true // single server
   const { leader = "", replicas: followers = [] } = cluster
   const heard = followers.filter(({ active }) => active < UNHEARD_NS_MAX).length
   return leader !== "" && 2 * (1 + heard) > 1 + followers.length
 }
 
-/** Followers answer their leader every second. */
+/**
+ * A follower that has been silent for this long counts as unreachable. Followers normally reply to their
+ * leader every second.
+ */
 const UNHEARD_NS_MAX = 4e9
 
-/** The stream's description, or undefined where there is none. Rejects with {@link LogUnavailable}. */
+/**
+ * Returns the JetStream stream info, or undefined if the stream does not exist. Rejects with
+ * {@link LogUnavailable}.
+ */
 export function streamInfo(
   connection: Connection,
   stream: string,
   details: { readonly deleted_details?: boolean } = {},
 ): Promise<StreamInfo | undefined> {
-  return patiently(connection, `the stream ${stream} could not be read`, async (streams) => {
+  return patiently(connection, `could not read stream ${stream}`, async (streams) => {
     try {
       return await streams.info(stream, details)
     } catch (cause) {
@@ -69,12 +83,12 @@ export function streamInfo(
   })
 }
 
-/** Makes the stream, unless somebody else has. Rejects with {@link LogUnavailable}. */
+/** Creates the stream unless it already exists. Rejects with {@link LogUnavailable}. */
 export function addStream(
   connection: Connection,
   config: Partial<StreamConfig> & { readonly name: string },
 ): Promise<void> {
-  return patiently(connection, `the stream ${config.name} could not be made`, async (streams) => {
+  return patiently(connection, `could not create stream ${config.name}`, async (streams) => {
     try {
       await streams.add(config)
     } catch (cause) {
@@ -83,7 +97,7 @@ export function addStream(
   })
 }
 
-/** How much of its room a log has used. Rejects with {@link LogUnavailable}. */
+/** Returns a log's current size, size limit and first position. Rejects with {@link LogUnavailable}. */
 export async function readSize(
   connection: Connection,
   log: { readonly group: GroupName; readonly partition: Partition },
@@ -94,19 +108,26 @@ export async function readSize(
   return { bytes, bytesMax: bytesMax > 0 ? bytesMax : Number.POSITIVE_INFINITY, firstSeq }
 }
 
-/** Removes the entries below a position, for good. Rejects with {@link LogUnavailable}, also where it is not permitted. */
+/**
+ * Permanently removes all log entries before position `below`. Rejects with {@link LogUnavailable}, including
+ * when permission is denied.
+ */
 export function truncateLog(
   connection: Connection,
   log: { readonly group: GroupName; readonly partition: Partition },
   below: number,
 ): Promise<void> {
   const stream = streamName(log.group, log.partition)
-  return patiently(connection, `the stream ${stream} could not be truncated`, async (streams) => {
+  return patiently(connection, `could not truncate stream ${stream}`, async (streams) => {
     await streams.purge(stream, { seq: below })
   })
 }
 
-/** Tries again for a while: a cluster that has just started, or lost a leader, answers late or with {@link NOT_YET}. */
+/**
+ * Runs a JetStream API call, retrying timeouts and {@link TRANSIENT_CODES} for up to 10 s. Both are normal
+ * while a cluster starts or elects a leader. Rejects with {@link LogUnavailable}, using `failure` as the
+ * start of its detail.
+ */
 export async function patiently<Result>(
   connection: Connection,
   failure: string,
@@ -125,8 +146,8 @@ export async function patiently<Result>(
           connection.nats.getServer(),
           `${failure}: ${cause instanceof Error ? cause.message : String(cause)}`,
           cause instanceof JetStreamApiError && cause.code === NO_CLUSTER
-            ? "A log of several copies needs a cluster of as many servers."
-            : "Look at what the servers log.",
+            ? "A log with several copies needs a NATS cluster with at least that many servers."
+            : "Check the NATS server logs.",
         )
     }
     await new Promise((resolve) => setTimeout(resolve, ATTEMPT_WAIT_MS))
@@ -136,11 +157,20 @@ export async function patiently<Result>(
 const PATIENCE_MS = 10_000
 const ATTEMPT_WAIT_MS = 200
 const STREAM_NOT_FOUND = 10059
-/** Several copies were asked of one server, or of a cluster that is starting. */
+/**
+ * JetStream error code: a replicated stream was requested from a single server, or from a cluster that is
+ * still starting.
+ */
 const NO_CLUSTER = 10074
-/** JetStream's answer to a stream that exists with other settings: another replica was quicker. */
+/**
+ * JetStream error code: the stream exists with different settings. Here it means that another replica created
+ * the stream first.
+ */
 const NAME_IN_USE = 10058
-/** No suitable peers, no leader, insufficient resources, temporarily unavailable: a cluster that is starting says these. */
+/**
+ * JetStream error codes that a starting cluster returns: no suitable peers, no leader, insufficient
+ * resources, temporarily unavailable.
+ */
 const NOT_YET = new Set([10004, 10005, 10008, 10009, 10023, 10047, NO_CLUSTER])
 
 export function manager(connection: Connection): Promise<JetStreamManager> {

@@ -8,7 +8,7 @@ import { verifierOf } from "../auth/signed-log.ts"
 import { streamState } from "./stream.ts"
 import { streamName } from "./subjects.ts"
 
-/** What a log is, and holds, when it is attached to. */
+/** A log's identity, bounds and roster at the time a reader attaches to it. */
 export interface FoundLog {
   readonly logId: string
   readonly firstSeq: number
@@ -18,47 +18,66 @@ export interface FoundLog {
 }
 
 export interface TailHandlers {
-  /** The log is there, and is about to be attached to: after this, `from()` says where to begin. It may be told several times before entries come. */
+  /**
+   * Called before each attempt to attach, just before `from()` is asked for the start position. May be called
+   * several times before any entries arrive.
+   */
   onFound(log: FoundLog): void
-  /** The log is being read: the first time, and each time again. */
+  /** Called each time reading starts or resumes. */
   onAttached?(log: FoundLog): void
-  /** The log cannot be read; it is tried again and again. Told once for each time that it is away. */
+  /** Called once per outage when the log cannot be read. The tail keeps retrying. */
   onAway(detail: string): void
-  /** All entries that arrived in one turn of the event loop, in order of delivery; those that were in the log at the attachment apart. */
+  /**
+   * Called with the entries received in one event loop turn, in delivery order. Entries that were already in
+   * the log at attach time are never batched with newer ones.
+   */
   onEntries(entries: ReadonlyArray<Entry>): void
 }
 
 export interface Tail {
-  /** Entries that are still to come, as the log's server said with the last one that came. */
+  /** Number of entries not yet delivered, as reported by the server with the latest entry. */
   readonly pending: number
-  /** Whether the log is being read at this moment, or was when this was closed. What was asked for and has not come yet is not read. */
+  /**
+   * Whether the consumer is confirmed to be delivering; false while attaching. After `close()`, keeps its
+   * last value.
+   */
   readonly isReading: boolean
-  /** Servers whose copy of the log was left as suspect. */
+  /** Servers that were abandoned because their copy of the log is suspect. */
   readonly suspects: ReadonlyArray<string>
-  /** Attaches to the log again, from wherever `from()` says then. */
+  /** Replaces the consumer with one that starts at the position `from()` returns. */
   reattach(): void
-  /** The copy of the log that was read last may be wrong: from the next attachment on another server's is read, where there is one. */
+  /**
+   * Marks the most recently read server's copy of the log as suspect. Later attachments use another server if
+   * possible.
+   */
   suspect(): void
   close(): void
 }
 
-/** Without an entry or a heartbeat for this long, the consumer is taken for dead, milliseconds. */
+/** A JetStream consumer that sends no entry or heartbeat for this long is considered dead. */
 export const SILENCE_MS_MAX = 1250
-/** Without an entry for this long, whoever leads the log is asked whether there are more, milliseconds. */
+/** After this long without an entry, the stream leader is asked whether the log has grown. */
 const IDLE_MS_MAX = 2500
-/** How often it is looked whether there was one. */
+/** Interval between checks for a silent or idle consumer. */
 const WATCH_MS = HEARTBEAT_MS / 2
 const RETRY_MS = 100
-/** A log that is read for so long is followed: it is worth a consumer in reserve, milliseconds. */
+/**
+ * A spare consumer is created only after the log has been read for this long. Short reads do not need one.
+ */
 const FOLLOWED_MS_MIN = 1000
-/** Entries that are given at a time: what they lead to is in memory until all of them are executed, and that may be megabytes each. */
+/**
+ * Maximum entries per `onEntries` call. Their results, possibly megabytes each, stay in memory until all of
+ * them have executed.
+ */
 const BATCH_ENTRIES_MAX = 32
 
 /**
- * Delivers the entries of one partition, by a push consumer of its own that is replaced whenever it falls silent, or a delivery
- * of it was lost between two servers, or the log goes on without it. It judges nothing: what is missing or repeated then is so in
- * the log, and that is the protocol's to find. (The client library's ordered consumer can stay silent for over a minute after the
- * server that hosted it died.)
+ * Streams one partition's entries through a dedicated push consumer. The consumer is replaced if it goes
+ * silent, loses a delivery between servers, or falls behind the log. Any remaining gap or duplicate is in the
+ * log itself, and is left to the replication protocol to detect.
+ *
+ * The client library's ordered consumer is unsuitable: it can stay silent for over a minute after its server
+ * dies.
  */
 export function openTail(
   connection: Connection,
@@ -66,7 +85,7 @@ export function openTail(
     readonly group: GroupName
     readonly partition: Partition
     readonly from: () => number
-    /** Servers whose copy of the log is not to be read, where there is another. */
+    /** Servers whose copy of the log should be avoided if possible. */
     readonly suspects?: ReadonlyArray<string>
   },
   handlers: TailHandlers,
@@ -83,35 +102,38 @@ class PushTail implements Tail {
   readonly #stopWatching: () => void
   readonly #watchdog: NodeJS.Timeout
   readonly #consumers: Consumers
-  /** Counts attachments: what belongs to an earlier one is ignored. */
+  /** Incremented on each attachment. Callbacks from earlier attachments are ignored. */
   #attempt = 0
   #consumer: (Consumer & { readonly subscription: Subscription }) | undefined
-  /** The server whose copy was read last. */
+  /** The server whose copy of the log was read most recently. */
   #host: string | undefined
   #found: FoundLog | undefined
-  /** Of a signed log: entries are delivered without their signatures, and forged ones empty. */
+  /** Set for a signed log. Strips signatures from entries and empties the payload of forged ones. */
   #verifier: Verifier | undefined
-  /** Since when the consumer is heard, if it is. */
+  /** When the current consumer was confirmed to be working; undefined until then. */
   #readingSinceMs: number | undefined
-  /** How many deliveries of the consumer arrived. It numbers them from 1, so that one which did not arrive shows. */
+  /**
+   * Number of deliveries received from the current consumer. Compared with delivery numbers to detect a lost
+   * one.
+   */
   #arrived = 0
   #pending = 0
   #heardAtMs = performance.now()
-  /** When an entry came last, or whoever leads the log said where it ends. */
+  /** When the last entry arrived, or the stream leader last reported the end of the log. */
   #currentAtMs = performance.now()
   #asking = false
   #confirming = false
-  /** Where the log ended when that was asked last. */
+  /** The log's last position according to the previous check with the stream leader. */
   #endSeq = 0
-  /** The last entry that came; before the first, the one before which it was asked to begin. */
+  /** Position of the last entry received; initially the position just before the start. */
   #arrivedSeq = 0
   #watchedAtMs = performance.now()
   #batch: Array<Entry> = []
-  /** What was executed before is not given again. */
+  /** The requested start position. Earlier entries are dropped, because they were already executed. */
   #fromSeq = 1
-  /** The server whose consumer fell silent last: it may be dead, and nobody know it yet. */
+  /** The server whose consumer last went silent. It may be dead without the cluster knowing yet. */
   #silentHost: string | undefined
-  /** The last entry that was in the log at the attachment. */
+  /** The log's last position at attach time. */
   #lastSeq = 0
   #closed = false
   #away = false
@@ -128,7 +150,7 @@ class PushTail implements Tail {
     this.reattach()
   }
 
-  /** Those of the current turn of the event loop are still to come. */
+  /** Includes entries that were received but not yet passed to `onEntries`. */
   get pending(): number {
     return this.#pending + this.#batch.length
   }
@@ -162,7 +184,10 @@ class PushTail implements Tail {
     this.#consumers.close()
   }
 
-  /** Looks whether the consumer is silent. What this process did not listen to, because it was busy, is no silence. */
+  /**
+   * Checks for a silent or idle consumer. Time during which the event loop was blocked does not count as
+   * silence.
+   */
   #watch(nowMs: number): void {
     const lateMs = nowMs - this.#watchedAtMs - WATCH_MS
     this.#watchedAtMs = nowMs
@@ -175,7 +200,10 @@ class PushTail implements Tail {
     else if (nowMs - this.#currentAtMs > IDLE_MS_MAX && !this.#asking) void this.#askForEnd(this.#attempt)
   }
 
-  /** On a line that is busy a heartbeat comes late: what the server sent before is here once it answers. */
+  /**
+   * Replaces a silent consumer. Flushes first, because heartbeats may only be delayed by a backlogged
+   * connection.
+   */
   async #endSilence(attempt: number): Promise<void> {
     if (this.#confirming) return
     this.#confirming = true
@@ -187,15 +215,16 @@ class PushTail implements Tail {
     const isSilent = performance.now() - this.#heardAtMs > SILENCE_MS_MAX
     if (attempt !== this.#attempt || (isAnswered && !isSilent)) return
     const host = this.#consumer?.host
-    // one that was never heard, and is silent again, is no better than none
-    if (!this.isReading) this.#tellAway(`${host ?? "the server"} delivers nothing of the log`)
+    // A consumer that never delivered anything means that the log is unavailable.
+    if (!this.isReading)
+      this.#tellAway(`the log consumer on ${host ?? "the server"} sent no entries or heartbeats`)
     this.#silentHost = host
     this.reattach()
   }
 
   /**
-   * Asks where the log ends. A consumer whose server is cut off from the others, or lags behind them, sends heartbeats like any other
-   * that has nothing to deliver: only whoever leads the log knows better.
+   * Asks the stream leader for the log's last position. A consumer on a partitioned or lagging server sends
+   * the same heartbeats as an idle one, so only the leader can reveal that it is behind.
    */
   async #askForEnd(attempt: number): Promise<void> {
     this.#asking = true
@@ -207,11 +236,11 @@ class PushTail implements Tail {
       if (attempt !== this.#attempt) return
       this.#consumers.found(hosts)
       this.#currentAtMs = performance.now()
-      // what was there when it was asked before has had the time to come
+      // Entries that existed at the previous check should have arrived by now.
       if (this.#endSeq > this.#arrivedSeq) this.reattach()
       else this.#endSeq = lastSeq
     } catch {
-      // nobody can say just now: asked again at the next look, and of another server when patience ends
+      // Retried at the next check. The failover timer switches servers if this keeps failing.
     } finally {
       this.#asking = false
     }
@@ -233,7 +262,8 @@ class PushTail implements Tail {
       if (attempt !== this.#attempt) return this.#consumers.delete(consumer)
       this.#listen(attempt, consumer, { ...found, fromSeq })
     } catch (cause) {
-      // JetStream is not to be had at this moment (no leader, no connection, no stream): try again until it is, or until close()
+      // JetStream is unavailable (no leader, connection or stream). Retry until it recovers or `close()` is
+      // called.
       if (attempt === this.#attempt) this.#tellAway(cause instanceof Error ? cause.message : String(cause))
       setTimeout(() => {
         if (attempt === this.#attempt) this.reattach()
@@ -259,7 +289,8 @@ class PushTail implements Tail {
     })
     this.#consumer = { ...consumer, subscription }
     this.#host = consumer.host
-    // where there is nothing to deliver yet, that it is there is enough; where there is, an entry is to show it
+    // If there is nothing to deliver, creating the consumer is proof enough that it works. Otherwise wait for
+    // the first entry.
     if (consumer.isNew && this.#arrivedSeq >= this.#lastSeq) this.#reads()
   }
 
@@ -270,7 +301,7 @@ class PushTail implements Tail {
     this.#handlers.onAway(this.#connection.refusal ?? detail)
   }
 
-  /** The consumer is there, and what it delivers is understood. */
+  /** Marks the consumer as working and calls `onAttached`, once per attachment. */
   #reads(): void {
     if (this.#readingSinceMs !== undefined) return
     this.#readingSinceMs = this.#heardAtMs
@@ -292,16 +323,19 @@ class PushTail implements Tail {
 
   #receive(message: Msg): void {
     this.#heardAtMs = performance.now()
-    // what the server says of itself has no payload: headers of entries, which cost 12 µs to read, are never looked at
+    // Control messages have no payload. Checking that first avoids parsing the headers of entries, which
+    // costs 12 µs each.
     if (message.data.length === 0 && message.headers?.code === 100) return this.#control(message)
     const delivery = deliveryOf(message)
     if (delivery === undefined)
-      return this.#tellAway(`the server delivers entries in a form that is not known here: ${message.reply}`)
+      return this.#tellAway(
+        `the server delivered an entry with an unrecognized reply subject: ${message.reply}`,
+      )
     const { ordinal, entry, pending } = delivery
     this.#pending = pending
     this.#currentAtMs = this.#heardAtMs
     if (ordinal !== ++this.#arrived) return this.reattach()
-    // one that was in reserve begins earlier
+    // A spare consumer may start before the requested position.
     if (entry.seq < this.#fromSeq) return
     this.#arrivedSeq = entry.seq
     this.#reads()
@@ -318,9 +352,11 @@ class PushTail implements Tail {
     this.#handlers.onEntries(entries)
   }
 
-  /** A heartbeat, or the server's question whether we keep up: answered once everything before it is executed. */
+  /**
+   * Handles a heartbeat or flow control request. Replies only after all earlier entries have been executed.
+   */
   #control(message: Msg): void {
-    // a heartbeat says how many deliveries went before it
+    // A heartbeat carries the number of deliveries sent before it.
     const delivered = Number(message.headers?.get("Nats-Last-Consumer"))
     if (delivered > this.#arrived) return this.reattach()
     if (delivered === this.#arrived && this.#arrivedSeq >= this.#lastSeq) this.#reads()

@@ -1,7 +1,10 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { ClientCounts } from "../protocol/mode.ts"
 
-/** How many batches each replica has answered. What one says is the answer, so none differs. */
+/**
+ * Counts the replies of each replica, for modes without voting. A single reply decides a batch, so there are
+ * no dissents.
+ */
 export class Answers {
   readonly #byReplica = new Map<ReplicaId, number>()
   #all = 0

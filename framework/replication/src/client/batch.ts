@@ -1,18 +1,18 @@
 import type { SessionId } from "@lockstep/core"
 import type { Reads } from "../protocol/mode.ts"
 
-/** What a client sends in one message. Its calls have the numbers from `number` on. */
+/** The calls that a client sends in one message. They are numbered consecutively from `number`. */
 export class Batch<Call> {
-  /** Queries have no session, and an opening, which has no calls, asks for one. */
+  /** An `"opening"` has no calls and requests a session. A `"query"` batch needs no session. */
   readonly kind: "opening" | "command" | "query"
   readonly number: number
   readonly session: SessionId
   readonly payload: Buffer
-  /** What queries may miss. */
+  /** Read consistency of a query batch; undefined for other kinds. */
   readonly reads: Reads | undefined
-  /** Of the arguments. */
+  /** Total size of the calls' arguments. */
   readonly bytes: number
-  /** Who waits for each outcome; undefined once told. */
+  /** The caller waiting for each outcome; undefined once that caller has been notified. */
   calls: Array<Call | undefined>
   deadlineMs: number
 
@@ -27,11 +27,11 @@ export class Batch<Call> {
     this.deadlineMs = batch.deadlineMs
   }
 
-  /** Whether one of its calls has this number. */
+  /** Whether the batch contains the call with this number. */
   holds(number: number): boolean {
     return number >= this.number && number < this.number + this.calls.length
   }
 }
 
-/** A batch that was not sent yet. */
+/** A batch that is encoded and numbered, but not yet sent. */
 export type Sealed<Call> = Readonly<Omit<Batch<Call>, "holds">>

@@ -13,25 +13,25 @@ import { Outboxes } from "./outboxes.ts"
 import { Undecided } from "./undecided.ts"
 import { executedOf, isExpired, Window } from "./window.ts"
 
-/** What a mode knows of a batch that it has sent. */
+/** A sent batch, with the state that the mode's client adds to it. */
 interface InFlight<Call> extends Batch<Call> {
-  /** It was sent once, not long ago: its answer is to come soon. */
+  /** The batch was sent once, recently, so its reply is expected soon. */
   readonly isPrompt: boolean
-  /** Its outcomes are here, for callers who ask again: replicas may forget them. */
+  /** The client holds the batch's outcomes for callers that retry, so replicas may discard them. */
   readonly isDecided?: boolean
 }
 
-/** What a batch came to. */
+/** The decided result of a batch. */
 type Answer = Pick<ClientOutput<never> & { readonly _tag: "Settle" }, "outcomes" | "seq" | "decision">
 
-/** What the caller is told of the call at this index. */
+/** Builds the error for the call at `index` in the batch. */
 type ErrorOf<Sent> = (batch: Sent, index: number) => LockstepError
 
 const NO_SESSION = SessionId(0)
-const LONG_MAX = 1024 // batches that may take long, beside the window: others need not wait for them
+const LONG_MAX = 1024 // long-running batches exempt from the window, so that they do not block others
 
 /**
- * The calls of one client in one partition, on their way through numbered batches:
+ * Tracks one client's calls to one partition as they move through numbered batches:
  *
  * ```
  * submit ──▶ waiting ── next ──▶ in flight ── settle ──▶ answered
@@ -40,8 +40,9 @@ const LONG_MAX = 1024 // batches that may take long, beside the window: others n
  *                                    └──── retry ─────────┘
  * ```
  *
- * settledBelow ≤ the number of each batch of the session that is in flight or undecided < the next number. A batch keeps its number however often it is
- * sent, so replicas execute it once. Whom to send it to, when to do so again, and which answer to believe is the mode's business.
+ * Invariant: `settledBelow` ≤ the number of every in-flight or undecided batch of the session < the next
+ * number. A batch keeps its number when it is resent, so replicas execute it once. The mode decides where to
+ * send it, when to retry, and which reply to trust.
  */
 export class ClientSession<Call extends Submission, Sent extends InFlight<Call>> {
   readonly inFlight = new FifoMap<Sent>()
@@ -50,15 +51,18 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
   readonly #sentAs: (batch: Sealed<Call>) => Sent
   readonly #outboxes: Outboxes<Call>
   readonly #window: Window
-  /** Numbers of batches in flight that may take long. */
+  /** Numbers of the in-flight batches that are long-running. */
   readonly #long = new Set<number>()
-  /** What replicas know it by; undefined until they have opened it, and once it has expired or is full. */
+  /**
+   * The session id assigned by the replicas. Undefined before the session is open, and after it expires or
+   * fills up.
+   */
   #id: SessionId | undefined
   #number = 0
   #counts = { batches: 0, commands: 0 }
   #outputs: Array<ClientOutput<Call>> = []
 
-  /** `sentAs` adds what the mode has to know of a batch. */
+  /** `sentAs` wraps a sealed batch in the mode's own in-flight state. */
   constructor(options: ClientOptions, sentAs: (batch: Sealed<Call>) => Sent, routeOf?: RouteOf<Call>) {
     this.#options = options
     this.#sentAs = sentAs
@@ -83,22 +87,25 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     this.#outputs.push(output)
   }
 
-  /** All that was said since the last time. */
+  /** Returns and clears the outputs emitted since the last call. */
   take(): ReadonlyArray<ClientOutput<Call>> {
-    // most inputs are submissions, and lead to nothing yet
+    // Fast path: most inputs are submissions, which emit nothing.
     if (this.#outputs.length === 0) return NOTHING
     const outputs = this.#outputs
     this.#outputs = []
     return outputs
   }
 
-  /** With `reads`, it is a query that needs no session. */
+  /** Queues a call. If `reads` is given, the call is a query and needs no session. */
   submit(call: Call, nowMs: number, reads?: Reads): void {
     const error = this.#outboxes.for(reads).add(call, nowMs)
     if (error !== undefined) this.#fail(call, error)
   }
 
-  /** What is to be sent now, if anything waits and the window allows it: it is in flight from here on. The first is the opening of a session. */
+  /**
+   * Returns the next batch to send and marks it in flight; undefined if nothing is queued or the window is
+   * full. A session opening precedes the first commands.
+   */
   next(nowMs: number, order: "queries-first" | "oldest-first" = "queries-first"): Sent | undefined {
     const { commands, queries } = this.#outboxes
     for (const { reads, outbox } of queries) {
@@ -112,12 +119,12 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     return this.#id === undefined ? this.#open(nowMs) : this.#seal(commands, this.#id)
   }
 
-  /** Batches in flight that count. */
+  /** Number of in-flight batches that count against the window. */
   get #size(): number {
     return this.inFlight.size - Math.min(this.#long.size, LONG_MAX)
   }
 
-  /** How many are to be answered soon. */
+  /** Counts the in-flight batches whose replies are expected soon. */
   readonly #prompt = (): number =>
     this.inFlight.values().filter(({ isPrompt, number }) => isPrompt && !this.#long.has(number)).length
 
@@ -137,7 +144,7 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     return this.#sent({ kind, number, session, payload, reads, bytes, calls, deadlineMs })
   }
 
-  /** Every number below it is settled, so replicas may forget those answers. */
+  /** Returns the lowest unsettled number of the session. Replicas may discard the results below it. */
   #settledBelow(id: SessionId, next: number): number {
     let floor = next
     const open = this.undecided.all.filter(({ isDecided }) => isDecided !== true)
@@ -146,7 +153,7 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     return floor
   }
 
-  /** One at a time. */
+  /** Creates a session opening, unless one is already in flight. */
   #open(nowMs: number): Sent | undefined {
     if (this.inFlight.values().some(({ kind }) => kind === "opening")) return undefined
     const number = this.#number++
@@ -162,28 +169,32 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     return sent
   }
 
-  /** An opening was answered. Whichever is answered first counts. */
+  /** Handles the reply to a session opening. If several were sent, the first reply wins. */
   opened(opening: Sent, id: SessionId): void {
     this.forget(opening)
     this.#id ??= id
   }
 
-  /** A batch was answered. `isOnlyCopy`: nobody else can have executed it, or have let go what it came to. */
+  /**
+   * Delivers a batch's result. `isOnlyCopy`: no other copy of the batch can have been executed, or had its
+   * result discarded.
+   */
   settle(batch: Sent, answer: Answer, { isOnlyCopy }: { readonly isOnlyCopy: boolean }): void {
     this.forget(batch)
     if (isExpired(answer.outcomes)) return this.#expired(batch, isOnlyCopy)
     const outcomes = executedOf(answer.outcomes)
     const isFull = batch.kind === "command" && this.#window.answered(outcomes.length, this.#prompt)
-    if (isFull) this.#leave(batch.session) // another one has room
+    if (isFull) this.#leave(batch.session) // a new session has capacity for results
     if (outcomes.length < answer.outcomes.length) this.#putBack(batch, outcomes.length)
     this.say({ _tag: "Settle", calls: batch.calls, ...answer, outcomes })
-    // others of the batch, who were told that nobody knows, may yet ask
+    // Callers that already got an "undecided" error for this batch may still retry.
     if (batch.calls.includes(undefined)) this.undecided.add(batch)
   }
 
   /**
-   * Replicas have forgotten the session. What cannot have been executed goes out again in a new one, and the caller notices nothing. Where somebody was told
-   * that nobody knows, it may have been issued anew.
+   * Handles a session that the replicas have evicted. A batch that cannot have been executed is resent in a
+   * new session, transparently. It fails instead if one of its callers already got an "undecided" error,
+   * because that caller may have reissued the call.
    */
   #expired(batch: Sent, isOnlyCopy: boolean): void {
     this.#leave(batch.session)
@@ -199,25 +210,30 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     this.#outboxes.for(batch.reads).putBack(batch.payload, batch, from)
   }
 
-  /** Nobody has executed it, or will, and its calls have different routes by now: they go out again in other batches. */
+  /** Requeues a batch whose calls now have different routes. The batch must be known never to execute. */
   regroup(batch: Sent): void {
     this.forget(batch)
     this.#putBack(batch)
   }
 
-  /** Nobody has executed it, or will. Without a session, nothing that waits for one can be sent. */
+  /**
+   * Fails a batch that is known never to execute. If it is a session opening, the queued commands fail too.
+   */
   refuse(batch: Sent, error: () => LockstepError): void {
     this.abandon(batch, error)
     if (batch.kind === "opening") this.#failDrafts(this.#outboxes.commands.drop(), error)
   }
 
-  /** Nobody has executed it, or will. */
+  /** Fails the calls of a batch that is known never to execute. */
   abandon(batch: Sent, error: () => LockstepError): void {
     this.forget(batch)
     this.#failAll(batch.calls, error)
   }
 
-  /** Nobody can say whether it was executed. It is remembered for a while, so that callers can ask again. */
+  /**
+   * Fails a batch that may or may not have been executed. The batch is retained for a while, so that callers
+   * can retry.
+   */
   giveUp(batch: Sent, errorOf: ErrorOf<Sent>): void {
     this.forget(batch)
     const { calls } = batch
@@ -226,7 +242,7 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     this.undecided.add(batch)
   }
 
-  /** A caller asks again. Yields the batch if it is in flight again, and has to be sent. */
+  /** Retries the undecided call with this number. Returns its batch if that must be resent. */
   retry(number: number, call: Call, nowMs: number, errorOf: ErrorOf<Sent>): Sent | undefined {
     const undecided = this.undecided.take(number)
     const batch = undecided ?? this.inFlight.values().find((other) => other.holds(number))
@@ -239,24 +255,24 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     if (before !== undefined) this.#fail(before, errorOf(batch, index))
     batch.calls[index] = call
     batch.deadlineMs = nowMs + this.#options.limits.deadlineMs
-    if (undecided === undefined) return undefined // it was sent again for another of its callers
+    if (undecided === undefined) return undefined // already resent for another of its callers
     this.inFlight.set(batch.number, batch)
     this.#outboxes.for(batch.reads).hold(batch.calls.length, batch.bytes)
     return batch
   }
 
-  /** Nothing that waits longer than until now is sent. */
+  /** Fails the unsent calls whose deadline has passed. */
   expireWaiting(nowMs: number, error: () => LockstepError): void {
     this.#failDrafts(this.#outboxes.drop(nowMs), error)
   }
 
-  /** Nothing more is sent, and the time of what is in flight is over. */
+  /** Fails all unsent calls, and moves the deadline of every in-flight batch to now. */
   close(nowMs: number): void {
     this.#failDrafts(this.#outboxes.drop(), clientClosed)
     for (const batch of this.inFlight.values()) batch.deadlineMs = nowMs
   }
 
-  /** Its answer is not waited for any more. */
+  /** Stops waiting for the batch's reply, and releases its share of the limits. */
   forget({ number, reads, calls, bytes }: Sent): void {
     this.#long.delete(number)
     if (this.inFlight.delete(number)) this.#outboxes.for(reads).release(calls.length, bytes)

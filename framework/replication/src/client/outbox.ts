@@ -14,22 +14,25 @@ import {
 import type { ClientLimits } from "../protocol/limits.ts"
 import type { Submission } from "../protocol/mode.ts"
 
-/** A batch that is still gathered. */
+/** A batch that is still collecting calls. */
 export interface Draft<Call> {
   readonly writer: BatchWriter
-  /** Who waits for each command; undefined once told. */
+  /** The caller waiting for each command; undefined once that caller has been notified. */
   readonly calls: ReadonlyArray<Call | undefined>
-  /** Of their arguments. */
+  /** Total size of the calls' arguments. */
   readonly bytes: number
   readonly deadlineMs: number
-  /** It holds one call, which may take long. */
+  /** The draft holds a single long-running call. */
   readonly isLong: boolean
 }
 
-/** Where not all calls go to the same replicas: only those with the same route share a batch. */
+/**
+ * Returns a call's route, for modes that send different calls to different replicas. Only calls with the same
+ * route share a batch.
+ */
 export type RouteOf<Call> = (call: Call) => string
 
-/** What a sealed draft is sent as. */
+/** Header fields that a draft gets when it is sealed. */
 interface Header {
   readonly client: ClientId
   readonly session: SessionId
@@ -38,13 +41,13 @@ interface Header {
 }
 
 /**
- * Commands that are not yet in an entry, gathered in batches, and the bound on all that waits: here, and in flight until
- * it is released.
+ * Collects unsent commands into batches, and enforces the client's limits. A command counts against the
+ * limits from `add` until `release`, so also while it is in flight.
  */
 export class Outbox<Call extends Submission> {
   readonly #limits: ClientLimits
   readonly #routeOf: RouteOf<Call> | undefined
-  /** The last one of each route is still open. */
+  /** Oldest first. The last draft of each route still accepts calls. */
   #drafts: Array<OpenDraft<Call>> = []
   readonly #spareWriters: Array<BatchWriter> = []
   #commands = 0
@@ -59,12 +62,12 @@ export class Outbox<Call extends Submission> {
     return this.#drafts.length === 0
   }
 
-  /** Nothing of it waits, here or in flight. */
+  /** Whether no command is queued or in flight. */
   get isIdle(): boolean {
     return this.#commands === 0 && this.isEmpty
   }
 
-  /** Commands that wait, and the batches of those that were not taken out. */
+  /** Deadline of the first queued draft; infinity if there is none. */
   get firstDeadlineMs(): number {
     return this.#drafts[0]?.deadlineMs ?? Number.POSITIVE_INFINITY
   }
@@ -73,7 +76,7 @@ export class Outbox<Call extends Submission> {
     return { waiting: this.#commands, unsent: this.#drafts.length }
   }
 
-  /** Takes a command in, or says why not: then it will never be sent. */
+  /** Queues a command. Returns an error if the command is rejected, in which case it is never sent. */
   add(call: Call, nowMs: number): LockstepError | undefined {
     const { type, member, args } = call
     const { batchBytesMax } = this.#limits
@@ -82,12 +85,12 @@ export class Outbox<Call extends Submission> {
     if (bare + HEADER_BYTES_MAX > batchBytesMax)
       return new InvalidArgument(
         `${type}/${member}`,
-        `the arguments take ${length} bytes, and ${batchBytesMax - HEADER_BYTES_MAX - COMMAND_OVERHEAD_BYTES} are allowed`,
+        `the arguments are ${length} bytes, but the limit is ${batchBytesMax - HEADER_BYTES_MAX - COMMAND_OVERHEAD_BYTES} bytes`,
       )
     const { bytesMax, commandsMax } = this.#limits
     if (this.#commands >= commandsMax || this.#bytes + length > bytesMax)
       return new Overloaded(
-        `${this.#commands} commands (${this.#bytes} bytes of arguments) of this client wait already; the limits are ${commandsMax} commands and ${bytesMax} bytes`,
+        `This client already has ${this.#commands} pending commands (${this.#bytes} bytes of arguments); the limits are ${commandsMax} commands and ${bytesMax} bytes`,
       )
     const draft = this.#gather(call, bare, nowMs)
     draft.calls.push(call)
@@ -96,11 +99,14 @@ export class Outbox<Call extends Submission> {
     return undefined
   }
 
-  /** Writes the command into a draft that has room for it; `size` is what it takes at most, without a long trace. */
+  /**
+   * Writes the command into a draft with enough capacity. `size` bounds its encoded size, excluding a long
+   * trace context.
+   */
   #gather(call: Call, size: number, nowMs: number): OpenDraft<Call> {
     const { batchBytesMax } = this.#limits
     const withTrace = size + lengthBeyond(TRACE_BYTES_SHORT, call.trace)
-    // a trace is never the reason why a command cannot be sent
+    // Drop the trace context if it would make the command too large to send.
     const isTraced = withTrace + HEADER_BYTES_MAX <= batchBytesMax
     const draft = this.#draftFor(isTraced ? withTrace : size, nowMs, call)
     draft.writer.add(call.type, call.member, call.key, call.args, isTraced ? call.trace : undefined)
@@ -117,7 +123,7 @@ export class Outbox<Call extends Submission> {
       isLong ||
       draft.isLong ||
       draft.writer.count >= batchCommandsMax ||
-      // they end together: who comes much later has more time
+      // A batch has one deadline, so a much later call starts a new batch.
       nowMs + deadlineMs - draft.deadlineMs > deadlineMs / 10 ||
       draft.writer.sizeBytes + size > batchBytesMax
     ) {
@@ -131,7 +137,7 @@ export class Outbox<Call extends Submission> {
     return this.#drafts.findLast((draft) => draft.route === route)
   }
 
-  /** An empty draft, for this call and others like it. */
+  /** Creates an empty draft with this call's route. */
   #open(deadlineMs: number, call: Call): OpenDraft<Call> {
     const writer = this.#spareWriters.pop() ?? new BatchWriter()
     return {
@@ -144,22 +150,25 @@ export class Outbox<Call extends Submission> {
     }
   }
 
-  /** The oldest draft, no longer open. */
+  /** Removes and returns the oldest draft. */
   take(): Draft<Call> | undefined {
     return this.#drafts.shift()
   }
 
-  /** The payload of a draft that was taken. */
+  /** Encodes a draft returned by `take`, and recycles its writer. */
   seal(draft: Draft<Call>, header: Header): Buffer {
     const payload = draft.writer.seal(header)
     this.#spareWriters.push(draft.writer)
     return payload
   }
 
-  /** Commands of a batch, from this one on, go out again, as if they had never been sent: those for which somebody waits. */
+  /**
+   * Requeues a batch's commands from index `from`, as if they had never been sent. Skips commands whose
+   * callers have stopped waiting.
+   */
   putBack(payload: Buffer, of: Pick<Draft<Call>, "calls" | "deadlineMs">, from = 0): void {
     const batch = decodeEnvelope(payload)
-    invariant(batch._tag === "Batch", "what has commands is a batch")
+    invariant(batch._tag === "Batch", "a requeued payload must be a batch")
     const drafts = new Map<string | undefined, OpenDraft<Call>>()
     for (const [index, command] of batch.commands.entries()) {
       const [method, call] = [batch.methods[command.method], of.calls[index]]
@@ -175,13 +184,13 @@ export class Outbox<Call extends Submission> {
     this.#drafts.unshift(...drafts.values())
   }
 
-  /** Takes out the drafts whose time is over: nothing of them was ever sent. */
+  /** Removes and returns the drafts whose deadline has passed. None of their commands was sent. */
   expired(nowMs: number): ReadonlyArray<Draft<Call>> {
-    // one that was put back may have more time than those behind it
+    // Check all drafts: a requeued one may have a later deadline than those behind it.
     return this.drop((draft) => nowMs >= draft.deadlineMs)
   }
 
-  /** Takes out drafts, all of them where nothing is said. */
+  /** Removes and returns the drafts that match `isOver`; by default, all of them. */
   drop(isOver: (draft: Draft<Call>) => boolean = () => true): ReadonlyArray<Draft<Call>> {
     const dropped = this.#drafts.filter(isOver)
     if (dropped.length === 0) return dropped
@@ -190,7 +199,7 @@ export class Outbox<Call extends Submission> {
     return dropped
   }
 
-  /** Counts commands that wait (again) towards the bound. */
+  /** Counts queued or retried commands against the limits. */
   hold(commands: number, bytes: number): void {
     this.#commands += commands
     this.#bytes += bytes
@@ -202,11 +211,14 @@ export class Outbox<Call extends Submission> {
   }
 }
 
-/** Bytes that a command takes in its batch beside its arguments, at most: key, numbers, new names, and a trace that is short. */
+/**
+ * Upper bound on a command's encoded size without its arguments: key, numbers, new method names, and a short
+ * trace context.
+ */
 const COMMAND_OVERHEAD_BYTES = 2048
 const TRACE_BYTES_SHORT = 64
 
-/** Bytes of the text beyond so many. */
+/** Returns by how many bytes `text` exceeds `bytes`; 0 if it fits. */
 function lengthBeyond(bytes: number, text: string | undefined): number {
   return text === undefined ? 0 : Math.max(0, Buffer.byteLength(text) - bytes)
 }

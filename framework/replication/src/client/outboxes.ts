@@ -2,10 +2,13 @@ import type { ClientLimits } from "../protocol/limits.ts"
 import type { Reads, Submission } from "../protocol/mode.ts"
 import { type Draft, Outbox, type RouteOf } from "./outbox.ts"
 
-/** Bounds of queries that are remembered although nothing waits, about. */
+/** Soft limit on query outboxes (one per read consistency). Idle ones are removed when it is reached. */
 const IDLE_MAX = 16
 
-/** What is not sent yet: commands, and queries by what they may miss, because they go to different replicas. */
+/**
+ * A client's unsent calls: one outbox for commands, and one per read consistency for queries, because these
+ * go to different replicas.
+ */
 export class Outboxes<Call extends Submission> {
   readonly commands: Outbox<Call>
   readonly #limits: ClientLimits
@@ -36,20 +39,22 @@ export class Outboxes<Call extends Submission> {
     return { waiting, unsent }
   }
 
-  /** Where a call goes: a query says what it may miss. */
+  /**
+   * Returns the outbox for queries with this read consistency, or the command outbox if `reads` is undefined.
+   */
   for(reads: Reads | undefined): Outbox<Call> {
     if (reads === undefined) return this.commands
     const id = typeof reads === "string" ? reads : String(reads.maxStalenessMs)
     let queries = this.#queries.get(id)
     if (queries === undefined) {
-      // bounds may be computed, and never come again
+      // A caller may compute its staleness bounds, and never use the same one twice.
       if (this.#queries.size >= IDLE_MAX) this.#forgetIdle()
       this.#queries.set(id, (queries = { reads, outbox: new Outbox(this.#limits, this.#routeOf) }))
     }
     return queries.outbox
   }
 
-  /** Takes out what is too late; without a time, everything. */
+  /** Removes and returns the drafts that have expired at `nowMs`; all drafts if `nowMs` is omitted. */
   drop(nowMs?: number): ReadonlyArray<Draft<Call>> {
     return this.#all.flatMap((outbox) => (nowMs === undefined ? outbox.drop() : outbox.expired(nowMs)))
   }

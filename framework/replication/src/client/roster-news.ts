@@ -1,16 +1,20 @@
-/** The roster is read again after this long at the earliest, then half as often each time that there is no news. */
+/**
+ * Initial minimum interval between roster reads. Doubles up to `REFRESH_MS_MAX` while the roster is
+ * unchanged.
+ */
 const REFRESH_MS = 100
 const REFRESH_MS_MAX = 2000
 
 /**
- * When to look whether there is another roster: somebody votes in a later epoch, or nobody is heard. Anybody may say that there
- * is, and anybody may be silent, so the question has a price: it is asked less and less often while it leads to nothing.
+ * Rate-limits roster reads, with exponential backoff. A client rereads the roster when a reply has a later
+ * epoch or no replica responds. A faulty replica can cause either at will, so fruitless reads must become
+ * rare.
  */
 export class RosterNews {
   #nextMs = 0
   #waitMs = REFRESH_MS
 
-  /** Whether to look now. */
+  /** Returns whether the roster may be read now, and if so extends the backoff. */
   heard(nowMs: number): boolean {
     if (nowMs < this.#nextMs) return false
     this.#nextMs = nowMs + this.#waitMs
@@ -18,7 +22,7 @@ export class RosterNews {
     return true
   }
 
-  /** There was news. */
+  /** Resets the backoff. Call it when a new roster was found. */
   confirmed(): void {
     this.#nextMs = 0
     this.#waitMs = REFRESH_MS

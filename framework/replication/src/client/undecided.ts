@@ -1,7 +1,9 @@
 import { FifoMap } from "@lockstep/core"
 import type { Batch } from "./batch.ts"
 
-/** Batches whose callers were told that nobody knows what became of them: they may ask for them again, for a while. */
+/**
+ * The most recent batches that failed with an unknown outcome, retained so that their callers can retry them.
+ */
 export class Undecided<Sent extends Batch<unknown>> {
   readonly #max: number
   readonly #batches = new FifoMap<Sent>()
@@ -14,7 +16,7 @@ export class Undecided<Sent extends Batch<unknown>> {
     return this.#batches.values()
   }
 
-  /** By the number of its first command. */
+  /** Looks up a batch by the number of its first command. */
   get(number: number): Sent | undefined {
     return this.#batches.get(number)
   }
@@ -25,7 +27,7 @@ export class Undecided<Sent extends Batch<unknown>> {
     if (this.#batches.size > this.#max) this.#batches.shift()
   }
 
-  /** Takes out the batch that holds this number. */
+  /** Removes and returns the batch that contains the call with this number. */
   take(number: number): Sent | undefined {
     const batch = this.all.find((other) => other.holds(number))
     if (batch !== undefined) this.#batches.delete(batch.number)

@@ -1,27 +1,32 @@
 import type { Outcome } from "@lockstep/core"
 
 /**
- * How many batches of a client may be in flight: fewer while replicas execute nothing more for it, because they keep too many answers that are
- * still on their way to it. (Half as many then, and one more for each batch that is executed, as TCP does it: RFC 5681.)
+ * Limits a client's in-flight batches. The limit shrinks when replicas postpone its commands because its
+ * session holds too many undelivered results. As in TCP (RFC 5681), it halves on a postponed batch and grows
+ * by one per executed batch.
  */
 export class Window {
   readonly #max: number
   #size: number
-  /** The last batch was postponed, and no other answer was to come soon. */
+  /** The last batch was postponed while no other reply was expected soon. */
   #wasAlone = false
 
   constructor(max: number) {
     this.#max = this.#size = max
   }
 
-  /** `prompt` counts those in flight whose answers are to come soon: what is stuck must not hold up the others. */
+  /**
+   * Whether another batch may be sent. `prompt` counts the in-flight batches whose replies are expected soon:
+   * only those count against a reduced limit, so a stuck batch does not block others.
+   */
   admits(inFlight: number, prompt = (): number => 0): boolean {
     return inFlight < this.#max && (this.#size === this.#max || prompt() < this.#size)
   }
 
   /**
-   * A batch was answered, and so many of its commands were executed. Yields whether its session stays full: twice, nothing was executed although no other
-   * answer was to come soon. What replicas keep there is behind a batch that is stuck, or for whose answer somebody might still ask.
+   * Adjusts the limit after a reply in which `executed` commands ran. Returns true if the session is
+   * permanently full: twice in a row, nothing was executed while no other reply was expected. The session's
+   * results are then pinned by a batch that is stuck or may still be retried.
    */
   answered(executed: number, prompt: () => number): boolean {
     const others = executed > 0 ? undefined : prompt()
@@ -32,12 +37,15 @@ export class Window {
   }
 }
 
-/** The outcomes of what was executed: the commands behind that are postponed, nobody has executed them, or will. */
+/**
+ * Returns the outcomes before the first postponed command. The commands from there on were not executed, and
+ * will not be under these numbers.
+ */
 export function executedOf(outcomes: ReadonlyArray<Outcome>): ReadonlyArray<Outcome> {
   return isPostponed(outcomes.at(-1)) ? outcomes.slice(0, outcomes.findIndex(isPostponed)) : outcomes
 }
 
-/** Nobody knows the session of this batch any more. */
+/** Whether these outcomes report that the replicas have evicted the batch's session. */
 export function isExpired([first]: ReadonlyArray<Outcome>): boolean {
   return first?._tag === "Refused" && first.reason === "SessionExpired"
 }

@@ -3,37 +3,40 @@ import { ByteReader, ByteWriter, DEPTH_MAX, decodeFrom, encodeInto, Malformed } 
 import { isKind, Kind } from "./kind.ts"
 import { kindOf, type PlaceName, placeName } from "./places.ts"
 
-/** What the commands of one record did to one place, taken together. */
+/** The combined effect of one record's commands on one node of a CRDT document. */
 export interface Change {
-  /** Removes what the commands saw there: it comes first. */
+  /** If true, first removes the node's content that the commands had seen. */
   readonly clears: boolean
-  /** What they left there: see `Part.value`. */
+  /** The value written to a leaf node. See `DottedValue.value`. */
   readonly value?: bigint | string | undefined
-  /** What they did inside of it. */
+  /** Changes to the children of a map node. */
   readonly inner?: Changes | undefined
 }
 
-/** By the names of the places, each once. */
+/** Changes by node name, with at most one per name. */
 export type Changes = Iterable<readonly [PlaceName, Change]>
 
-// The first byte of a change has its kind, and these.
+// The first byte of an encoded change holds the node kind and two flags.
 const KIND = 0b0111
 const CLEARS = 0b1000
 const LEAVES = 0b1_0000
 
-/** The operations on one actor. Equal changes are equal bytes. */
+/** Encodes the changes to one actor. The encoding is canonical: equal changes give equal bytes. */
 export function encodeChanges(changes: Changes): Buffer {
   scratch.reset()
   writeChanges(scratch, changes)
   return scratch.length < DEFLATED ? scratch.take() : deflated(scratch.view())
 }
 
-/** Many changes resemble each other: from so many bytes on, it pays to say so. They travel, mostly between sites, and stay in buffers. */
+/**
+ * Encoded changes of at least this size are deflated. They are repetitive, mostly travel between sites, and
+ * stay in buffers.
+ */
 const DEFLATED = 1024
-/** Of deflated changes. A record with more would not have been sent. */
+/** Limit on the inflated size of changes. A larger record could not have been sent. */
 const INFLATED_MAX = 256 * 1024 * 1024
 
-/** Changes begin with their number, which is not zero. */
+/** Deflates changes behind a zero byte. Uncompressed changes start with their count, which is never zero. */
 function deflated(bytes: Uint8Array): Buffer {
   return Buffer.concat([Buffer.of(0), deflateRawSync(bytes, { level: 1 })])
 }
@@ -42,7 +45,7 @@ function inflated(bytes: Uint8Array): Buffer {
   try {
     return inflateRawSync(bytes.subarray(1), { maxOutputLength: INFLATED_MAX })
   } catch (cause) {
-    throw new Malformed("changes cannot be inflated", { cause })
+    throw new Malformed("CRDT changes cannot be decompressed", { cause })
   }
 }
 
@@ -50,7 +53,7 @@ const scratch = new ByteWriter(1024)
 
 function writeChanges(writer: ByteWriter, changes: Changes): void {
   const sorted: Array<readonly [PlaceName, Change]> = []
-  for (const entry of changes) sorted.push(entry) // a spread of a Map is slower
+  for (const entry of changes) sorted.push(entry) // faster than spreading a Map
   if (sorted.length > 1) sorted.sort(([a], [b]) => (a < b ? -1 : 1))
   writer.varint(sorted.length)
   for (const [name, change] of sorted) {
@@ -63,7 +66,7 @@ function writeChanges(writer: ByteWriter, changes: Changes): void {
   }
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes the output of {@link encodeChanges}. Throws {@link Malformed}. */
 export function decodeChanges(bytes: Uint8Array): Changes {
   const plain = bytes[0] === 0 ? inflated(bytes) : bytes
   const reader = new ByteReader(plain)
@@ -73,11 +76,11 @@ export function decodeChanges(bytes: Uint8Array): Changes {
   return changes
 }
 
-/** Of so few bytes, any part may keep them all. */
+/** Up to this input size, decoded strings may be slices that keep the whole input in memory. */
 const SHORT = 256
 
 function readChanges(reader: ByteReader, depth: number): ReadonlyArray<readonly [PlaceName, Change]> {
-  if (depth > DEPTH_MAX) throw new Malformed("maps are nested too deep")
+  if (depth > DEPTH_MAX) throw new Malformed("CRDT maps are nested too deeply")
   const changes: Array<readonly [PlaceName, Change]> = []
   let before = ""
   for (let count = reader.count(); count > 0; count--) {
@@ -85,12 +88,12 @@ function readChanges(reader: ByteReader, depth: number): ReadonlyArray<readonly 
     const name = readName(reader, head & KIND)
     const [clears, leaves] = [(head & CLEARS) !== 0, (head & LEAVES) !== 0]
     if (name <= before || head > (KIND | CLEARS | LEAVES) || !(clears || leaves))
-      throw new Malformed("changes are not in their only form")
+      throw new Malformed("CRDT changes are not canonically encoded")
     before = name
     if (!leaves) changes.push([name, { clears }])
     else if (kindOf(name) === Kind.Map) {
       const inner = readChanges(reader, depth + 1)
-      if (inner.length === 0) throw new Malformed("a change changes nothing")
+      if (inner.length === 0) throw new Malformed("a change to a CRDT map is empty")
       changes.push([name, { clears, inner }])
     } else changes.push([name, { clears, value: readValue(reader, kindOf(name)) }])
   }
@@ -98,7 +101,7 @@ function readChanges(reader: ByteReader, depth: number): ReadonlyArray<readonly 
 }
 
 function readName(reader: ByteReader, kind: number): PlaceName {
-  if (!isKind(kind)) throw new Malformed(`there is no kind ${kind} of places`)
+  if (!isKind(kind)) throw new Malformed(`unknown CRDT node kind ${kind}`)
   return placeName(kind, readCanonical(reader))
 }
 
@@ -111,11 +114,11 @@ export function readValue(reader: ByteReader, kind: Kind): bigint | string {
   if (kind === Kind.Flag) return ""
   if (kind !== Kind.Counter) return readCanonical(reader)
   const value = decodeFrom(reader)
-  if (typeof value !== "bigint") throw new Malformed("what a counter adds is a whole number")
+  if (typeof value !== "bigint") throw new Malformed("a counter increment is not an integer")
   return value
 }
 
-/** The bytes of the next value, which is looked at, and not kept. */
+/** Validates the next canonical value and returns its bytes as a Latin-1 string. */
 function readCanonical(reader: ByteReader): string {
   const start = reader.position
   decodeFrom(reader)

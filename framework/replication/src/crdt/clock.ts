@@ -1,25 +1,26 @@
 import type { Writer } from "./version.ts"
 
-/** When something was written, as far as clocks can say, and by whom: no two records have the same. */
+/** Hybrid logical clock timestamp of a record, with its writer as the tie-breaker. Unique per record. */
 export interface Stamp {
-  /** Since 1970. */
+  /** Milliseconds since the Unix epoch. */
   readonly ms: number
-  /** Tells apart what was written in one millisecond. */
+  /** Logical counter that orders writes within one millisecond. */
   readonly count: number
   readonly writer: Writer
 }
 
-/** The later one is greater; of two at the same time, the one whose writer has the greater name. */
+/** Orders timestamps by time, then by logical counter, then by writer id. */
 export function compareStamps(a: Stamp, b: Stamp): number {
   return a.ms - b.ms || a.count - b.count || (a.writer < b.writer ? -1 : a.writer > b.writer ? 1 : 0)
 }
 
-/** As far as two clocks may be apart. CockroachDB has chosen the same. */
+/** Default maximum offset between two replicas' clocks. CockroachDB uses the same value. */
 export const CLOCK_ERROR_MS = 500
 
 /**
- * A hybrid logical clock (Kulkarni et al. 2014): near the wall clock, and always ahead of everything that its owner has heard of, so whoever overwrites
- * something that it has seen has the later stamp, whatever its wall clock says.
+ * A hybrid logical clock (Kulkarni et al. 2014). The clock stays close to the wall clock and ahead of every
+ * timestamp it has observed. An overwrite therefore gets a later timestamp than the value it saw, regardless
+ * of the wall clock.
  */
 export class HybridClock {
   readonly #writer: Writer
@@ -32,17 +33,17 @@ export class HybridClock {
     this.#clockErrorMs = options.clockErrorMs ?? CLOCK_ERROR_MS
   }
 
-  /** The latest time that it has stamped or heard. */
+  /** The latest time that this clock has issued or observed. */
   get ms(): number {
     return this.#ms
   }
 
-  /** Returns to the wall clock, if that was set back by more than the permitted error. */
+  /** Resets to the wall clock if the wall clock was set back by more than `clockErrorMs`. */
   correct(wallMs: number): void {
     if (this.isTooFarAhead(this, wallMs)) this.#ms = Math.floor(wallMs)
   }
 
-  /** The stamp of the next record. */
+  /** Returns the timestamp for the next record. */
   tick(wallMs: number): Stamp {
     const ms = Math.floor(wallMs)
     this.#count = ms > this.#ms ? 0 : this.#count + 1
@@ -50,12 +51,15 @@ export class HybridClock {
     return { ms: this.#ms, count: this.#count, writer: this.#writer }
   }
 
-  /** Whoever took such a stamp would have to write in the future from then on, and so would everybody who hears of it. */
+  /**
+   * Whether a timestamp is more than `clockErrorMs` ahead of the wall clock. Observing it would push this
+   * clock into the future, and in turn the clocks of all peers.
+   */
   isTooFarAhead(stamp: Pick<Stamp, "ms">, wallMs: number): boolean {
     return stamp.ms > wallMs + this.#clockErrorMs
   }
 
-  /** Everything that is stamped from here on is later than this. */
+  /** Advances the clock so that all future timestamps are later than the given one. */
   hear({ ms, count }: Pick<Stamp, "ms" | "count">): void {
     if (ms < this.#ms || (ms === this.#ms && count <= this.#count)) return
     this.#ms = ms

@@ -1,12 +1,18 @@
 import { Site } from "./draft.ts"
 import type { Kind } from "./kind.ts"
 
-/** Where the value stands. One process may hold two copies of the classes, so this is how they are recognised. */
+/**
+ * Property key of a CRDT's reference to its document node. Also used to recognise CRDTs, because a process
+ * may load two copies of the classes.
+ */
 export const SITE = Symbol.for("lockstep/site")
-/** The kinds of the values nested in a collection, outermost first. */
+/** Property key of the node kinds nested in a CRDT collection, outermost first. */
 export const ELEMENT_KINDS = Symbol.for("lockstep/element-kinds")
 
-/** A value that several replicas may change at a time, without asking each other: all come to the same in the end. */
+/**
+ * Base class of the CRDTs: values that replicas change concurrently without coordination, and that converge
+ * to the same state.
+ */
 export abstract class Converging {
   readonly #kind: Kind
   #site: Site | undefined
@@ -35,13 +41,16 @@ export function isConverging(value: unknown): value is Converging {
   return typeof value === "object" && value !== null && SITE in value
 }
 
-/** Gives a value its place. It is frozen, so that an assignment such as `map[key] = 1` throws. */
+/** Binds a CRDT to a document node and freezes it, so that an assignment such as `map[key] = 1` throws. */
 export function bind(value: Converging, site: Site): void {
   value[SITE] = site
   Object.freeze(value)
 }
 
-/** Whether a subclass has added a converging value as a property, which has no place to be stored in. */
+/**
+ * Whether a CRDT subclass has another CRDT as a property. Such a property has no node and would not be
+ * stored.
+ */
 export function hasConvergingProperty(value: Converging): boolean {
   return Object.values(value).some(isConverging)
 }

@@ -5,14 +5,14 @@ import { compareDots, type Part, Parts } from "./parts.ts"
 import { type Entry, kindOf, type PlaceName, Places } from "./places.ts"
 import { type Dot, readWriter, type Writer } from "./version.ts"
 
-/** Equal places are equal bytes. */
+/** Encodes a tree of nodes canonically: equal trees give equal bytes. */
 export function encodePlaces(places: Places): Buffer {
   scratch.reset()
   writePlaces({ writer: scratch, writers: new Map(), dot: undefined, time: NO_TIME }, places)
   return scratch.take()
 }
 
-/** Throws {@link Malformed} for bytes that {@link encodePlaces} does not write. */
+/** Throws {@link Malformed} for any bytes that {@link encodeMapNode} would not produce. */
 export function decodePlaces(bytes: Uint8Array): Places {
   const reader = new ByteReader(bytes)
   reader.cutTexts()
@@ -24,8 +24,8 @@ export function decodePlaces(bytes: Uint8Array): Places {
 const scratch = new ByteWriter(4096)
 
 /**
- * A writer is named once, where it is met first, and then by its number. A part of the same record as the one before it does not say so again, because what is
- * written together often stands together.
+ * Compression state of the encoder. A writer id is written in full once, and as an index after that. A dot or
+ * time that equals the previous one is written as `SAME`, because values from one record are often adjacent.
  */
 interface Output {
   readonly writer: ByteWriter
@@ -37,9 +37,9 @@ interface Output {
 type Time = Pick<Part, "ms" | "count">
 const NO_TIME: Time = { ms: 0, count: -1 }
 
-// What a part begins with, and a time: the same as before; else a number from 1 on.
+// First varint of a dot or time that equals the previous one. Other values start at 1.
 const SAME = 0
-// A time may also say this: it no longer matters.
+// Written instead of a time if the assignment is stable, so that its time is irrelevant.
 const STABLE = 1
 
 function writePlaces(output: Output, places: Places): void {
@@ -97,27 +97,27 @@ interface Input {
 }
 
 function readPlaces(input: Input, depth: number): Places {
-  if (depth > DEPTH_MAX) throw new Malformed("maps are nested too deep")
+  if (depth > DEPTH_MAX) throw new Malformed("CRDT maps are nested too deeply")
   const { reader } = input
   const entries: Array<Entry> = []
   let before: PlaceName = ""
   for (let count = reader.count(); count > 0; count--) {
     const name = readName(reader)
-    if (name <= before) throw new Malformed("places are not in their order")
+    if (name <= before) throw new Malformed("CRDT nodes are not sorted by name")
     before = name
     const kind = kindOf(name)
     const place = kind === Kind.Map ? readPlaces(input, depth + 1) : new Parts(kind, readParts(input, kind))
-    if (place.isEmpty) throw new Malformed("an empty place was kept")
+    if (place.isEmpty) throw new Malformed("a CRDT document contains an empty node")
     entries.push([name, place])
   }
   return Places.of(entries)
 }
 
-/** A name is as its bytes are. */
+/** Reads a node name, which is its encoded bytes as a Latin-1 string. */
 function readName(reader: ByteReader): PlaceName {
   const start = reader.position
   const kind = reader.byte()
-  if (!isKind(kind)) throw new Malformed(`there is no kind ${kind} of places`)
+  if (!isKind(kind)) throw new Malformed(`unknown CRDT node kind ${kind}`)
   decodeFrom(reader)
   return reader.latin1Since(start)
 }
@@ -128,7 +128,7 @@ function readParts(input: Input, kind: LeafKind): Array<Part> {
     const part = readPart(input, kind)
     const before = parts.at(-1)
     if (before !== undefined && compareDots(before, part) >= 0)
-      throw new Malformed("parts are not in their order")
+      throw new Malformed("CRDT values are not sorted by dot")
     parts.push(part)
   }
   return parts
@@ -149,18 +149,19 @@ function readDot(input: Input): Dot {
   if (head === SAME && before !== undefined) return before
   if (head === writers.length + 1) {
     const named = readWriter(reader)
-    if (writers.includes(named)) throw new Malformed("a writer is named twice")
+    if (writers.includes(named)) throw new Malformed("a CRDT document defines a writer id twice")
     writers.push(named)
   }
   const writer = writers[head - 1]
   const seq = reader.varint()
-  if (writer === undefined || seq === 0) throw new Malformed("a part is of no record")
+  if (writer === undefined || seq === 0) throw new Malformed("a CRDT value has an invalid dot")
   const dot = { writer, seq }
-  if (before !== undefined && compareDots(before, dot) === 0) throw new Malformed("a record is named twice")
+  if (before !== undefined && compareDots(before, dot) === 0)
+    throw new Malformed("a repeated dot is not canonically encoded")
   return (input.dot = dot)
 }
 
-/** Undefined where it no longer matters. */
+/** Returns undefined for a stable assignment, which has no time. */
 function readTime(input: Input): Time | undefined {
   const { reader, time: before } = input
   const head = reader.varint()
@@ -169,6 +170,6 @@ function readTime(input: Input): Time | undefined {
   const since = head % 2 === 0 ? (head - 2) / 2 : -(head - 1) / 2
   const time = { ms: before.ms + since, count: reader.varint() }
   if (head === SAME || time.ms < 0 || (since === 0 && time.count === before.count))
-    throw new Malformed("a time is not in its only form")
+    throw new Malformed("a CRDT timestamp is not canonically encoded")
   return (input.time = time)
 }

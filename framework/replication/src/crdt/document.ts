@@ -9,26 +9,29 @@ import { keyOf, kindOf, type Place, type PlaceName, Places } from "./places.ts"
 import { valueOf } from "./text.ts"
 import type { Dot, VersionVector, Writer } from "./version.ts"
 
-/** The record that a change came with. */
+/** Identity and causal context of the record that carries a change. */
 export interface Origin {
   readonly dot: Dot
   readonly stamp: Stamp
-  /** What its commands saw: all that was applied to the row that they ran on. */
+  /** Causal context: the version of the row that the record's commands ran on. */
   readonly after: VersionVector
 }
 
-/** An assignment that no longer counts, although whoever made the one that does had not seen it. */
+/** A last-write-wins assignment that lost to a concurrent assignment. */
 export interface Lost {
   readonly field: string
   readonly value: Canonical
   readonly writer: Writer
-  /** Who wrote what counts instead. */
+  /** Writer of the winning assignment. */
   readonly to: Writer
 }
 
-/** What one actor is, in a mode whose replicas write without asking each other. */
+/** The state of one actor as a tree of CRDT nodes. Used in the modes in which replicas write concurrently. */
 export class Document {
-  /** Shared by a document and its copies: the key for caches of what is expensive to derive from them. */
+  /**
+   * Identity shared by a document and its copies. Used as the cache key for data that is expensive to derive
+   * from them.
+   */
   readonly lineage: object
   #fields: Places
 
@@ -41,17 +44,17 @@ export class Document {
     return new Document(Places.EMPTY)
   }
 
-  /** Throws {@link Malformed} for bytes that {@link encode} does not write. */
+  /** Throws {@link Malformed} for any bytes that {@link encode} would not produce. */
   static decode(bytes: Uint8Array): Document {
     return new Document(decodePlaces(bytes))
   }
 
-  /** Equal documents are equal bytes. */
+  /** Encodes canonically: equal documents give equal bytes. */
   encode(): Buffer {
     return encodePlaces(this.#fields)
   }
 
-  /** Takes constant time. What is done to either of the two leaves the other as it is. */
+  /** Returns an independent copy in constant time. */
   copy(): Document {
     return new Document(this.#fields, this.lineage)
   }
@@ -60,14 +63,14 @@ export class Document {
     return this.#fields.isEmpty
   }
 
-  /** What stands there, by the names of the fields. */
+  /** The root node, which has one child per actor field. */
   get fields(): Places {
     return this.#fields
   }
 
   /**
-   * Applies what the commands of a record did. All that they saw is applied here already. Yields what concurrent assignments lost.
-   * Throws {@link Malformed}, and has changed nothing then.
+   * Applies a record's encoded changes. All the record's causal dependencies must already be applied. Returns
+   * the assignments that lost to concurrent ones. Throws {@link Malformed} without changing the document.
    */
   apply(operations: Uint8Array, origin: Origin): ReadonlyArray<Lost> {
     const lost: Array<Lost> = []
@@ -76,14 +79,17 @@ export class Document {
       if (kindOf(name) === Kind.Counter) this.#count(name, change, origin)
       else this.#fields = applyTo(this.#fields, name, change, origin, losses)
       for (const [part, to] of losses) {
-        const value = valueOf(part.value as string) // of an assignment
-        lost.push({ field: keyOf(name) as string, value, writer: part.writer, to: to.writer }) // a field
+        const value = valueOf(part.value as string) // not a counter
+        lost.push({ field: keyOf(name) as string, value, writer: part.writer, to: to.writer }) // a field name
       }
     }
     return lost
   }
 
-  /** Nobody can remove a field, so nobody needs to know which increments of a counter somebody saw there. */
+  /**
+   * Adds to a top-level counter. A field cannot be removed, so its increments are summed immediately instead
+   * of being tracked per record.
+   */
   #count(name: PlaceName, { value }: Change, { dot }: Origin): void {
     const place = this.#fields.at(name)
     if (!(place instanceof Parts) || value === undefined) return
@@ -91,33 +97,41 @@ export class Document {
     this.#fields = this.#fields.with(name, place.plus(part))
   }
 
-  /** Joins the state of a replica that has seen `theirs`; this one has seen `ours`. */
+  /**
+   * Merges in another replica's document. `ours` and `theirs` are the version vectors of the two documents.
+   */
   merge(other: Document, ours: VersionVector, theirs: VersionVector): void {
     this.#fields = this.#fields.merged(other.#fields, ours, theirs)
   }
 
-  /** What every replica has seen need not be told apart any more. No value changes. */
+  /** Drops the history of records that every replica has seen. Visible values do not change. */
   fold(stable: VersionVector): void {
     this.#fields = this.#fields.folded(stable)
   }
 
-  /** Like `fold`, for counters only. */
+  /** Like `compact`, but only for counters. */
   foldCounters(stable: Seen): void {
     this.#fields = foldCounters(this.#fields, stable)
   }
 
-  /** Folding as an operation, which comes to the same everywhere even if somebody writes without having seen `stable`. Changes nothing. */
+  /**
+   * Encodes a compaction as a plan to replicate, without changing the document. The plan gives the same
+   * result on every replica, even if a replica writes without having seen `stable`.
+   */
   planFolds(stable: VersionVector): Buffer {
     return encodePlaces(planFolds(this.#fields, stable))
   }
 
-  /** All that the planner had seen is applied here already. Throws {@link Malformed}. */
+  /**
+   * Applies a plan from `planCompaction`. All records that the planner had seen must already be applied.
+   * Throws {@link Malformed}.
+   */
   applyFolds(stable: VersionVector, plan: Uint8Array): void {
     this.#fields = applyFolds(this.#fields, stable, decodePlaces(plan))
   }
 }
 
-/** What no longer counts, and what counts instead. */
+/** A losing assignment and the concurrent assignment that beat it. */
 type Loss = readonly [Part, to: Part]
 
 function applyTo(

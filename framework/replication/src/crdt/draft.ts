@@ -11,15 +11,18 @@ interface DraftedChange extends Change {
   readonly inner?: Map<PlaceName, DraftedChange> | undefined
 }
 
-/** Places as one batch of calls sees them, with its changes so far. The replica's document stays untouched. */
+/**
+ * One batch's working copy of a document, with the changes made so far. The replica's own document is not
+ * modified.
+ */
 export class Draft {
   places: Places
   #changes: Map<PlaceName, DraftedChange> | undefined
-  /** Under which name these commands are recorded; undefined where nothing is. */
+  /** Writer id under which the batch is recorded. Undefined if the batch is not recorded. */
   readonly writer: string | undefined
-  /** See `Document.lineage`. */
+  /** See `CrdtDocument.lineage`. */
   readonly lineage: object | undefined
-  /** Why the changes cannot be kept. */
+  /** Set if the changes must be refused, with the reason. */
   refusal: Unsupported | undefined
   /** Steps that undo `changes` back to the last savepoint, if there is one. */
   undo: Array<() => void> | undefined
@@ -36,12 +39,15 @@ export class Draft {
     return (this.#changes ??= new Map())
   }
 
-  /** Runs once, when the current call ends. It may make changes, or throw Unsupported to refuse them all. */
+  /**
+   * Registers a step to run once when the current call ends. The step may make changes, or throw Unsupported
+   * to refuse all changes.
+   */
   afterCall(step: (kind: CallKind) => void): void {
     ;(this.#afterCall ??= []).push(step)
   }
 
-  /** Runs once, when the batch ends, unless a rollback or a refusal comes first. */
+  /** Registers a step to run once when the batch ends. A rollback or refusal cancels it. */
   afterBatch(step: () => void): void {
     ;(this.#afterBatch ??= []).push(step)
   }
@@ -53,7 +59,7 @@ export class Draft {
     try {
       for (const step of steps) step(kind)
     } catch (cause) {
-      // any other error comes from user code, such as a getter in a changed object
+      // Any other error comes from user code, such as a getter on a mutated object.
       this.refusal ??=
         cause instanceof Unsupported ? cause : new Unsupported("state", `cannot be read: ${String(cause)}`)
     }
@@ -65,8 +71,9 @@ export class Draft {
   }
 
   /**
-   * Sets a savepoint. The returned function undoes all later changes and returns the draft to go on with. This
-   * draft is detached, so that the rest of a failed asynchronous command changes nothing.
+   * Sets a savepoint. The returned function undoes all later changes and returns a new draft to continue
+   * with. The rollback detaches this draft, so a failed asynchronous command that keeps running cannot change
+   * anything.
    */
   savepoint(): () => Draft {
     const { places } = this
@@ -81,22 +88,25 @@ export class Draft {
   }
 }
 
-/** What commands leave has no dot before they have ended, and it is later than all that they see. */
+/**
+ * A value written by the current batch. The value has no dot until the batch ends, and is later than
+ * everything that the batch sees.
+ */
 function pending(value: bigint | string): Part {
   return { writer: NOBODY, seq: 0, value, ms: Number.POSITIVE_INFINITY, count: 0, isStable: false }
 }
 
-const NOBODY = "" as Writer // less than any name
+const NOBODY = "" as Writer // sorts before every writer id
 const PENDING = pending("")
 
 /**
- * Where a user's value stands. The place is looked up each time: it comes with the first thing that is put
- * there and goes with a remove, while the value stays usable.
+ * Connects a user's CRDT object to its node in a draft. The node is looked up on every access, because the
+ * first write creates it and a remove deletes it, while the CRDT object stays usable.
  */
 export class Site {
   readonly draft: Draft
   readonly name: PlaceName
-  /** The map that holds the value, unless it is a field. */
+  /** The map that contains this node. Undefined for an actor field. */
   readonly #parent: Site | undefined
 
   constructor(draft: Draft, name: PlaceName, parent?: Site) {
@@ -105,41 +115,41 @@ export class Site {
     this.#parent = parent
   }
 
-  /** Of a value that belongs to no actor and no map (yet). */
+  /** Creates the reference for a CRDT that is not yet part of an actor or a map. */
   static alone(kind: Kind): Site {
     return new Site(new Draft(), placeName(kind, ""))
   }
 
   get isAlone(): boolean {
-    return this.name.length === 1 // no key is so short
+    return this.name.length === 1 // every real name also has a key
   }
 
-  /** What is there; undefined where nothing is. */
+  /** The referenced node, or undefined if it is empty. */
   get place(): Place | undefined {
     return this.#siblings.get(this.name)
   }
 
-  /** The contents of a map. */
+  /** The referenced node as a map. Only valid for map kinds. */
   get places(): Places {
-    return this.#siblings.at(this.name) as Places // only maps ask
+    return this.#siblings.at(this.name) as Places // only called for maps
   }
 
-  /** The contents of a value that is no map. */
+  /** The referenced node as a leaf. Only valid for leaf kinds. */
   get parts(): Parts {
-    return this.#siblings.at(this.name) as Parts // maps do not ask
+    return this.#siblings.at(this.name) as Parts // only called for leaves
   }
 
-  /** The value that commands of this batch have put here. */
+  /** The value that the current batch has written to this node, if any. */
   get drafted(): Part["value"] | undefined {
     return this.parts.get(PENDING)?.value
   }
 
-  /** A place within this one, which is a map. */
+  /** Returns a reference to a child of this map node. */
   within(name: PlaceName): Site {
     return new Site(this.draft, name, this)
   }
 
-  /** The names of what is there within this place, in their order. */
+  /** Returns the sorted names of this map's children of the given kind. */
   namesOf(kind: Kind): ReadonlyArray<PlaceName> {
     return this.places
       .entries()
@@ -147,14 +157,14 @@ export class Site {
       .filter((name) => kindOf(name) === kind)
   }
 
-  /** Removes what is seen there. */
+  /** Removes the node's observed content. Concurrent writes survive. */
   clear(): void {
     if (this.place === undefined) return
     this.#replace(undefined)
     this.#changes().set(this.name, { clears: true })
   }
 
-  /** Puts this in place of what is seen there. */
+  /** Replaces the node's observed content with `value`. */
   assign(value: string): void {
     this.clear()
     this.put(value)
@@ -165,7 +175,10 @@ export class Site {
     this.put(typeof before === "bigint" ? before + amount : amount)
   }
 
-  /** Puts this beside what is seen there, in place of what these commands have put there so far. */
+  /**
+   * Adds `value` next to the node's existing values. Replaces only the value that the current batch wrote
+   * earlier.
+   */
   put(value: bigint | string): void {
     this.#replace(this.parts.with(pending(value)))
     const changes = this.#changes()
@@ -182,7 +195,9 @@ export class Site {
     else this.#parent.#replace(siblings)
   }
 
-  /** The changes among which this site's own is about to be replaced. */
+  /**
+   * Returns the map that holds this node's change, and records an undo step for the change about to be made.
+   */
   #changes(): Map<PlaceName, DraftedChange> {
     const changes = this.#parent === undefined ? this.draft.changes : this.#parent.#innerChanges()
     const before = changes.get(this.name)

@@ -1,7 +1,18 @@
 import { Converging, SITE } from "./converging.ts"
 import { Kind } from "./kind.ts"
 
-/** Yes or no. Of an `enable` and a `disable` that did not see each other, the `enable` wins. */
+/**
+ * Enable-wins flag: a boolean CRDT, initially false. If `enable` and `disable` are concurrent, `enable` wins.
+ *
+ * @example
+ * ```ts
+ * import { EWFlag } from "lockstep"
+ *
+ * const starred = new EWFlag() // in an actor: readonly starred = new EWFlag()
+ * starred.enable()
+ * console.log(starred.value) // true
+ * ```
+ */
 export class EWFlag extends Converging {
   constructor() {
     super(Kind.Flag)

@@ -1,10 +1,13 @@
 import { type ActorDefinition, checkPlainFields, DefinitionError, newActor } from "@lockstep/actor"
 import { hasConvergingProperty, isConverging, SITE } from "./converging.ts"
 
-/** What is wrong with a field, and what to do. */
+/** Description of an invalid field, and how to fix it. */
 type Fault = readonly [problem: string, remedy: string]
 
-/** Each field is a converging value, new, and of this actor alone. Throws {@link DefinitionError}. */
+/**
+ * Checks that every field of a class is an empty CRDT that is not shared between instances. Throws
+ * {@link DefinitionError}.
+ */
 export function checkConvergingFields(definition: ActorDefinition): void {
   refuseMigrations(definition)
   const [actor, another] = [newActor(definition.actorClass), newActor(definition.actorClass)]
@@ -12,14 +15,17 @@ export function checkConvergingFields(definition: ActorDefinition): void {
     refuse(definition, field, faultOf(value, Reflect.get(another, field)))
 }
 
-/** Each field is data, which is assigned as a whole. Throws {@link DefinitionError}. */
+/**
+ * Checks that every field of a class is plain data, as `lastWriteWins()` requires. Throws
+ * {@link DefinitionError}.
+ */
 export function checkLastWrittenFields(definition: ActorDefinition): void {
   refuseMigrations(definition)
   for (const [field, value] of Object.entries(newActor(definition.actorClass)))
     if (isConverging(value))
       refuse(definition, field, [
-        `it is of type ${value.constructor.name}, and under lastWriteWins() the last assignment to a field counts`,
-        "Choose conflicts: crdt(), or make it plain data",
+        `the field is a CRDT (${value.constructor.name}), but lastWriteWins() requires plain data`,
+        "Use conflicts: crdt(), or make the field plain data",
       ])
   checkPlainFields(definition.actorClass)
 }
@@ -34,24 +40,29 @@ function refuseMigrations({ actorClass, migrations }: ActorDefinition): void {
   if (migrations.size === 0) return
   throw new DefinitionError({
     actorClass: actorClass.name,
-    problem: "it has migrations, and replicas of its earlier version may write at the same time",
-    remedy: "Give what is new a field of its own, and let queries read the earlier one, too",
+    problem:
+      "migrations are not supported in this mode, because replicas with the previous version may still be writing",
+    remedy: "Store new data in a new field, and let queries read the old field too",
   })
 }
 
 function faultOf(value: unknown, another: unknown): Fault | undefined {
   if (!isConverging(value))
     return [
-      `it is ${nameOf(value)}, and what replicas write to it at a time would not converge`,
-      `Make it ${substituteFor(value)}, or choose conflicts: lastWriteWins()`,
+      `the field is ${nameOf(value)}, not a CRDT, so concurrent writes would not converge`,
+      `Make it ${substituteFor(value)}, or use conflicts: lastWriteWins()`,
     ]
-  if (value === another) return ["it is the same object in all instances", "Make it anew for each"]
+  if (value === another)
+    return ["all instances share the same CRDT object", "Create a new one for each instance"]
   if (hasConvergingProperty(value))
-    return ["it has a converging value as a property, which is not stored", "Make that a field of the actor"]
+    return [
+      "the field's CRDT has another CRDT as a property, which would not be stored",
+      "Move that property to a field of the actor",
+    ]
   if (value[SITE].place !== undefined)
     return [
-      "it is not empty in a new actor, and each replica would have put that there",
-      "Fill it in a command",
+      "the field is not empty in a new actor, so every replica would add the initial content again",
+      "Add the initial content in a command",
     ]
   return undefined
 }

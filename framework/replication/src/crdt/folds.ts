@@ -4,11 +4,15 @@ import { type Entry, Places } from "./places.ts"
 import type { Summary } from "./sorted-tree.ts"
 import type { Dot } from "./version.ts"
 
-// Folding as an operation, which one replica plans and all apply. A restored disk may write without having seen
-// what was stable, and what each replica folded by itself would depend on whether that write had come. A plan
-// commutes with everything: it only removes parts, or takes them further.
+// Compaction as a replicated operation: one replica plans it and all replicas apply it. A replica with a
+// restored disk may write without having seen the stable records, so independent compactions would differ
+// depending on whether that write had arrived. A plan commutes with every other operation, because it only
+// removes values or replaces them with a more compacted form.
 
-/** For each writer, the earliest dot whose stability gives a fold something to do. Other places are skipped. */
+/**
+ * Per subtree and writer, the earliest dot that allows compaction once it is stable. Lets compaction skip all
+ * other subtrees.
+ */
 type Index = Summary<Entry, ReadonlyArray<Dot>>
 
 function indexOf(dotsOf: (place: Parts) => ReadonlyArray<Dot>): Index {
@@ -38,7 +42,10 @@ export function foldCounters(places: Places, stable: Seen): Places {
   return folded
 }
 
-/** What stays of the stable parts, in the places where that depends on other parts. */
+/**
+ * Returns the compacted form of the stable values, for the nodes in which that form depends on more than one
+ * value.
+ */
 export function planFolds(places: Places, stable: Seen): Places {
   let plan = Places.EMPTY
   for (const [name, place] of due(places, NEEDS_PLAN, stable))
@@ -53,7 +60,7 @@ function planParts(place: Parts, stable: Seen): Parts | undefined {
   return folded.without({ has: (part) => !stable.has(part) })
 }
 
-/** All that the planner had seen is applied here already. */
+/** Applies a compaction plan. All records that the planner had seen must already be applied. */
 export function applyFolds(places: Places, stable: Seen, plan: Places): Places {
   let folded = places
   for (const name of new Map([...plan.entries(), ...due(places, UNSTABLE_ASSIGNMENTS, stable)]).keys()) {
@@ -61,7 +68,7 @@ export function applyFolds(places: Places, stable: Seen, plan: Places): Places {
     const next =
       place instanceof Places
         ? applyFolds(place, stable, planned instanceof Places ? planned : Places.EMPTY)
-        : // an assignment that is not in the plan was the only one that the planner had
+        : // An assignment that is not in the plan was the only one the planner had.
           place?.replaced(stable, planned instanceof Parts ? (part) => asPlanned(part, planned) : timeless)
     folded = folded.with(name, next)
   }

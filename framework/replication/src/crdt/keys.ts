@@ -5,8 +5,9 @@ import { keyOf, placeName } from "./places.ts"
 import { textOf } from "./text.ts"
 
 /**
- * The elements of a set or the keys of a map. A key is its content, so a command that changes one in place is
- * refused, unless it also removes the old key or adds the new one.
+ * Returns the elements of a set or the keys of a map, and watches them for mutation. Keys are identified by
+ * content, so a command that mutates one in place is refused unless it also removes the old key or adds the
+ * new one.
  */
 export function keysOf(site: Site, kind: Kind): ReadonlyArray<unknown> {
   return site.namesOf(kind).map((name) => {
@@ -17,7 +18,7 @@ export function keysOf(site: Site, kind: Kind): ReadonlyArray<unknown> {
       if (site.places.get(placeName(kind, textOf(key, "key"))) === undefined)
         throw new Unsupported(
           "an ORSet element or ORMap key",
-          "was changed in place: remove it, and add the new one",
+          "was mutated in place. Remove the old value and add the new one",
         )
     })
     return key

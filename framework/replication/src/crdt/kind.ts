@@ -1,24 +1,25 @@
 /**
- * What can stand in a place of a document. A kind is a part of the place's name: where two versions of a class have different types under one name, each
- * has its own there, and neither reads what the other wrote. Part of the format: never renumber.
+ * The types of node in a CRDT document. The kind is part of a node's name, so two versions of a class that
+ * give a field different types use separate nodes and never read each other's data. Part of the storage
+ * format: never renumber.
  */
 export const Kind = {
-  /** Adds up what was added: PNCounter. */
+  /** The sum of all increments. Used by PNCounter. */
   Counter: 0,
-  /** Is there as long as anything made it and was not removed: EWFlag, and an element of an ORSet. */
+  /** True while any write has not been removed. Used by EWFlag and for ORSet elements. */
   Flag: 1,
-  /** The latest assignment counts: LWWRegister, and a field under `lastWriteWins()`. */
+  /** The latest assignment wins. Used by LWWRegister and for fields under `lastWriteWins()`. */
   LastWrite: 2,
-  /** All assignments count that did not see each other: MVRegister. */
+  /** All concurrent assignments are kept. Used by MVRegister. */
   MultiValue: 3,
-  /** Places by their keys: ORMap, and an ORSet, whose elements are the keys. */
+  /** Child nodes by key. Used by ORMap and by ORSet, whose elements are the keys. */
   Map: 4,
-  /** Everything counts that was left there: updates of a document that joins them by rules of its own, such as those of Yjs. */
+  /** Opaque updates, all of which are kept, for a document that merges them itself. Used by YDoc. */
   Updates: 5,
 } as const
 
 export type Kind = (typeof Kind)[keyof typeof Kind]
-/** A kind of place that holds values itself. */
+/** Any node kind that holds values rather than child nodes. */
 export type LeafKind = Exclude<Kind, typeof Kind.Map>
 
 export function isKind(value: number): value is Kind {

@@ -5,27 +5,40 @@ import { Kind } from "./kind.ts"
 import { kindOf, type PlaceName, placeName } from "./places.ts"
 
 /**
- * Converging values by keys, which are data. A `remove` takes away what it saw, and no more: of a counter that another replica adds to at that time, this
- * addition stays.
+ * Observed-remove map: a CRDT that maps plain-data keys to CRDT values. `remove` deletes only the changes
+ * that it has observed. For example, a concurrent increment of a removed counter survives.
+ *
+ * @example
+ * ```ts
+ * import { ORMap, PNCounter } from "lockstep"
+ *
+ * const cart = new ORMap<string, PNCounter>(() => new PNCounter())
+ * cart.at("apples").add(3)
+ * console.log(cart.get("apples")?.value) // 3
+ * ```
  */
 export class ORMap<K, V extends Converging> extends Converging {
   readonly #make: () => V
   readonly #made = new Map<PlaceName, V>()
-  /** What its values are. */
+  /** Node kind of the map's values. */
   readonly #kind: Kind
 
-  /** `make` yields the empty value of a new key, such as `() => new PNCounter()`. */
+  /** `make` returns the empty value for a new key, such as `() => new PNCounter()`. */
   constructor(make: () => V) {
     super(Kind.Map)
     this.#make = make
     const value: unknown = make()
     if (!isConverging(value))
-      throw new TypeError("an ORMap holds converging values, such as new ORMap(() => new PNCounter())")
+      throw new TypeError(
+        "ORMap values must be CRDTs. Pass a factory such as new ORMap(() => new PNCounter()).",
+      )
     checkNew(value)
     this.#kind = kindOf(value[SITE].name)
-    // what others write at the time of a remove would build on what is gone
+    // Updates concurrent with a remove would depend on the removed content.
     if (this.#kind === Kind.Updates)
-      throw new TypeError(`an ORMap cannot hold a ${value.constructor.name}: make it a field of an actor`)
+      throw new TypeError(
+        `An ORMap cannot hold a ${value.constructor.name}. Make it a field of an actor instead.`,
+      )
   }
 
   /** @internal */
@@ -33,13 +46,17 @@ export class ORMap<K, V extends Converging> extends Converging {
     return [this.#kind, ...this.#make()[ELEMENT_KINDS]]
   }
 
-  /** The value of the key. One that is not there comes with what is put into it. Throws Unsupported for a key that is no data. */
+  /**
+   * Returns the CRDT for `key`. A missing key is added by the first write to that CRDT. Throws Unsupported if
+   * the key is not plain data.
+   */
   at(key: K): V {
     const name = this.#nameOf(key)
     const known = this.#made.get(name)
-    if (known?.[SITE].draft === this[SITE].draft) return known // a constructor may have asked before
+    // a value cached by a constructor has another draft
+    if (known?.[SITE].draft === this[SITE].draft) return known
     const made = this.#make()
-    if (!made[SITE].isAlone) throw new TypeError("the function of an ORMap makes a new value for each key")
+    if (!made[SITE].isAlone) throw new TypeError("The ORMap factory must return a new value for each key.")
     checkNew(made)
     bind(made, this[SITE].within(name))
     this.#made.set(name, made)
@@ -62,9 +79,9 @@ export class ORMap<K, V extends Converging> extends Converging {
     return this[SITE].places.count(this.#kind)
   }
 
-  /** In an order that is the same everywhere. */
+  /** The keys, in the same order on every replica. */
   get keys(): ReadonlyArray<K> {
-    return keysOf(this[SITE], this.#kind) as ReadonlyArray<K> // of its own making
+    return keysOf(this[SITE], this.#kind) as ReadonlyArray<K> // written as K
   }
 
   *[Symbol.iterator](): IterableIterator<[K, V]> {
@@ -79,10 +96,10 @@ export class ORMap<K, V extends Converging> extends Converging {
 function checkNew(value: Converging): void {
   if (value[SITE].place !== undefined)
     throw new TypeError(
-      "the function of an ORMap must make an empty value, because each replica would add a start value again: apply the default where you read it",
+      "The ORMap factory must return an empty value, because every replica would add the initial content again. Apply the default when you read the value.",
     )
   if (hasConvergingProperty(value))
     throw new TypeError(
-      "a converging property of an ORMap's value is not stored: give it an ORMap of its own",
+      "An ORMap value has another CRDT as a property, which would not be stored. Put that CRDT in a separate ORMap.",
     )
 }

@@ -4,7 +4,18 @@ import { keysOf } from "./keys.ts"
 import { Kind } from "./kind.ts"
 import { placeName } from "./places.ts"
 
-/** A set of data. Of an `add` and a `remove` of one element that did not see each other, the `add` wins. */
+/**
+ * Observed-remove set: a CRDT set of plain data. If an element is added and removed concurrently, `add` wins.
+ *
+ * @example
+ * ```ts
+ * import { ORSet } from "lockstep"
+ *
+ * const tags = new ORSet<string>() // in an actor: readonly tags = new ORSet<string>()
+ * tags.add("urgent")
+ * console.log(tags.has("urgent")) // true
+ * ```
+ */
 export class ORSet<T> extends Converging {
   constructor() {
     super(Kind.Map)
@@ -15,7 +26,7 @@ export class ORSet<T> extends Converging {
     return [Kind.Flag]
   }
 
-  /** Throws Unsupported for what is no data. */
+  /** Adds a copy of `element`. Throws Unsupported if it is not plain data. */
   add(element: T): void {
     this[SITE].within(nameOf(element)).assign("")
   }
@@ -32,9 +43,9 @@ export class ORSet<T> extends Converging {
     return this[SITE].places.count(Kind.Flag)
   }
 
-  /** In an order that is the same everywhere. */
+  /** The elements, in the same order on every replica. */
   get values(): ReadonlyArray<T> {
-    return keysOf(this[SITE], Kind.Flag) as ReadonlyArray<T> // of its own making
+    return keysOf(this[SITE], Kind.Flag) as ReadonlyArray<T> // written as T
   }
 
   [Symbol.iterator](): IterableIterator<T> {

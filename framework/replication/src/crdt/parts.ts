@@ -2,21 +2,30 @@ import { Kind, type LeafKind } from "./kind.ts"
 import { replaced, SortedTree, type Summary } from "./sorted-tree.ts"
 import type { Dot, VersionVector, Writer } from "./version.ts"
 
-/** What one record has left in one place. */
+/** The value that one record wrote to one leaf node, tagged with the record's dot. */
 export interface Part extends Dot {
-  /** Of a counter: what was added. Else the canonical bytes of what was assigned, one character each; none of a flag. */
+  /**
+   * For a counter, the increment. For a flag, the empty string. Otherwise the assigned value's canonical
+   * bytes as a Latin-1 string.
+   */
   readonly value: bigint | string
-  /** When it was assigned, where the latest one counts. */
+  /**
+   * Time of the assignment on the hybrid logical clock, together with `count`. Only last-write-wins nodes use
+   * it.
+   */
   readonly ms: number
   readonly count: number
-  /** Every replica has it, so nothing concurrent to it will come: its time no longer matters, and increments before it are a part of it. */
+  /**
+   * True once every replica has the record, so no concurrent write can arrive. A stable assignment needs no
+   * time, and a stable increment includes its writer's earlier increments.
+   */
   readonly isStable: boolean
 }
 
-/** Tells what somebody has seen: of each writer, all records up to one. */
+/** A set of observed dots: for each writer, all records up to some sequence number. */
 export type Seen = Pick<VersionVector, "has">
 
-/** An immutable place that holds values: by the dots of the records that made them, in their order. */
+/** An immutable leaf of a CRDT document. Holds values sorted by the dot of the record that wrote them. */
 export class Parts {
   readonly kind: LeafKind
   readonly tree: SortedTree<Part>
@@ -34,12 +43,12 @@ export class Parts {
     return this.tree.isEmpty
   }
 
-  /** The value of a counter. */
+  /** The sum of a counter's increments. */
   get total(): bigint {
     return this.tree.summarize(TOTAL)
   }
 
-  /** The earliest part of each writer that is not folded. */
+  /** For each writer, the dot of the earliest value that is not yet compacted. */
   get firstUnstable(): ReadonlyArray<Dot> {
     return this.tree.summarize(FIRST_UNSTABLE)
   }
@@ -48,7 +57,10 @@ export class Parts {
     return this.tree.get(dot, compareDots)
   }
 
-  /** Removes what was seen. No tombstone is needed: a removal is always applied after what it removes. */
+  /**
+   * Removes the values whose dots are in `seen`. No tombstone is needed, because a removal is always applied
+   * after the writes that it removes.
+   */
   without(seen: Seen): Parts {
     return new Parts(
       this.kind,
@@ -56,7 +68,7 @@ export class Parts {
     )
   }
 
-  /** Puts another form in place of each part that was seen, or nothing. */
+  /** Maps each value in `seen` through `by`, and drops the value if `by` returns undefined. */
   replaced(seen: Seen, by: (part: Part) => Part | undefined): Parts {
     return new Parts(
       this.kind,
@@ -64,25 +76,31 @@ export class Parts {
     )
   }
 
-  /** What a record leaves here, in place of what it has left here so far. */
+  /** Adds a value, replacing any value with the same dot. */
   with(part: Part): Parts {
     return new Parts(this.kind, this.tree.with<Dot>(part, part, compareDots))
   }
 
-  /** Adds to what the writer has added so far, as if that were stable: for a counter that nobody can reset. */
+  /**
+   * Adds an increment to its writer's running sum, as if it were stable. Only for counters that cannot be
+   * removed.
+   */
   plus(part: Part): Parts {
     const { all } = this
     const at = all.findIndex(({ writer }) => writer === part.writer)
     const before = all[at]
     if (before === undefined) return this.with(part)
-    const { writer, seq, ms, count, isStable } = part // a spread takes several times as long
+    const { writer, seq, ms, count, isStable } = part // several times faster than a spread
     return new Parts(
       this.kind,
       replaced(all, at, { writer, seq, value: sum(before, part), ms, count, isStable }),
     )
   }
 
-  /** What both sides have; and what one has, if the other has not seen it: else it was removed there. */
+  /**
+   * Merges two leaves. Keeps the values that both sides have. A value that only one side has is kept unless
+   * the other side has seen its dot, which means that the other side removed it.
+   */
   merged(other: Parts, ours: Seen, theirs: Seen): Parts {
     const merged: Array<Part> = []
     const [mine, others] = [this.all, other.all]
@@ -91,14 +109,14 @@ export class Parts {
       const order = a === undefined ? 1 : b === undefined ? -1 : compareDots(a, b)
       if (order <= 0) i++
       if (order >= 0) j++
-      if (order === 0) merged.push(furthest(a as Part, b as Part)) // both are there where they are equal
+      if (order === 0) merged.push(furthest(a as Part, b as Part)) // order 0 implies both exist
       else if (a !== undefined && order < 0 && !theirs.has(a)) merged.push(a)
       else if (b !== undefined && order > 0 && !ours.has(b)) merged.push(b)
     }
     return new Parts(this.kind, merged)
   }
 
-  /** Forgets what only told apart what every replica has seen. The value stays. */
+  /** Compacts the values that every replica has seen. The visible value does not change. */
   folded(stable: Seen): Parts {
     if (this.kind !== Kind.Counter && this.kind !== Kind.LastWrite) return this
     if (!this.firstUnstable.some((dot) => stable.has(dot))) return this
@@ -129,8 +147,9 @@ export function earliest(lists: ReadonlyArray<ReadonlyArray<Dot>>): ReadonlyArra
 }
 
 /**
- * The increments of one writer that are stable become one, with the dot of the last of them. A reset that comes later has seen them all, so it
- * finds this one; and one that came before has left none of those that it saw.
+ * Sums each writer's stable increments into one value with the last increment's dot. This is safe for
+ * removals: a later removal has seen all the increments and so removes the sum, and an earlier one has
+ * already removed those it saw.
  */
 function sumsOf(parts: ReadonlyArray<Part>, stable: Seen): Array<Part> {
   const folded: Array<Part> = []
@@ -143,7 +162,10 @@ function sumsOf(parts: ReadonlyArray<Part>, stable: Seen): Array<Part> {
   return folded
 }
 
-/** An assignment that has lost never counts again: who removes the one that won has seen it, too, once it is stable. */
+/**
+ * Drops stable assignments that have lost. They can never win again, because any removal of the winner has
+ * also seen them.
+ */
 function withoutLosers(parts: ReadonlyArray<Part>, stable: Seen): Array<Part> {
   const winner = latestOf(parts)
   const left = parts.filter((part) => part === winner || !stable.has(part))
@@ -152,17 +174,20 @@ function withoutLosers(parts: ReadonlyArray<Part>, stable: Seen): Array<Part> {
   return [timeless(only)]
 }
 
-/** An assignment whose time no longer matters. */
+/** Marks an assignment as stable and drops its time. */
 export function timeless(part: Part): Part {
   return part.isStable ? part : { ...part, ms: 0, count: 0, isStable: true }
 }
 
-/** Of two forms of one part, the folded one. Two sums differ only after a removal by a restored disk: then any rule will do that is the same everywhere. */
+/**
+ * Returns the more compacted of two values with the same dot. Two sums differ only after a removal by a
+ * replica with a restored disk. Any deterministic rule works then, so the larger sum wins.
+ */
 export function furthest(a: Part, b: Part): Part {
   return a.isStable && (!b.isStable || a.value >= b.value) ? a : b
 }
 
-/** The one that counts, where the latest does. */
+/** Returns the winning assignment under last-write-wins. */
 export function latestOf(parts: ReadonlyArray<Part>): Part | undefined {
   let latest: Part | undefined
   for (const part of parts) if (latest === undefined || compareTimes(latest, part) < 0) latest = part
@@ -174,7 +199,7 @@ function compareTimes(a: Part, b: Part): number {
 }
 
 function sum(a: Part, b: Part): bigint {
-  return (a.value as bigint) + (b.value as bigint) // both are of one counter
+  return (a.value as bigint) + (b.value as bigint) // counter values
 }
 
 export function compareDots(a: Dot, b: Dot): number {

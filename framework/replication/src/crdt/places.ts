@@ -4,11 +4,12 @@ import { Parts, type Seen } from "./parts.ts"
 import { SortedTree, type Summary } from "./sorted-tree.ts"
 import { valueOf } from "./text.ts"
 
-/** What stands in a place: values, or other places. */
+/** A node of a CRDT document: a leaf that holds values, or a map of child nodes. */
 export type Place = Parts | Places
 
 /**
- * The name of a place among its siblings: its kind, and the canonical bytes of its key, one character each. So the order of names is that of their bytes.
+ * A node's name within its parent: the kind byte followed by the key's canonical bytes, as a Latin-1 string.
+ * Names therefore sort in byte order.
  */
 export type PlaceName = string
 
@@ -17,7 +18,7 @@ export function placeName(kind: Kind, key: string): PlaceName {
 }
 
 export function kindOf(name: PlaceName): Kind {
-  return name.charCodeAt(0) as Kind // names are made of one
+  return name.charCodeAt(0) as Kind // names start with a kind
 }
 
 export function keyOf(name: PlaceName): Canonical {
@@ -26,7 +27,7 @@ export function keyOf(name: PlaceName): Canonical {
 
 export type Entry = readonly [PlaceName, Place]
 
-/** Immutable places by their names. None of them is empty. */
+/** An immutable inner node of a CRDT document: child nodes by name. Empty children are never stored. */
 export class Places {
   static readonly EMPTY: Places = Places.of([])
   readonly tree: SortedTree<Entry>
@@ -51,18 +52,18 @@ export class Places {
     return this.tree.get(name, compareName)?.[1]
   }
 
-  /** The place, or an empty one of its kind. */
+  /** Returns the named child, or an empty node of its kind if there is none. */
   at(name: PlaceName): Place {
     const kind = kindOf(name)
     return this.get(name) ?? (kind === Kind.Map ? Places.EMPTY : new Parts(kind))
   }
 
-  /** In the order of their names, which is the same on all replicas. */
+  /** Returns the children sorted by name, so in the same order on every replica. */
   entries(): ReadonlyArray<Entry> {
     return this.tree.all
   }
 
-  /** Adds or replaces a place. An empty one is removed. */
+  /** Adds or replaces a child. An empty or undefined node removes the child. */
   with(name: PlaceName, place: Place | undefined): Places {
     return new Places(this.tree.with(name, place?.isEmpty === false ? [name, place] : undefined, compareName))
   }
@@ -76,7 +77,7 @@ export class Places {
     const names = new Set([...this.entries(), ...other.entries()].map(([name]) => name))
     return Places.of(
       [...names].toSorted().map((name) => {
-        const their = other.at(name) as Places & Parts // of the same kind as ours, which is in the name
+        const their = other.at(name) as Places & Parts // same name, so same kind as ours
         return [name, this.at(name).merged(their, ours, theirs)]
       }),
     )

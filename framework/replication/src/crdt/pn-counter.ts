@@ -1,30 +1,45 @@
 import { Converging, SITE } from "./converging.ts"
 import { Kind } from "./kind.ts"
 
-/** A whole number that everybody may add to, and subtract from: no addition is lost, and none counts twice. */
+/**
+ * An integer CRDT that replicas can increment and decrement concurrently. Every increment counts exactly
+ * once.
+ *
+ * @example
+ * ```ts
+ * import { PNCounter } from "lockstep"
+ *
+ * const likes = new PNCounter() // in an actor: readonly likes = new PNCounter()
+ * likes.add(5)
+ * likes.add(-2)
+ * console.log(likes.value) // 3
+ * ```
+ */
 export class PNCounter extends Converging {
   constructor() {
     super(Kind.Counter)
   }
 
-  /** Adds a whole number, which may be negative. */
+  /** Adds an integer, which may be negative. */
   add(amount: number | bigint = 1): void {
     if (typeof amount === "number" && !Number.isSafeInteger(amount))
       throw new TypeError(
-        `a PNCounter adds whole numbers up to 2^53 − 1, not ${String(amount)}: give a bigint`,
+        `PNCounter.add() takes a safe integer, but got ${String(amount)}. Pass a bigint for amounts beyond ±(2^53 − 1).`,
       )
     this[SITE].add(BigInt(amount))
   }
 
-  /** Throws a RangeError beyond ±(2^53 − 1), where numbers are not exact: see {@link exact}. */
+  /** The counter's value. Throws a RangeError beyond ±(2^53 − 1): use {@link exact} for such values. */
   get value(): number {
     const { exact } = this
     const value = Number(exact)
     if (Number.isSafeInteger(value)) return value
-    throw new RangeError(`a PNCounter is ${exact}, which no number is exactly: read its \`exact\``)
+    throw new RangeError(
+      `PNCounter value ${exact} is not a safe integer. Read \`exact\` instead of \`value\`.`,
+    )
   }
 
-  /** The value, however large it is. */
+  /** The counter's value as a bigint, with no size limit. */
   get exact(): bigint {
     return this[SITE].parts.total
   }

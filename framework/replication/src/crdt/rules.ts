@@ -1,29 +1,52 @@
 import { CLOCK_ERROR_MS } from "./clock.ts"
 
-/** What becomes of what several replicas do to one actor at a time. */
+/** Policy for resolving concurrent writes to one actor. Create one with `lastWriteWins()` or `crdt()`. */
 export type Conflicts =
-  /** Fields are plain values; of each, the assignment with the latest time counts. */
+  /** Fields are plain values. For each field, the assignment with the latest timestamp wins. */
   | { readonly kind: "last-write-wins"; readonly clockErrorMs: number }
-  /** Fields are converging types, such as `PNCounter` and `ORSet`: nothing is lost. */
+  /** Fields are CRDTs, such as `PNCounter` and `ORSet`, which merge concurrent writes. */
   | { readonly kind: "crdt"; readonly clockErrorMs: number }
 
-/** How far replicas may trust each other's clocks. */
+/** Clock tolerance of a conflict policy. */
 export interface ClockOptions {
-  /** By how much the clocks of two replicas may differ, milliseconds. A clock further ahead is reported. Default: 500. */
+  /**
+   * Maximum expected offset between two replicas' clocks, in milliseconds. A clock that is further ahead is
+   * reported. Default: 500.
+   */
   readonly clockErrorMs?: number
 }
 
-/** Of several assignments to a field, the one with the latest time counts, whichever replica made it. The others are told to operators. */
+/**
+ * Conflict policy for plain fields: among concurrent assignments to a field, the one with the latest
+ * timestamp wins. Under `multiMaster`, the losing assignments are reported as `overwritten` events.
+ *
+ * @example
+ * ```ts
+ * import { lastWriteWins, leaderless } from "lockstep"
+ *
+ * export const mode = leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() })
+ * ```
+ */
 export function lastWriteWins(options: ClockOptions = {}): Conflicts {
   return { kind: "last-write-wins", clockErrorMs: clockErrorOf(options) }
 }
 
-/** Fields are converging types, which keep what all replicas did: `PNCounter`, `ORSet`, `ORMap`, `MVRegister`, `LWWRegister`, `EWFlag`. */
+/**
+ * Conflict policy that merges concurrent writes. Every field must be a CRDT: `PNCounter`, `ORSet`, `ORMap`,
+ * `MVRegister`, `LWWRegister` or `EWFlag`.
+ *
+ * @example
+ * ```ts
+ * import { crdt, leaderless } from "lockstep"
+ *
+ * export const mode = leaderless({ n: 3, r: 2, w: 2, conflicts: crdt() })
+ * ```
+ */
 export function crdt(options: ClockOptions = {}): Conflicts {
   return { kind: "crdt", clockErrorMs: clockErrorOf(options) }
 }
 
 function clockErrorOf({ clockErrorMs = CLOCK_ERROR_MS }: ClockOptions): number {
   if (Number.isFinite(clockErrorMs) && clockErrorMs > 0) return clockErrorMs
-  throw new RangeError(`clockErrorMs is ${clockErrorMs}, and must be a number of milliseconds above 0`)
+  throw new RangeError(`\`clockErrorMs\` must be a positive number of milliseconds, but is ${clockErrorMs}.`)
 }

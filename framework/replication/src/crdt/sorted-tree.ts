@@ -1,14 +1,17 @@
 /** Compares an item with a key: negative if the item comes first. */
 export type Compare<T, Key> = (item: T, key: Key) => number
 
-/** A value computed over all items. Subtrees cache it, so only the changed path is computed again. */
+/**
+ * An aggregate over all items of a tree, such as a sum. Subtrees cache it, so a change recomputes only one
+ * path.
+ */
 export interface Summary<T, Value> {
   readonly of: (item: T) => Value
   readonly combine: (values: ReadonlyArray<Value>) => Value
 }
 
 const FANOUT = 32
-/** Smaller trees cache no summary: most are the single value of one element, and there may be many. */
+/** Trees with fewer items cache no summaries. There may be many such trees, most holding a single value. */
 const CACHED_ITEMS_MIN = 4
 
 /**
@@ -16,7 +19,7 @@ const CACHED_ITEMS_MIN = 4
  * when full and dropped when empty, but never merged.
  */
 export class SortedTree<T> {
-  /** In a branch, the first item of each child. */
+  /** The items of a leaf. In a branch, the first item of each child. */
   readonly #items: ReadonlyArray<T>
   readonly #children: ReadonlyArray<SortedTree<T>> | undefined
   #summaries: Map<object, unknown> | undefined
@@ -54,7 +57,7 @@ export class SortedTree<T> {
     return at < 0 ? undefined : this.#items[at]
   }
 
-  /** Adds or replaces the item of this key; `undefined` removes it. */
+  /** Returns a tree with the item for `key` added or replaced, or removed if `item` is undefined. */
   with<Key>(key: Key, item: T | undefined, compare: Compare<T, Key>): SortedTree<T> {
     return this.#with(key, item, compare).#asRoot()
   }
@@ -77,7 +80,9 @@ export class SortedTree<T> {
     )
   }
 
-  /** The items that only one of two trees has, by identity. Shared subtrees are skipped. */
+  /**
+   * Returns the items added and removed since `earlier`, compared by identity. Shared subtrees are skipped.
+   */
   since(earlier: SortedTree<T>): Record<"added" | "removed", ReadonlyArray<T>> {
     let ours: ReadonlyArray<SortedTree<T>> = [this]
     let theirs: ReadonlyArray<SortedTree<T>> = [earlier]
@@ -87,13 +92,16 @@ export class SortedTree<T> {
     return { added, removed }
   }
 
-  /** The index of the key; if it is missing, the complement (`~`) of where it belongs. */
+  /**
+   * Binary search. Returns the key's index or, if the key is missing, the bitwise complement of its insertion
+   * index.
+   */
   #search<Key>(key: Key, compare: Compare<T, Key>): number {
     let low = 0
     let high = this.#items.length
     while (low < high) {
       const middle = (low + high) >>> 1
-      const item = this.#items[middle] as T // within the bounds
+      const item = this.#items[middle] as T // in bounds
       const order = compare(item, key)
       if (order === 0) return middle
       if (order < 0) low = middle + 1
@@ -102,7 +110,7 @@ export class SortedTree<T> {
     return ~low
   }
 
-  /** The result may be empty or overfull. */
+  /** Like `with`, but the returned node may be empty or overfull. */
   #with<Key>(key: Key, item: T | undefined, compare: Compare<T, Key>): SortedTree<T> {
     const items = this.#items
     const at = this.#search(key, compare)
@@ -126,7 +134,7 @@ export class SortedTree<T> {
     return new SortedTree(SortedTree.#firsts(nodes), nodes).#asRoot()
   }
 
-  /** As many nodes as the items need. */
+  /** Splits this node into nodes of at most `FANOUT` items. An empty node gives none. */
   #split(): ReadonlyArray<SortedTree<T>> {
     const { length } = this.#items
     if (length <= FANOUT) return length === 0 ? [] : [this]
@@ -146,14 +154,14 @@ function childIndex(found: number): number {
   return found < 0 ? Math.max(~found - 1, 0) : found
 }
 
-/** Like `Array.prototype.with`, which is slower. */
+/** A faster equivalent of `Array.prototype.with`. */
 export function replaced<T>(items: ReadonlyArray<T>, index: number, item: T): ReadonlyArray<T> {
   const copy = items.slice()
   copy[index] = item
   return copy
 }
 
-/** The contents of each side, without those that both have. */
+/** Returns the contents that are only in `ours`, and those that are only in `theirs`. */
 function unshared<Node, Content>(
   ours: ReadonlyArray<Node>,
   theirs: ReadonlyArray<Node>,

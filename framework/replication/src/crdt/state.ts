@@ -11,14 +11,14 @@ import { Kind } from "./kind.ts"
 import { latestOf } from "./parts.ts"
 import { keyOf, kindOf, type PlaceName, placeName } from "./places.ts"
 
-/** Actors whose fields are converging values. */
+/** State handling for actors whose fields are CRDTs, under `crdt()`. */
 export const convergingFields: ConvergingState = {
   checkFields: checkConvergingFields,
   checkStored: checkStoredFields,
   describeField: (initial) => ({ type: typeName(typeOf(initial as Converging)) }), // checkFields has passed
   wake(definition, row, writer) {
     const draft = draftOfRow(row, writer)
-    const actor = new definition.actorClass() as Fields // any object is
+    const actor = new definition.actorClass() as Fields // true of any object
     const layout = layoutOf(definition)
     const fields: Fields = {}
     for (const name of Object.keys(actor)) {
@@ -40,10 +40,10 @@ export const convergingFields: ConvergingState = {
   savepoint,
 }
 
-/** Actors with plain fields, of each of which the latest assignment counts. */
+/** State handling for actors with plain fields, under `lastWriteWins()`. */
 export const lastWrittenFields: ConvergingState = {
   checkFields: checkLastWrittenFields,
-  // a field that was never assigned is not stored, so existing actors read the default of the running build
+  // A field that was never assigned is not stored, so existing actors read the running build's default.
   describeField: (initial) => ({ type: "plain data", default: digest(encode(initial)) }),
   wake(definition, row) {
     const draft = draftOfRow(row)
@@ -64,20 +64,23 @@ type Layout = Map<string, { readonly place: PlaceName; readonly type: FieldType 
 
 const LAYOUTS = new WeakMap<ActorDefinition, Layout>()
 
-/** Where the fields of a class stand, by their names, as far as that was needed. */
+/** Returns a class's lazily filled cache of each field's node name and type. */
 function layoutOf(definition: ActorDefinition): Layout {
   let layout = LAYOUTS.get(definition)
   if (layout === undefined) LAYOUTS.set(definition, (layout = new Map()))
   return layout
 }
 
-/** Where an actor has its {@link Work}. (The collector takes long over a WeakMap that each command adds to.) */
+/**
+ * Property key of an actor's {@link DraftBinding}. A WeakMap that grows with every command would slow down
+ * garbage collection.
+ */
 const WORK = Symbol("work")
 
-/** What commands did, and what is to be looked at when they are done. */
+/** An actor instance's draft, and the step that completes the draft after its commands have run. */
 interface Work {
   readonly draft: Draft
-  /** Throws Unsupported. */
+  /** Validates the actor's fields and records their changes in the draft. Throws Unsupported. */
   readonly settle: () => void
 }
 
@@ -86,14 +89,14 @@ function begin(actor: object, work: Work): object {
 }
 
 function draftOfRow(row: Uint8Array | object | undefined, writer?: string): Draft {
-  if (row !== undefined && "changes" in row) return row as Draft // of a savepoint
+  if (row !== undefined && "changes" in row) return row as Draft // from a savepoint
   if (row instanceof Uint8Array) return new Draft(Document.decode(row).fields, writer)
-  const document = row as Document | undefined // what replicas decode
+  const document = row as Document | undefined // decoded by the replica
   return new Draft(document?.fields, writer, document?.lineage)
 }
 
 function workOf(actor: object): Work {
-  return (actor as { [WORK]: Work })[WORK] // see `begin`
+  return (actor as { [WORK]: Work })[WORK] // set by `attachBinding`
 }
 
 function endCall(actor: object, kind: CallKind): void {
@@ -125,21 +128,27 @@ function settled(actor: object): Draft | Unsupported {
   }
 }
 
-/** A value that took the place of a converging one would be on this replica only. */
+/**
+ * Throws Unsupported if a CRDT field was reassigned or deleted, because that change would exist only on this
+ * replica.
+ */
 function refuseOthers(actor: Fields, fields: Fields): void {
   for (const name of Object.keys(actor))
     if (fields[name] !== actor[name])
-      throw new Unsupported(`state.${name}`, "was assigned: change what it holds by its own methods")
+      throw new Unsupported(`state.${name}`, "was reassigned. Change a CRDT field only through its methods")
   for (const name in fields)
     if (!Object.hasOwn(actor, name))
-      throw new Unsupported(`state.${name}`, "was deleted: change what it holds by its own methods")
+      throw new Unsupported(`state.${name}`, "was deleted. Change a CRDT field only through its methods")
 }
 
 function siteOf(draft: Draft, name: string): Site {
   return new Site(draft, placeName(Kind.LastWrite, textOf(name, "name")))
 }
 
-/** A deleted field is stored as `undefined`, so that its time counts against concurrent assignments. */
+/**
+ * A deleted field is stored as `undefined`, so that the deletion has a timestamp to compare with concurrent
+ * assignments.
+ */
 const DELETED = textOf(undefined, "value")
 
 function writtenIn(draft: Draft): ReadonlyArray<string> {
@@ -149,7 +158,7 @@ function writtenIn(draft: Draft): ReadonlyArray<string> {
       ([name]) =>
         kindOf(name) === Kind.LastWrite && latestOf(new Site(draft, name).parts.all)?.value !== DELETED,
     )
-    .map(([name]) => keyOf(name) as string) // of a field
+    .map(([name]) => keyOf(name) as string) // a field name
 }
 
 /** Records the fields that commands have changed, deleted or added. */
@@ -168,12 +177,15 @@ function settleFields(actor: object, draft: Draft, fields: Map<string, Field>): 
   }
 }
 
-/** A plain field of an actor. An assignment counts, also of an equal value: whoever makes it may have another one in mind that it overwrites. */
+/**
+ * Tracks reads and assignments of a plain actor field. Assigning an equal value still counts as a write,
+ * because it may be meant to overwrite a concurrent one.
+ */
 class Field {
   readonly #site: Site
   readonly #name: string
   #value: unknown
-  /** What it was, once it was read: an object may be changed in place. */
+  /** The encoded value as first read, to detect in-place mutation. */
   #read: string | undefined
   #isAssigned = false
   readonly #getter = (): unknown => this.#get()
@@ -193,7 +205,9 @@ class Field {
     })
   }
 
-  /** False once the property was deleted or redefined. */
+  /**
+   * Whether this tracker's accessor is still on the actor. False once the property was deleted or redefined.
+   */
   isIn(actor: object, name: string): boolean {
     return Object.getOwnPropertyDescriptor(actor, name)?.get === this.#getter
   }

@@ -11,12 +11,12 @@ export function typeOf(value: Converging): FieldType {
   return [kindOf(value[SITE].name), ...value[ELEMENT_KINDS]]
 }
 
-/** Such as `ORMap of PNCounter`. Replicas store these names: never change them. */
+/** Formats a field type, such as `ORMap of PNCounter`. Replicas store these names, so never change them. */
 export function typeName(type: FieldType): string {
   return type
     .map((kind) => NAMES[kind])
     .join(" of ")
-    .replace("ORMap of EWFlag", "ORSet") // the two are stored alike
+    .replace("ORMap of EWFlag", "ORSet") // both have the same stored form
 }
 
 const NAMES: Readonly<Record<Kind, string>> = {
@@ -60,8 +60,8 @@ export function checkStoredFields(definition: ActorDefinition, rows: Iterable<Ui
       if (!Object.hasOwn(fresh, other) && typeName(from) === typeName(to))
         throw new WrongBuild(
           definition.type,
-          `that this build would misread: \`${other}\` is gone, and the new \`${field}\` would not have its data`,
-          "keep the field beside the new one and read both, or remove it in a later deployment",
+          `that this build would misread: field \`${other}\` was removed, and the new field \`${field}\` would not have its data`,
+          "keep the old field next to the new one and read both, or remove it in a later deployment",
         )
     }
 }
@@ -69,16 +69,19 @@ export function checkStoredFields(definition: ActorDefinition, rows: Iterable<Ui
 function retyped(actorType: string, field: string, types: Record<"from" | "to", FieldType>): WrongBuild {
   return new WrongBuild(
     actorType,
-    `that this build would misread: \`${field}\` changes from ${typeName(types.from)} to ${typeName(types.to)}`,
-    "keep the field as it was, and add a field with a new name",
+    `that this build would misread: field \`${field}\` changed from ${typeName(types.from)} to ${typeName(types.to)}`,
+    "keep the field's old type, and add a field with a new name",
   )
 }
 
 function fieldName(name: PlaceName): string {
-  return keyOf(name) as string // the key of a top-level place is the name of its field
+  return keyOf(name) as string // top-level keys are field names
 }
 
-/** Stops at the first match, so a large map of the right type costs no more than a small one. */
+/**
+ * Whether a node's content has the given type. Stops at the first match, so a large map of the right type
+ * costs no more than a small one.
+ */
 function holds(place: Place, type: FieldType, depth: number): boolean {
   if (!(place instanceof Places) || place.isEmpty || depth === type.length) return true
   return (

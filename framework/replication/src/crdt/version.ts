@@ -1,24 +1,35 @@
 import { type ByteReader, type ByteWriter, invariant, Malformed, type ReplicaId } from "@lockstep/core"
 
-/** A replica in one life of its disk, such as "r0~k3f9". A disk that may have lost something of what was sent begins another life. */
+/**
+ * Identifies a replica and one incarnation of its disk, such as "r0~k3f9". A replica whose disk may have lost
+ * records that it had sent starts a new incarnation.
+ */
 export type Writer = string & { readonly "~brand": "Writer" }
 
 export const Writer = (replica: ReplicaId, life: string): Writer => {
-  if (LIFE.test(life)) return `${replica}~${life}` as Writer // checked
-  throw new TypeError(`a life ${JSON.stringify(life)} must be 1 to 32 letters and digits`)
+  if (LIFE.test(life)) return `${replica}~${life}` as Writer // just validated
+  throw new TypeError(
+    `Invalid writer incarnation ${JSON.stringify(life)}. Expected 1 to 32 letters and digits.`,
+  )
 }
 
 const LIFE = /^[A-Za-z0-9]{1,32}$/
 const WRITER = /^[A-Za-z0-9_-]{1,64}~[A-Za-z0-9]{1,32}$/
 
-/** Names one record: what it changed carries this name for as long as it stands. */
+/**
+ * Unique id of a record: its writer and sequence number. Every value that the record writes is tagged with
+ * this dot.
+ */
 export interface Dot {
   readonly writer: Writer
-  /** Counts the records of the writer from 1, without gaps. */
+  /** Sequence number among the writer's records. Starts at 1 and has no gaps. */
   readonly seq: number
 }
 
-/** Up to which record of each writer something has been seen. Records of one writer are applied in their order, so there are no exceptions. */
+/**
+ * The sequence number of the last record seen from each writer. A writer's records are applied in order, so
+ * all earlier ones have been seen too.
+ */
 export class VersionVector {
   readonly #last = new Map<Writer, number>()
 
@@ -29,7 +40,7 @@ export class VersionVector {
     for (let count = reader.count(); count > 0; count--) {
       const writer = readWriter(reader)
       const seq = reader.varint()
-      if (writer <= before || seq === 0) throw new Malformed("a version vector is not in its only form")
+      if (writer <= before || seq === 0) throw new Malformed("a version vector is not canonically encoded")
       vector.#last.set(writer, seq)
       before = writer
     }
@@ -49,7 +60,7 @@ export class VersionVector {
     return this.#last.size === 0
   }
 
-  /** The last record of the writer that was seen; 0 if none was. */
+  /** Returns the sequence number of the last record seen from `writer`, or 0 if there is none. */
   last(writer: Writer): number {
     return this.#last.get(writer) ?? 0
   }
@@ -63,23 +74,23 @@ export class VersionVector {
     return true
   }
 
-  /** The next record of its writer has been seen. */
+  /** Marks a record as seen. The record must be its writer's next one. */
   advance({ writer, seq }: Dot): void {
     invariant(seq === this.last(writer) + 1, "records of one writer are applied without gaps")
     this.#last.set(writer, seq)
   }
 
-  /** This record counts as seen, and all of its writer before it. */
+  /** Marks a record and all earlier records of its writer as seen. */
   raise(dot: Dot): void {
     if (!this.has(dot)) this.#last.set(dot.writer, dot.seq)
   }
 
-  /** What either has seen. */
+  /** Updates this vector to the pointwise maximum (union) of both. */
   merge(other: VersionVector): void {
     for (const [writer, seq] of other.#last) if (seq > this.last(writer)) this.#last.set(writer, seq)
   }
 
-  /** What both have seen. */
+  /** Returns the pointwise minimum (intersection) of both vectors. */
   meet(other: VersionVector): VersionVector {
     const common = new VersionVector()
     for (const [writer, seq] of this.#last) {
@@ -89,7 +100,9 @@ export class VersionVector {
     return common
   }
 
-  /** Its entries that are ahead of `since`: merged into that, they give what both have seen. */
+  /**
+   * Returns the entries that are ahead of `since`. Merging them into `since` gives the union of both vectors.
+   */
   difference(since: VersionVector): VersionVector {
     const ahead = new VersionVector()
     for (const [writer, seq] of this.#last) if (seq > since.last(writer)) ahead.#last.set(writer, seq)
@@ -100,15 +113,15 @@ export class VersionVector {
     return this.difference(new VersionVector())
   }
 
-  /** In the order of the writers' names. */
+  /** Returns the entries sorted by writer id. */
   entries(): ReadonlyArray<readonly [Writer, number]> {
     return [...this.#last].toSorted(([a], [b]) => (a < b ? -1 : 1))
   }
 }
 
-/** Throws {@link Malformed}. */
+/** Reads and validates a writer id. Throws {@link Malformed}. */
 export function readWriter(reader: ByteReader): Writer {
   const name = reader.string()
-  if (!WRITER.test(name)) throw new Malformed(`${JSON.stringify(name.slice(0, 64))} is no writer`)
-  return name as Writer // just checked
+  if (!WRITER.test(name)) throw new Malformed(`invalid writer id ${JSON.stringify(name.slice(0, 64))}`)
+  return name as Writer // just validated
 }

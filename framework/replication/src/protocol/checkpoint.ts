@@ -1,66 +1,70 @@
 import type { Digest, ReplicaId } from "@lockstep/core"
 
 /**
- * A checkpoint is due after so many commands, too: what they changed stays in memory until it is taken. A part of the replicated
- * state, like the number of batches.
+ * A checkpoint is due after this many commands at the latest, because their changes stay in memory until
+ * then. All replicas must use the same value.
  */
 export const CHECKPOINT_COMMANDS_MAX = 250_000
-/** What an entry takes in the log beside its payload and who wrote it, about. */
+/** Approximate log space that an entry uses beyond its payload and source. */
 export const ENTRY_OVERHEAD_BYTES = 48
-/** Rows of a checkpoint that are taken at a time, before anything else can be done: about a millisecond. */
+/** Default number of rows that a checkpoint collects before yielding to other work; about a millisecond. */
 export const CHECKPOINT_ROWS = 128
-/** The same of digests of buckets, which are as large as there are actors. */
+/**
+ * Number of buckets that a checkpoint digests before yielding to other work. Bucket size grows with the
+ * number of actors.
+ */
 export const BUCKETS_AT_A_TIME = 64
-/** Bytes of actors that stay in memory although the disk holds them, where nobody says otherwise. */
+/** Default memory budget for actors that are also on disk. */
 export const ACTOR_BYTES_MAX = 256 * 1024 * 1024
 
-/** A whole checkpoint, as it was kept: its header, and its rows by id, in any order. */
+/** A complete stored checkpoint: its header, and its rows by id, in any order. */
 export interface Checkpoint {
   readonly header: Uint8Array
   readonly rows: Iterable<readonly [id: string, bytes: Uint8Array]>
 }
 
-/** What a checkpoint changes in the one before it. A row without bytes is gone. */
+/** The delta from the previous checkpoint to a new one. A row without bytes is deleted. */
 export interface CheckpointChanges {
   readonly seq: number
   readonly header: Uint8Array
-  /** Of the header, and so of everything. */
+  /** Digest of the header, which covers the whole state. */
   readonly state: Digest
   readonly rows: ReadonlyMap<string, Uint8Array | undefined>
-  /** The digests of the buckets that these rows belong to. */
+  /** New digests of the buckets that contain the changed rows, by index. */
   readonly buckets: ReadonlyMap<number, Digest>
 }
 
 /**
- * The rows of the last checkpoint on this replica's own disk, so that not all of them have to be in memory. Reading is synchronous
- * and decides nothing: a row has the digest that the checkpoint gave it, or the protocol does not take it.
+ * Reads the rows of the last checkpoint on this replica's disk, so that they need not all stay in memory.
+ * Reads are synchronous and cannot affect determinism: the protocol rejects a row that does not match the
+ * checkpoint's digest.
  */
 export interface Shelf {
   read(id: string): Uint8Array | undefined
   rows(): Iterable<readonly [id: string, bytes: Uint8Array]>
 }
 
-/** What a replica asks of a peer whose checkpoint it wants. */
+/** A request to a peer for part of its checkpoint. */
 export type TransferRequest =
-  /** The header of the checkpoint at `seq`, and the digests of all its buckets. */
+  /** Requests the header of the checkpoint at `seq`, and the digests of all its buckets. */
   | { readonly _tag: "Manifest"; readonly seq: number }
-  /** The rows of these buckets, from these parts on: as many as fit into one answer. */
+  /** Requests the rows of these buckets, as many as fit into one reply. */
   | { readonly _tag: "Pieces"; readonly seq: number; readonly wanted: ReadonlyArray<Wanted> }
 
-/** A bucket, as far as it is not there yet. */
+/** Requests the bucket at `index`, starting at its first missing `part`. */
 export interface Wanted {
   readonly index: number
   readonly part: number
 }
 
-/** What a peer answers. Nothing of it is believed before it is checked. */
+/** A peer's reply to a `TransferRequest`. Untrusted until it is checked against the digests. */
 export type TransferAnswer =
   | {
       readonly _tag: "Manifest"
       readonly header: Uint8Array
       readonly buckets: ReadonlyArray<Digest>
     }
-  /** One part of the bytes of a bucket. */
+  /** One part of an encoded bucket. */
   | {
       readonly _tag: "Piece"
       readonly seq: number
@@ -69,42 +73,48 @@ export type TransferAnswer =
       readonly parts: number
       readonly bytes: Uint8Array
     }
-  /** No more pieces follow before others are asked for. */
+  /** End of the reply: more pieces must be requested. */
   | { readonly _tag: "Paused"; readonly seq: number }
-  /** The peer has no such checkpoint, or has it no more. */
+  /** The peer does not have this checkpoint. */
   | { readonly _tag: "Gone"; readonly seq: number }
 
-/** The rows of one bucket, which were checked, to be kept until the whole checkpoint is there. */
+/** The verified rows of one bucket, set aside until the whole checkpoint has been fetched. */
 export interface StagedBucket {
   readonly digest: Digest
   readonly rows: ReadonlyMap<string, Uint8Array>
 }
 
-/** A checkpoint whose buckets are all staged. */
+/** A fetched checkpoint whose buckets are all staged. */
 export interface StagedCheckpoint {
   readonly seq: number
   readonly header: Uint8Array
-  /** By index; those that are empty are left out. */
+  /** Bucket digests by index, without the empty buckets. */
   readonly buckets: ReadonlyMap<number, Digest>
 }
 
 export type CheckpointInput =
-  /** The changes of a `Persist` are on the disk. `fetched`: the oldest checkpoint that a peer has read there lately. */
+  /**
+   * The changes of a `Persist` are on disk. `fetched`: position of the oldest checkpoint that a peer has
+   * recently read from this disk.
+   */
   | { readonly _tag: "Persisted"; readonly seq: number; readonly fetched?: number | undefined }
-  /** A peer's answer, as far as the server authenticated it. */
+  /** A peer's transfer reply. `from` is authentic only if the server is configured to enforce it. */
   | { readonly _tag: "Answer"; readonly from: ReplicaId; readonly answer: TransferAnswer }
 
 export type CheckpointOutput =
-  /** Keep these changes, all or nothing; then say so. */
+  /** Write these changes atomically, then report `Persisted`. */
   | { readonly _tag: "Persist"; readonly changes: CheckpointChanges }
-  /** To a peer, which answers from its disk. */
+  /** Send a transfer request to a peer, which serves it from its disk. */
   | { readonly _tag: "Request"; readonly to: ReplicaId; readonly request: TransferRequest }
-  /** Keep this bucket of a peer's checkpoint aside, until all of them are there. */
+  /** Store this bucket of a peer's checkpoint until all buckets have arrived. */
   | { readonly _tag: "Stage"; readonly bucket: StagedBucket }
-  /** Keep this checkpoint, all of which is staged, in place of all that is kept, and begin with it: this protocol is done. */
+  /**
+   * Replace the stored state with this fully staged checkpoint, and start a new protocol instance from it.
+   * This instance is finished.
+   */
   | {
       readonly _tag: "Install"
       readonly checkpoint: StagedCheckpoint
-      /** To be handed to the protocol that begins with it. */
+      /** Pass this to the new instance as `ReplicaOptions.takesOverAt`. */
       readonly takesOverAt?: number
     }

@@ -1,11 +1,14 @@
 import type { ActorDefinition } from "@lockstep/actor"
 import type { Mode } from "@lockstep/core"
 
-/** What a replica hosts. Plain data that travels as JSON, so a reader needs none of the classes' code. */
+/**
+ * Describes the classes that a replica hosts. Plain data sent as JSON, so a reader needs none of the classes'
+ * code.
+ */
 export interface Contract {
-  /** Readers ignore unknown fields, so adding one needs no new number. */
+  /** Format version. Readers ignore unknown fields, so adding one needs no new version. */
   readonly format: 1
-  /** Sorted by name. All have one kind of mode. */
+  /** Sorted by name. All classes have the same kind of mode. */
   readonly classes: ReadonlyArray<ClassContract>
 }
 
@@ -32,7 +35,7 @@ export interface MethodContract {
   readonly isAsynchronous: boolean
 }
 
-/** The contract of a replica that hosts these classes in these modes. */
+/** Builds the contract of a replica that hosts these classes in these modes. */
 export function contractOf(
   hosted: ReadonlyArray<readonly [ActorDefinition, Mode & Omit<ModeContract, "reads">]>,
 ): Contract {
@@ -49,7 +52,7 @@ export function encodeContract(contract: Contract): Buffer {
   return Buffer.from(JSON.stringify(contract))
 }
 
-/** Undefined for anything that is not a contract: a faulty replica may send any bytes. */
+/** Returns undefined if the bytes are not a valid contract: a faulty replica may send anything. */
 export function decodeContract(bytes: Uint8Array): Contract | undefined {
   try {
     const parsed: unknown = JSON.parse(Buffer.from(bytes).toString())

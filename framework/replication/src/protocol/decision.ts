@@ -1,28 +1,31 @@
 import type { Digest, ReplicaId, VoteSpans } from "@lockstep/core"
 
-/** A decision of replicas that vote, as it stands when it is made. */
+/** The votes on a batch at the moment it was decided. */
 export interface Decision {
-  /** When the first vote came, by the shell's clock, milliseconds. */
+  /** Arrival time of the first vote, on the shell's clock. */
   readonly firstVoteMs: number
-  /** Who said what was decided. */
+  /** Replicas that voted for the decided result. */
   readonly match: ReadonlyArray<ReplicaId>
   readonly dissent: ReadonlyArray<ReplicaId>
   readonly missing: ReadonlyArray<ReplicaId>
-  /** Where those who voted tell of commands that are traced. Nothing is believed of it. */
+  /** Each voter's span ids for the traced commands. Unverified, and used only for tracing. */
   readonly spans: ReadonlyMap<ReplicaId, VoteSpans>
 }
 
-/** A vote on a batch that had been decided. */
+/** A vote that arrived after its batch was decided. */
 export interface LateVote {
   readonly replica: ReplicaId
-  /** Where the batch was executed, by what was decided. */
+  /** The batch's log position, according to the decision. */
   readonly seq: number
   readonly isMatch: boolean
-  /** As in a `Decision`. */
+  /** The voter's span ids for the traced commands. Unverified, and used only for tracing. */
   readonly spans: VoteSpans | undefined
 }
 
-/** A replica voted for something else than what was decided. */
+/**
+ * A vote that differs from the decision, with the digests of the decided (`expected`) and the voted
+ * (`actual`) outcomes.
+ */
 export interface Dissent {
   readonly replica: ReplicaId
   readonly seq: number

@@ -3,41 +3,47 @@ import type { Canonical, Digest, ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicaRole } from "./status.ts"
 import type { PrimaryNotice, TermBegun } from "./term.ts"
 
-/** What a replica tells operators. Nothing follows from it for the shell. */
+/** An event that a replica reports to operators. The shell only publishes it, and takes no other action. */
 export type ReplicaEvent =
-  /** The log has stated another roster. */
+  /** A new roster has taken effect. */
   | ({ readonly event: "membership"; readonly role: ReplicaRole } & Roster)
-  /** The log states another build, which executes from here on. */
+  /** A new build has become active. */
   | ({ readonly event: "build" } & BuildReport)
-  /** It executes nothing, because the log says that another build does, and tells why. It goes on saying what it knows. */
+  /**
+   * The replica has stopped executing, for example because another build is active. `detail` gives the
+   * reason. It still reports its status.
+   */
   | { readonly event: "waits"; readonly detail: string }
-  /** A command threw what no caller expects. */
+  /** A command threw an unexpected error. */
   | ({ readonly event: "actor-threw" } & UncaughtError)
-  /** Who is the primary, and what that means, is another from here on. */
+  /** A new term has started, with a new primary. */
   | ({ readonly event: "term" } & TermBegun)
   | PrimaryNotice
-  /** An assignment no longer counts, because another replica has made a later one without having seen it. The replica that made it says so. */
+  /**
+   * A write was lost to a concurrent write with a later timestamp. Reported by the replica that made the lost
+   * write.
+   */
   | ({ readonly event: "overwritten" } & OverwrittenValue)
-  /** A replica writes in the future: that is not taken before its time. */
+  /** A peer's clock is ahead of this replica's by more than `clockErrorMs`. */
   | { readonly event: "clock-ahead"; readonly replica: ReplicaId; readonly aheadMs: number }
 
-/** What an assignment has lost against another one. */
+/** A field value that lost a last-write-wins conflict. */
 export interface OverwrittenValue {
   readonly type: string
   readonly key: string
   readonly field: string
-  /** What is gone. */
+  /** The value that was lost. */
   readonly value: Canonical
-  /** Who wrote what counts instead. */
+  /** The replica that wrote the winning value. */
   readonly by: ReplicaId
 }
 
-/** What becomes of a group's log with another build. */
+/** Describes a build that has become active in a group. */
 export interface BuildReport {
-  /** Its digest. */
+  /** Digest of the new build. */
   readonly build: Digest
-  /** The entry after which it executes. */
+  /** The build executes the entries after this position. */
   readonly since: number
-  /** In what it differs from the one before, in words; nothing of the first one. */
+  /** Human-readable differences from the previous build; empty for the first build. */
   readonly differences: ReadonlyArray<string>
 }

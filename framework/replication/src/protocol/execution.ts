@@ -1,14 +1,14 @@
 import type { Executed, Execution } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 
-// Where one replica executes a command, and the others are given what it came to.
+// Inputs and outputs for modes in which one replica executes a command and sends the result to the others.
 
 export type ExecutionInput =
-  /** What an `Execute` came to. */
+  /** The result of an `Execute`. */
   | { readonly _tag: "Executed"; readonly executed: Executed }
-  /** An operator asks the primary to make this replica the primary in its place, once that one has everything. */
+  /** An operator asks the primary to hand over to the replica `to`, once that replica has caught up. */
   | { readonly _tag: "HandOver"; readonly to: ReplicaId }
 
 export type ExecutionOutput =
-  /** Run these commands here, and only here; then say what they came to. */
+  /** Execute these commands on this replica only, then report `Executed`. */
   { readonly _tag: "Execute"; readonly execution: Execution }

@@ -1,7 +1,7 @@
-// What a replica has to do with a journal: an append-only file on its own disk.
+// Inputs and outputs for the journal, an append-only file on the replica's own disk.
 
 export type JournalInput =
-  /** All that was written to the journal, up to this write, is on the disk. */
+  /** All journal writes up to and including number `write` are on disk. */
   | { readonly _tag: "Journaled"; readonly write: number }
   /** The disk refuses a write. The shell retries it, so pending writes may still reach the disk. */
   | { readonly _tag: "JournalFailed"; readonly error: string }
@@ -10,8 +10,8 @@ export type JournalInput =
 
 export type JournalOutput =
   /**
-   * The journal on the disk is, from this position on, these records and nothing else: what stood there is replaced. Writes are numbered, and reach
-   * the disk in their order; say `Journaled` once they have, for several of them at a time.
+   * Write these records at position `from`, replacing all records from there on. Writes are numbered and must
+   * reach the disk in order. Report `Journaled` when they have; one report may cover several writes.
    */
   | {
       readonly _tag: "Journal"
@@ -19,7 +19,10 @@ export type JournalOutput =
       readonly from: number
       readonly records: ReadonlyArray<Uint8Array>
     }
-  /** A checkpoint on the disk holds all that the journal says below this position. */
+  /** The journal may be trimmed below this position, because a checkpoint on disk covers it. */
   | { readonly _tag: "Trim"; readonly below: number }
-  /** A replica that began with `disk: "lost"` has its state back, on its disk: its next start is `"intact"`. */
+  /**
+   * A replica that started with `disk: "lost"` has recovered and persisted its state. Its next start is
+   * `"intact"`.
+   */
   | { readonly _tag: "Recovered" }

@@ -1,18 +1,18 @@
-/** Everything that waits has a bound. */
+/** Limits on a client's queues, batches and waiting time. */
 export interface ClientLimits {
-  /** How long a call waits for its decision, milliseconds. */
+  /** How long a call waits for its result. */
   readonly deadlineMs: number
-  /** Commands that wait or are in flight, at most. */
+  /** Maximum number of commands that are queued or in flight. */
   readonly commandsMax: number
-  /** Bytes of arguments that wait or are in flight, at most. */
+  /** Maximum argument bytes that are queued or in flight. */
   readonly bytesMax: number
-  /** Batches in flight, at most. While there are so many, commands gather in larger batches. */
+  /** Maximum number of batches in flight. At this limit, new commands accumulate into larger batches. */
   readonly windowMax: number
-  /** Commands in one batch, at most. */
+  /** Maximum number of commands per batch. */
   readonly batchCommandsMax: number
-  /** Bytes of one batch, at most; a single command may have as many. */
+  /** Maximum size of a batch, and so of a single command. */
   readonly batchBytesMax: number
-  /** Undecided batches that are remembered after their deadline, so that they can be retried. */
+  /** Maximum number of undecided batches retained after their deadline, so that they can be retried. */
   readonly undecidedMax: number
 }
 

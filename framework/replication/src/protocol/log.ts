@@ -1,33 +1,43 @@
 import type { Entry, Roster } from "@lockstep/core"
 import type { HaltReport } from "./halt.ts"
 
-// What a replica has to do with the ordered log: it reads entries, and attests in its own.
+// Inputs and outputs for the ordered log, which a replica reads and appends attestations to.
 
 export type LogInput =
   | Attached
-  /** Entries in the order of the log, from `status.from` on. */
+  /** Entries in log order, starting at `status.from`. */
   | { readonly _tag: "Entries"; readonly entries: ReadonlyArray<Entry> }
 
-/** The log is connected (again), and holds these positions, as far as the server knows just now. */
+/**
+ * The shell has connected or reconnected to the log. The positions are the server's current view, which may
+ * be stale.
+ */
 export interface Attached {
   readonly _tag: "Attached"
   readonly logId: string
   readonly firstSeq: number
   readonly lastSeq: number
-  /** The current roster, as it is written beside the log. Only a replica that cannot read the log's beginning needs it. */
+  /**
+   * The current roster, from the stream's metadata. Needed only by a replica that cannot read the log from
+   * its start.
+   */
   readonly roster?: Roster
-  /** Where in the log that was stated, if that is known. */
+  /** Position of that roster's entry in the log, if known. */
   readonly rosterSince?: number | undefined
 }
 
 export type LogOutput =
-  /** To the log, in this replica's name: at least once, or never. */
+  /** Append these bytes to the log as this replica. Best effort: they may be duplicated or lost. */
   | { readonly _tag: "Attest"; readonly bytes: Uint8Array }
-  /** In an operator's name, to the log: what too few replicas can vouch for is given up. */
+  /** Append a waiver to the log as an operator. It gives up the results that too few replicas can certify. */
   | { readonly _tag: "Waive"; readonly bytes: Uint8Array }
-  /** So many replicas hold a checkpoint at this position on their disks that the log is not needed below it. */
+  /**
+   * The log may be truncated below this position, because enough replicas have persisted a checkpoint there.
+   */
   | { readonly _tag: "Truncatable"; readonly below: number }
-  /** Attach to the log again, at `status.from`; through another server, where this one's log is complained of. */
+  /**
+   * Attach to the log again at `status.from`. With a `complaint` about this server's log, use another server.
+   */
   | { readonly _tag: "Reattach"; readonly complaint?: HaltReport }
-  /** f+1 others attest what a replica on probation computes: from now on it speaks again. */
+  /** The probation is over: f+1 other replicas attest this replica's state, so it votes again. */
   | { readonly _tag: "Trusted" }

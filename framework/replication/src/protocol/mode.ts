@@ -29,190 +29,259 @@ import type { QuorumObserver, QuorumStatus } from "./quorum.ts"
 import type { ShipmentObserver } from "./shipment.ts"
 
 /**
- * A way to replicate: what `mode` in a class's decorator holds. It makes the two protocols of one partition, which are
- * free of I/O: a shell (in production the NATS one, in tests the simulator) feeds them inputs and carries out outputs.
+ * A replication strategy: the value of `mode` in `@Replicated`. It creates the replica and client protocols
+ * of a partition. These do no I/O: a shell (NATS in production, the simulator in tests) feeds them inputs and
+ * carries out their outputs.
  */
 export interface ReplicationMode extends Mode {
-  /** Classes whose modes have equal keys share one client, and so their batches: they have the same kind and the same rule of decision. */
+  /**
+   * Classes whose modes have the same key share one client, and so share batches. Such modes have the same
+   * kind and decision rule.
+   */
   readonly clientKey: string
-  /** What it was made with, defaults included: modes of one kind with equal rules keep the same promise. */
+  /**
+   * The mode's options, including defaults. Modes of the same kind with equal rules give the same guarantees.
+   */
   readonly rules: Readonly<Record<string, unknown>>
-  /** How many voters must be up, and right, for a command to be answered. */
+  /** Number of voters that must be up and correct for a command to succeed. */
   readonly quorum: number
-  /** How many must hold a checkpoint on their disks before it is surely still there when some of them are gone. */
+  /** Number of replicas that must persist a checkpoint for it to survive the tolerated failures. */
   readonly holders: number
-  /** What its replicas work with, besides messages and the time: whoever runs one opens nothing else for it. */
+  /** The resources that the mode's replicas need besides messages and clocks. The shell opens only these. */
   readonly uses: ReadonlyArray<"log" | "journal" | "checkpoints">
-  /** What a replica keeps of its checkpoints, where it has any: enough to begin with, or one shard, which needs those of others. */
+  /**
+   * How a replica stores checkpoints, if it takes any: a whole copy that it can restart from, or one shard
+   * that must be combined with others.
+   */
   readonly storage?: "copies" | "shards"
-  /** How actors are woken, and what commands did to them is told, where that is not as in all others. */
+  /** Overrides how actors are loaded and how their changes are captured, for modes whose state merges. */
   readonly state?: ConvergingState
-  /** How often a replica is told the time, milliseconds. */
+  /** Interval between a replica's `Tick` inputs. */
   readonly tickMs: number
-  /** What whoever chose its rules may not have meant. */
+  /** A warning for the user if the chosen options are valid but probably unintended. */
   readonly warning?: string | undefined
-  /** Where a caller may say how many replicas a call reads. Throws RangeError for a number that cannot be met, or is too small for such `reads`. */
+  /**
+   * Validates a caller's read quorum `r`; defined only by modes that accept one. Throws RangeError if `r`
+   * cannot be met, or is too small for `reads`.
+   */
   checkReadQuorum?(r: number, reads?: Reads): void
-  /** What a query sees where its caller does not say. Default: as much as the mode can promise. */
+  /** Read consistency of queries that specify none. Default: the strongest that the mode supports. */
   readonly defaultReads?: Reads
-  /** What callers may look for in vain, each with the reason and what to do, in sentences. */
+  /**
+   * Error text for each feature that the mode does not support: full sentences with the reason and the
+   * alternative.
+   */
   readonly lacks?: Readonly<Partial<Record<Consistency | "converged", string>>>
-  /** Where an actor lives on some of the voters, and moves when they change. */
+  /**
+   * Defined by modes that place each actor on a subset of the voters, and rebalance when the roster changes.
+   */
   readonly moves?: Moves
-  /** What replicas attest in a log, for whoever reads it from here on, with this roster. */
+  /**
+   * Creates a reader that finds certified checkpoints in the log, starting at position `from` with this
+   * roster.
+   */
   certificates(log: { readonly from: number; readonly roster: Roster }): Certificates
   replica(options: ReplicaOptions): ReplicaProtocol
   client<Call extends Submission>(options: ClientOptions): ClientProtocol<Call>
 }
 
-/** What an operator goes by who changes a roster with which actors move. */
+/**
+ * The limits and progress reports that `changeMembership` uses while actors are rebalanced to a new roster.
+ */
 export interface Moves {
-  /** So many voters may be silent meanwhile. */
+  /** Maximum number of voters that may be unresponsive during a rebalance. */
   readonly silentMax: number
-  /** And so many when one begins, if those beyond that are removed by it. */
+  /**
+   * Maximum number of unresponsive voters when a rebalance starts, if it removes those beyond `silentMax`.
+   */
   readonly silentWithRemovedMax: number
-  /** What a replica says of itself in a message to all its peers, at least once a second; undefined for any other message. */
+  /**
+   * Decodes the progress report in a heartbeat, which each replica broadcasts at least once a second. Returns
+   * undefined for other messages.
+   */
   reportIn(bytes: Uint8Array): MoveReport | undefined
 }
 
-/** How far one replica is with the roster that it follows. */
+/** One replica's progress in rebalancing to its current roster. */
 export interface MoveReport extends Pick<QuorumStatus, "isFilled" | "foreign"> {
   readonly roster: Roster
-  /** It has caught up since it started. */
+  /** Whether the replica has caught up since it started. */
   readonly isReady: boolean
 }
 
-/** Gathers what replicas attest of their checkpoints. */
+/** Finds the latest durable checkpoint from the attestations in the log. */
 export interface Certificates {
   read(entries: ReadonlyArray<Entry>): void
-  /** The last checkpoint that so many replicas hold on their disks that the log is not needed below it. */
+  /** The latest checkpoint that enough replicas have persisted for the log to be truncated below it. */
   readonly durable: { readonly seq: number } | undefined
 }
 
-/** One partition of one group, as callers and replicas agree on it. */
+/** Identifies one partition of a group, with its roster. Clients and replicas must agree on these values. */
 export interface Membership {
   readonly group: GroupName
   readonly partition: Partition
   /**
-   * For a replica that uses the log: the roster that the group was made with; it reads the later ones there. For any other, and for a client: the current
-   * one, as far as is known.
+   * For a replica that uses the log: the group's initial roster; later ones are read from the log. For other
+   * replicas and for clients: the latest known roster.
    */
   readonly roster: Roster
-  /** Tells this log from another of the same name that was made in its place. */
+  /** Distinguishes this log from one that was recreated under the same name. */
   readonly logId: string
 }
 
-/** What replicas ask of each other. */
+/** The quorum sizes that replicas apply to each other's checkpoints and reports. */
 export interface Caution {
-  /** So many say the same of a state, or of a log, before it is believed: one of them is surely right. */
+  /** Number of replicas that must agree on a state or a chain, so that at least one of them is correct. */
   readonly quorum: number
-  /** So many hold a checkpoint before the log below it may go. */
+  /** Number of replicas that must persist a checkpoint before the log below it may be truncated. */
   readonly holders: number
 }
 
 /**
- * What a replica's disk holds at its start, by recorded fact.
- * - `"first-start"`: nothing, and the replica has never acknowledged anything.
- * - `"intact"`: all that the replica has acknowledged.
- * - `"lost"`: perhaps less, though not always nothing. It is not ready and counts in no quorum until `Recovered`.
+ * The state of a replica's disk at startup, as established from recorded starts.
+ * - `"first-start"`: empty, and the replica has never acknowledged anything.
+ * - `"intact"`: holds everything that the replica has acknowledged.
+ * - `"lost"`: may be missing acknowledged data, even if it is not empty. The replica is not ready and counts
+ *   in no quorum until `Recovered`.
  */
 export type DiskState = "first-start" | "intact" | "lost"
 
 export interface ReplicaOptions extends Membership {
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  /** Where classes of several modes are hosted together: as much as the most cautious of them asks for. Default: what the mode itself does. */
+  /** The largest quorum sizes among the hosted classes, if their modes differ. Default: this mode's own. */
   readonly caution?: Caution
-  /** What this replica executes with. Where it is left out, the replica takes no part in what the log states of builds. */
+  /** The build that this replica runs. If omitted, the replica takes no part in build cutovers. */
   readonly build?: Build
-  /** It executes although the log states the same code on another engine, and may come to something else. */
+  /**
+   * Execute even if the active build has the same code on a different engine, although results may then
+   * differ.
+   */
   readonly acceptsEngines?: boolean
-  /** Where no replica has the stated build any more, and too few can vouch for what it answered, that is given up: a developer's machine has nobody to ask. */
+  /**
+   * Automatically give up uncertified results once no replica runs the active build. For development, where
+   * there is no operator to decide.
+   */
   readonly mayWaive?: boolean
-  /** It begins with a checkpoint of the build before, and executes what follows instead of that one, as this entry states. */
+  /**
+   * Position of the entry that activated this build. Set if `restore` is the previous build's checkpoint,
+   * whose later entries this build re-executes.
+   */
   readonly takesOverAt?: number
   readonly determinism: Determinism
-  /** Whether client ids name their callers. Default: `"anonymous"`. All replicas use the same. */
+  /** Whether client ids identify their callers. Default: `"anonymous"`. Must be the same on all replicas. */
   readonly callers?: "anonymous" | "named" | "unrestricted"
-  /** The version of the execution rules until the log states a build. Default: the current one. */
+  /** The version of the execution rules until a build is active. Default: the current version. */
   readonly semantics?: number
-  /** Bounds of the session table. A part of the replicated state: all replicas of a partition use the same. */
+  /** Limits of the session table. Must be the same on all replicas of a partition. */
   readonly sessionLimits?: SessionLimits
-  /** A checkpoint is taken each time that so many batches were executed. A part of the replicated state, too. */
+  /** Number of batches between checkpoints. Must be the same on all replicas of a partition. */
   readonly checkpointEveryBatches?: number
-  /** One is due after so many bytes of entries (where one replica executes: or of records), too, likewise. Default: however many they are. */
+  /**
+   * Also take a checkpoint after this many bytes of log entries or journal records. Must be the same on all
+   * replicas. Default: no limit.
+   */
   readonly checkpointEveryBytes?: number
-  /** How many rows of a checkpoint are taken at a time, while commands go on. Each replica may have its own number. */
+  /** Number of rows that a checkpoint collects per step, between commands. May differ between replicas. */
   readonly checkpointRows?: number
-  /** This replica was wrong before. */
+  /** The probation state, if this replica was found faulty before. */
   readonly probation?: Probation
-  /** Where to begin: a checkpoint of this replica's own, in place of the beginning of the log. */
+  /** This replica's own checkpoint, to start from instead of the start of the log. */
   readonly restore?: Checkpoint
-  /** How far an earlier life of this replica has executed the log: all of that must still be there, as it was. */
+  /**
+   * The position and chain that an earlier incarnation of this replica reached. The log must still hold those
+   * entries unchanged.
+   */
   readonly before?: { readonly seq: number; readonly chain: Digest }
-  /** The header of the checkpoint that it keeps a shard of: nothing to begin with, but it says what the log is executed with. */
+  /**
+   * Header of the checkpoint of which this replica stores a shard. The replica cannot start from it, but
+   * reads the schema and build from it.
+   */
   readonly shardOf?: Uint8Array
   /**
-   * Where the rows of what was persisted can be read again: actors that are not needed leave memory. Without it, a checkpoint that the
-   * replica begins with is on nobody's disk that it knows of.
+   * Reads persisted rows back from disk, so that idle actors can be evicted from memory. Without it, a
+   * restored checkpoint does not count as persisted.
    */
   readonly shelf?: Shelf
-  /** Bytes of actors that stay in memory, about, although the shelf holds them. */
+  /** Approximate memory budget for actors that are also on disk. */
   readonly actorBytesMax?: number
-  /** Out-of-order records that are buffered per writer. The simulator lowers it. */
+  /** Maximum number of out-of-order records buffered per writer. The simulator lowers it. */
   readonly bufferedRecordsMax?: number
-  /** Buckets that need not be fetched of a peer's checkpoint: an earlier attempt has staged them, or they are as in the one that is kept. */
+  /**
+   * Digests of buckets that a state transfer can skip, because an earlier attempt staged them or the local
+   * checkpoint has them.
+   */
   readonly staged?: Iterable<Digest>
-  /** Tells this life of the replica from all others, before and after it. (The shell draws it at random.) */
+  /** Unique id of this run of the replica, from start to stop. The shell generates it at random. */
   readonly incarnation?: string
-  /** What is in the journal on this replica's disk, in its order, as far as it is whole. */
+  /** The records of this replica's journal, in order, up to the first incomplete one. */
   readonly journal?: Iterable<Uint8Array>
-  /** For modes that read no log. Default: `"intact"`. */
+  /** The state of the disk at startup, for modes that read no log. Default: `"intact"`. */
   readonly disk?: DiskState
-  /** The operator's override for a lost disk: recover from the peers that answer, without waiting for the rest. */
+  /**
+   * The operator's override for a lost disk: recover from the peers that respond, without waiting for the
+   * rest.
+   */
   readonly acceptsDataLoss?: boolean
-  /** Watches commands that are traced, where the protocol executes them itself. */
+  /** Observes traced commands, in modes whose protocol executes them itself. */
   readonly observer?: Observer
-  /** Measures commands, likewise. */
+  /** Times commands, in modes whose protocol executes them itself. */
   readonly stopwatch?: Stopwatch
-  /** Watches where what traced commands came to goes, where one replica executes. */
+  /** Observes the replication of traced commands from the primary to its backups. */
   readonly shipments?: ShipmentObserver
-  /** Watches who is asked for traced calls, where quorums answer. */
+  /** Observes the quorum rounds of traced calls, in modes with read and write quorums. */
   readonly quorums?: QuorumObserver
 }
 
-/** A replica of one partition. It never reads a clock, draws a random number, opens a socket or awaits. */
+/**
+ * The logic of one replica of one partition. It never reads a clock, generates a random number, opens a
+ * socket or awaits.
+ */
 export interface ReplicaProtocol {
-  /** Without `now`, it is as late as it was told last. */
+  /**
+   * Handles one input, and returns the outputs for the shell to carry out. If `now` is omitted, the last
+   * clock reading applies.
+   */
   step(input: ReplicaInput, now?: Now): ReadonlyArray<ReplicaOutput>
   readonly status: ReplicaStatus
 }
 
-/** When an input comes, by the shell's own clocks. It never decides anything that all replicas must decide alike. */
+/**
+ * The shell's clocks when an input arrives. They must never affect a decision that all replicas have to make
+ * identically.
+ */
 export interface Now {
-  /** It never goes back, and counts from anywhere: how long something takes. */
+  /** Monotonic time with an arbitrary origin, for measuring durations. */
   readonly monotonicMs: number
-  /** Since 1970, as far as this machine knows: what it writes is compared with what others wrote. */
+  /** This machine's Unix time, for ordering its writes against those of other replicas. */
   readonly wallMs: number
 }
 
-/** What every replica is told, and what it is told of those parts that its mode uses. */
+/**
+ * An input to a replica protocol. Log, checkpoint, journal and execution inputs are sent only to modes that
+ * use them.
+ */
 export type ReplicaInput =
   | LogInput
   | CheckpointInput
   | JournalInput
   | ExecutionInput
-  /** A message of a client, unauthenticated. `server`: the one that this replica is connected to. */
+  /**
+   * An unauthenticated message from a client. `server` is the NATS server that this replica is connected to.
+   */
   | { readonly _tag: "Message"; readonly bytes: Uint8Array; readonly server?: string | undefined }
-  /** A message on the subject of this peer, which the server authenticated as far as it is configured to. */
+  /** A message from a peer. `from` is authentic only if the server is configured to enforce it. */
   | { readonly _tag: "Peer"; readonly from: string; readonly bytes: Uint8Array }
-  /** For a replica that reads no log: what stands beside the log. Perhaps no news. */
+  /** The roster from the stream's metadata, for replicas that read no log. It may be unchanged. */
   | { readonly _tag: "Roster"; readonly roster: Roster }
-  /** What a `Continue` asked for. */
+  /** Resumes the work deferred by a `Continue` output. */
   | { readonly _tag: "Continue" }
-  /** The process is to end: the others are to go on without it. Say it until `status` says that it may leave. */
+  /**
+   * The process is shutting down, and the other replicas should take over. Repeat this input until
+   * `status.mayLeave` is true.
+   */
   | { readonly _tag: "Leave" }
-  /** Time passes. */
+  /** Sent every `tickMs`, to drive timeouts and retries. */
   | { readonly _tag: "Tick" }
 
 export type ReplicaOutput =
@@ -221,71 +290,96 @@ export type ReplicaOutput =
   | JournalOutput
   | ExecutionOutput
   | { readonly _tag: "Send"; readonly to: ClientId; readonly bytes: Uint8Array }
-  /** To one other replica of the partition, or to all of them. */
+  /** Send to the replica `to`, or to all other replicas of the partition. */
   | { readonly _tag: "Tell"; readonly bytes: Uint8Array; readonly to?: ReplicaId }
-  /** There is more to do than should be done at a time: say `Continue` once what waits has had its turn. */
+  /**
+   * Work was deferred so as not to block. Send a `Continue` input once the waiting inputs have been handled.
+   */
   | { readonly _tag: "Continue" }
   /**
-   * Others contradict this replica, or go on where it cannot, or its disk is damaged: keep what it knows as evidence, forget it,
-   * and begin anew, on probation, through another server. This protocol is done.
+   * The replica's state is wrong: peers contradict it or have advanced past its halt, or its disk is damaged.
+   * Save the state as evidence, discard it, and restart on probation through another server. This instance is
+   * finished.
    */
   | { readonly _tag: "Rejoin"; readonly report: HaltReport }
-  /** The replica refuses to go on: what it would do next could be wrong. Nothing follows. */
+  /** The replica has stopped, because continuing could produce wrong results. */
   | { readonly _tag: "Halt"; readonly report: HaltReport }
-  /** For operators. */
+  /** Publish this event to operators. */
   | { readonly _tag: "Report"; readonly event: ReplicaEvent }
 
 export interface ClientOptions extends Membership {
   readonly client: ClientId
   readonly limits: ClientLimits
-  /** What the caller was told before, as another client's `session` says: it is not to see less. Throws Malformed where it is none. */
+  /**
+   * Another client's `session` token. This client's reads reflect at least what that client has seen. An
+   * invalid token throws Malformed.
+   */
   readonly session?: Uint8Array
-  /** What the replicas state of their classes; the shell updates it between steps. Default: the mode is trusted. */
+  /**
+   * The contracts that the replicas have reported; the shell updates them between steps. Default: trust the
+   * caller's own mode.
+   */
   readonly contracts?: Pick<StatedContracts, "revision" | "votesFor" | "modesOf">
 }
 
-/** Turns commands into decisions, for one client in one partition. `Call` is the shell's own mark of a call. */
+/**
+ * The logic of one client of one partition: turns submitted calls into results, without I/O. `Call` is the
+ * shell's handle for a call.
+ */
 export interface ClientProtocol<Call> {
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>>
-  /** Whether anything waits: the shell sends ticks only then. */
+  /** Whether any call is queued or in flight. The shell sends ticks only then. */
   readonly busy: boolean
   readonly counts: ClientCounts
-  /** What the caller was told, for another client that goes on for it. Nothing where every answer is up to date anyway. */
+  /**
+   * A token for what this client has seen, with which another client can continue. Undefined in modes whose
+   * reads are always current.
+   */
   readonly session?: Uint8Array | undefined
-  /** Where replicas answer without asking each other: those that are not known to have all of this session. `Compare` asks them. */
+  /**
+   * Returns the replicas not known to have every write in this session token; `Compare` refreshes that
+   * knowledge. Only in modes whose replicas reply without coordinating.
+   */
   behind?(session: Uint8Array): ReadonlyArray<ReplicaId>
   /**
-   * Where replicas vote: how many more of them may fail before decisions lack votes, as the last ones show. Undefined before the first.
+   * Returns how many more voters may fail before the quorum is lost, judging by recent decisions. Undefined
+   * before the first decision. Only in modes that vote.
    */
   margin?(nowMs: number): number | undefined
 }
 
-/** What the votes were, since the start; and what waits now. */
+/** A client's counters since it started, and its current queue sizes. */
 export interface ClientCounts {
   readonly batches: number
   readonly commands: number
   readonly matched: number
-  /** The same, by replica. */
+  /** Votes that matched the decision, by replica. `matched` is their total. */
   readonly matches: ReadonlyMap<ReplicaId, number>
   /** Votes that differed from the decision, by replica. */
   readonly dissents: ReadonlyMap<ReplicaId, number>
-  /** Votes of no voter, of another epoch, for another group, or that were not understood. */
+  /** Votes that were discarded: malformed, or from a non-voter, another epoch or another group. */
   readonly strangers: number
-  /** Entries that were sent again, and votes that were asked for. */
+  /** Number of entries resent to the log. `asked` counts the requests for missing votes. */
   readonly appendedAgain: number
   readonly asked: number
-  /** Commands that wait for their answers now, those included that are not sent yet; and the batches that these are gathered in. */
+  /** Commands that are now queued or in flight. `unsent` counts the queued batches. */
   readonly waiting: number
   readonly unsent: number
 }
 
 /**
- * What a query sees. `"linearizable"`: everything that was answered before it began. A bound: everything that was answered so many milliseconds before,
- * and what this client was told itself; any replica may answer then. `"eventual"`: whatever is there.
+ * The read consistency of a query.
+ * - `"linearizable"`: sees every command that completed before the query began.
+ * - `{ maxStalenessMs }`: sees every command that completed at least that long before, and everything this
+ *   client has already seen. Any replica may reply.
+ * - `"eventual"`: sees whatever the replica currently has.
  */
 export type Reads = "linearizable" | { readonly maxStalenessMs: number } | "eventual"
 
-/** What queries of a class with this mode may be told to miss; of one whose mode the compiler does not know, any of it. */
+/**
+ * The `Reads` values that a class with this mode supports; all of them if the mode is not known at compile
+ * time.
+ */
 export type ReadsOf<Way> =
   Way extends Pick<Mode, "traits">
     ? {
@@ -295,7 +389,7 @@ export type ReadsOf<Way> =
       }[Way["traits"]["reads"][number]]
     : Reads
 
-/** What `r` may be for a class with this mode: nothing, where no quorums are read. */
+/** The type of the read quorum `r` for a class with this mode: `never` if the mode has no read quorums. */
 export type ReadQuorumOf<Way> =
   Way extends Pick<Mode, "traits">
     ? Way extends { checkReadQuorum(r: number): void }
@@ -305,27 +399,27 @@ export type ReadQuorumOf<Way> =
         : never
     : number
 
-/** A call, as its client sends it. */
+/** A call to an actor's method, as submitted to a client protocol. */
 export interface Submission {
   readonly type: string
   readonly member: string
   readonly key: string
-  readonly args: Slice // canonical bytes of their array
-  /** What the replicas hang what they do below, where the call is traced. */
+  readonly args: Slice // the canonically encoded argument array
+  /** Trace context: the parent of the replicas' spans. Undefined if the call is not traced. */
   readonly trace: string | undefined
-  /** What a query may miss. Default: nothing. A command has none. */
+  /** Read consistency of a query. Default: linearizable. Undefined for a command. */
   readonly reads?: Reads | undefined
-  /** How many replicas it reads, where quorums answer. Default: as its class says. */
+  /** Number of replicas to read from, in modes with read quorums. Default: the class's setting. */
   readonly r?: number | undefined
-  /** It may take long, and shares its batch with no other call: they would have to wait for it. */
+  /** The call may run for long, so it gets its own batch and does not delay other calls. */
   readonly isLong?: boolean
 }
 
 export type ClientInput<Call> =
   | { readonly _tag: "Submit"; readonly calls: ReadonlyArray<Call>; readonly nowMs: number }
-  /** The turn of the event loop is over: what was submitted goes out. */
+  /** The current event loop turn has ended: send the submitted calls. */
   | { readonly _tag: "Flush"; readonly nowMs: number }
-  /** The log's answer to an `Append`, by its token. */
+  /** The log accepted the `Append` with this token, at position `seq`. */
   | { readonly _tag: "Appended"; readonly token: number; readonly seq: number }
   | {
       readonly _tag: "AppendRefused"
@@ -333,45 +427,53 @@ export type ClientInput<Call> =
       readonly detail: string
       readonly nowMs: number
     }
-  /** `detail`: what the log said, where it said anything. */
+  /** The `Append` with this token may or may not be in the log. `detail` is the log's error, if any. */
   | {
       readonly _tag: "AppendUnknown"
       readonly token: number
       readonly nowMs: number
       readonly detail?: string
     }
-  /** A message on the vote subject of this replica, which the server authenticated as far as it is configured to. */
+  /** A reply or vote from a replica. `from` is authentic only if the server is configured to enforce it. */
   | {
       readonly _tag: "Vote"
       readonly from: string
       readonly bytes: Uint8Array
-      /** The one that this client is connected to. */
+      /** The NATS server that this client is connected to. */
       readonly server?: string | undefined
       readonly nowMs: number
     }
-  /** Nobody listened when the `Ask` of this token was sent: it was received by nobody, and never will be. */
+  /** The `Request` with this token had no subscriber, so no replica has received it or ever will. */
   | { readonly _tag: "Unheard"; readonly token: number; readonly nowMs: number }
   | { readonly _tag: "Reconnected"; readonly nowMs: number }
-  /** What was read after a `Refresh`: perhaps no news. */
+  /** The roster read after a `Refresh`. It may be unchanged. */
   | { readonly _tag: "Roster"; readonly roster: Roster; readonly nowMs: number }
-  /** Ask all replicas how far they are, for `behind`. */
+  /** Request every replica's progress, to update `behind`. */
   | { readonly _tag: "Compare"; readonly nowMs: number }
-  /** Wait again for a command that ended undecided. */
+  /** Retry the command with this number, whose outcome was unknown. */
   | { readonly _tag: "Retry"; readonly number: number; readonly call: Call; readonly nowMs: number }
-  /** `heardMs`: all that the server had for this client by then is here, as far as is known. Where it is left out, nothing is on the way. */
+  /**
+   * Drives timeouts and retries. All messages that the server had for this client by `heardMs` are known to
+   * have arrived. Default: `nowMs`.
+   */
   | { readonly _tag: "Tick"; readonly nowMs: number; readonly heardMs?: number }
-  /** The caller goes away: everything that waits is settled now. */
+  /** The client is closing: settle or fail all pending calls now. */
   | { readonly _tag: "Close"; readonly nowMs: number }
 
 export type ClientOutput<Call> =
-  /** `calls`: whose commands these bytes are; undefined for one that has ended. */
+  /**
+   * Append this batch to the log. `calls` are its calls, with undefined for those that have already ended.
+   */
   | {
       readonly _tag: "Append"
       readonly token: number
       readonly bytes: Uint8Array
       readonly calls: ReadonlyArray<Call | undefined>
     }
-  /** With a token: the protocol wants to know where nobody listens (`Unheard`). */
+  /**
+   * Send a request to a replica. If it has a `token`, report `NoResponders` when the replica is not
+   * subscribed.
+   */
   | {
       readonly _tag: "Ask"
       readonly replica: ReplicaId
@@ -379,25 +481,31 @@ export type ClientOutput<Call> =
       readonly token?: number
       readonly calls?: ReadonlyArray<Call | undefined>
     }
-  /** All that was decided together. `calls`: whose commands had these outcomes, in their order; undefined for one that has ended. */
+  /**
+   * Deliver the outcomes of a batch. `calls` are in the order of `outcomes`, with undefined for those that
+   * have already ended.
+   */
   | {
       readonly _tag: "Settle"
       readonly calls: ReadonlyArray<Call | undefined>
       readonly outcomes: ReadonlyArray<Outcome>
-      /** Where they stand in the order of all commands, where the mode has one. */
+      /** The batch's position in the total order, if the mode has one. */
       readonly seq?: number
-      /** Where replicas vote: how that went. */
+      /** The votes behind the outcomes, in modes that vote. */
       readonly decision?: Decision
     }
-  /** `calls`: those that it was sent with, in their order, where that is known. */
+  /** Fail a call. `calls` are all calls of its batch, in order, if known. */
   | {
       readonly _tag: "Fail"
       readonly call: Call
       readonly error: LockstepError
       readonly calls?: ReadonlyArray<Call | undefined>
     }
-  /** The group may have another roster by now: read it where it is written beside the log. */
+  /** The roster may have changed: read it from the stream's metadata, and report `Roster`. */
   | { readonly _tag: "Refresh" }
   | ({ readonly _tag: "Late" } & LateVote)
-  /** With the commands, by index, whose outcomes differed: none where others differ than these, or nobody knows. */
+  /**
+   * A replica dissented. `differing` returns the indexes of the commands whose outcomes differ; empty if that
+   * is unknown, or if only other fields of the vote differ.
+   */
   | ({ readonly _tag: "Dissent"; readonly differing: () => ReadonlyArray<number> } & Dissent)

@@ -1,8 +1,11 @@
 import type { ReplicaId } from "@lockstep/core"
 
-/** Watches the rounds in which a coordinator asks a quorum for traced calls. It changes nothing of them. */
+/** Observes a coordinator's quorum rounds for traced calls, without affecting them. */
 export interface QuorumObserver {
-  /** `traces`: W3C traceparents of what sent the calls. Yields what is told once how the round ended; undefined where nobody wants to know. */
+  /**
+   * Called when a round starts. `traces` are the W3C traceparents of its calls. Returns a callback to invoke
+   * once when the round ends, or undefined if the round is of no interest.
+   */
   begin(round: {
     readonly kind: "read" | "write" | "write-back"
     readonly needed: number
@@ -10,28 +13,31 @@ export interface QuorumObserver {
   }): ((end: RoundEnd) => void) | undefined
 }
 
-/** A round has its quorum, or has given up. The coordinator is among those who were asked. */
+/** The result of a quorum round that succeeded or gave up. `asked` includes the coordinator. */
 export interface RoundEnd {
   readonly isReached: boolean
   readonly asked: ReadonlyArray<ReplicaId>
   readonly answered: ReadonlyArray<ReplicaId>
-  /** Who lacked something, and is given it. */
+  /** Replicas that were found stale and are being repaired. */
   readonly repaired: ReadonlyArray<ReplicaId>
 }
 
-/** What a replica adds to its status where quorums read and write. */
+/** Status fields of a replica in a mode with read and write quorums. */
 export interface QuorumStatus {
-  /** It holds what the former owners of its actors had acknowledged. */
+  /** Whether the replica has all writes that the previous owners of its actors acknowledged. */
   readonly isFilled: boolean
-  /** Copies of actors that its reads found to lack something, since it began. */
+  /** Number of stale actor copies that this replica's reads have found since it started. */
   readonly stale: number
-  /** Copies of actors that it has brought up to date since it began, by what led to that. */
+  /** Number of actor copies that this replica has repaired since it started, by mechanism. */
   readonly repaired: Readonly<Record<"read" | "hint" | "anti-entropy", number>>
-  /** Writes that it is to hand to an owner who missed them: one for each actor and owner. */
+  /** Number of hints waiting for delivery: one per actor and owner that missed a write. */
   readonly hints: number
-  /** Actors that it holds and does not own: it stood in for an owner, or was one. */
+  /** Number of actors that this replica stores but does not own, as a stand-in or a former owner. */
   readonly foreign: number
-  /** How long the oldest hint has waited, and how long the last owner that missed writes took to have them all, milliseconds. */
+  /**
+   * Age of the oldest undelivered hint. `convergedMs` is how long the last owner that missed writes took to
+   * receive them all.
+   */
   readonly divergedMs: number
   readonly convergedMs: number
 }

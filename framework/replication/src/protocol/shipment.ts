@@ -1,11 +1,11 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { Departure } from "./term.ts"
 
-/** Watches which backups hold what traced commands came to. It changes nothing of that. */
+/** Observes the replication of traced commands to the backups, without affecting it. */
 export interface ShipmentObserver {
   /**
-   * Commands were executed, and what they came to stands at this position of the primary's history. `traces`: W3C traceparents of what sent those
-   * that are traced. Undefined, where nobody wants to see where that goes.
+   * Called when the primary has recorded the result of commands at `position`. `traces` are the W3C
+   * traceparents of the traced ones. Returns undefined if the record is of no interest.
    */
   recorded(record: {
     readonly position: number
@@ -13,14 +13,17 @@ export interface ShipmentObserver {
   }): RecordObservation | undefined
 }
 
-/** One record, as long as there are backups that are counted on and do not hold it. */
+/** Observes one record until every in-sync backup has it. */
 export interface RecordObservation {
-  /** It is sent to this backup for the first time. */
+  /** Called when the record is first sent to this backup. */
   shipped(backup: ReplicaId): ShipmentObservation
 }
 
-/** One record on its way to one backup. */
+/** Observes the delivery of one record to one backup. */
 export interface ShipmentObservation {
-  /** Is called once: the backup has it on its disk, or this primary waits for that no more. */
+  /**
+   * Called once: with `"held"` when the backup has persisted the record, or with the reason why the primary
+   * stopped waiting.
+   */
   end(how: "held" | Departure): void
 }

@@ -2,28 +2,29 @@ import type { Mode, ReplicaId } from "@lockstep/core"
 import { type Contract, decodeContract, type ModeContract } from "./contract.ts"
 
 /**
- * The contracts that a group's replicas have stated to one caller, and what follows from them if some are
- * lies. A replica has stated its contract, or is absent (the server reports no listener: it is down, or of a
- * release without contracts), or is unknown. Silence never counts as absence, so no timeout lowers a quorum.
+ * Collects the contracts that a group's replicas report to one caller, and draws conclusions that hold even
+ * if some lie. A replica has reported its contract, is absent, or is unknown. Absent means that the server
+ * found no subscriber: the replica is down, or of a release without contracts. Silence never counts as
+ * absence, so a timeout cannot lower a quorum.
  */
 export class StatedContracts {
   readonly #founders: number
   readonly #stated = new Map<ReplicaId, { readonly bytes: Buffer; readonly contract: Contract }>()
-  /** Disjoint from `#stated`: a statement outlives its replica's process. */
+  /** Disjoint from `#stated`: a reported contract stays valid after its replica stops. */
   readonly #absent = new Set<ReplicaId>()
   #revision = 0
 
-  /** `founders`: how many replicas the group was created with. */
+  /** `founders` is the number of replicas that the group was created with. */
   constructor(founders: number) {
     this.#founders = founders
   }
 
-  /** Changes whenever a conclusion may have changed. */
+  /** A counter that increases whenever the methods' results may have changed. */
   get revision(): number {
     return this.#revision
   }
 
-  /** Replaces the replica's earlier statement. Malformed bytes are ignored. */
+  /** Records a replica's contract, replacing its earlier one. Malformed bytes are ignored. */
   state(replica: ReplicaId, bytes: Uint8Array): void {
     if (this.#stated.get(replica)?.bytes.equals(bytes) === true) return
     const contract = decodeContract(bytes)
@@ -39,7 +40,10 @@ export class StatedContracts {
     this.#revision++
   }
 
-  /** If this replica was absent, others may have started too: all absences are dropped. Returns whether so. */
+  /**
+   * Records that a replica is running. If it was absent, others may have started too, so all absences are
+   * cleared and the result is true.
+   */
   markRunning(replica: ReplicaId): boolean {
     if (!this.#absent.has(replica)) return false
     this.#absent.clear()
@@ -47,7 +51,7 @@ export class StatedContracts {
     return true
   }
 
-  /** Whether every voter is accounted for, or a majority states the same. */
+  /** Whether every voter has reported or is absent, or a majority reports the same contract. */
   isSettled(voters: ReadonlyArray<ReplicaId>): boolean {
     const stated = voters.flatMap((voter) => this.#stated.get(voter) ?? [])
     const { count } = mostCommon(stated, (a, b) => a.bytes.equals(b.bytes))
@@ -55,9 +59,10 @@ export class StatedContracts {
   }
 
   /**
-   * How many equal votes a call to this class needs: the largest f+1 that a group of this size can have and
-   * that is not ruled out. A quorum q is ruled out when q voters (or a majority) state a smaller one, since at
-   * most q-1 would lie; or when all voters are accounted for and none states as much.
+   * Returns how many equal votes a call to this class needs: the largest f+1 that a group of this size can
+   * have and that is not ruled out. A quorum q is ruled out when q voters (or a majority) report a smaller
+   * one, since at most q−1 would lie. It is also ruled out when every voter has reported or is absent, and
+   * none reports q or more.
    */
   votesFor(type: string, voters: ReadonlyArray<ReplicaId>): number {
     const stated = this.#contractsOf(voters).map((contract) => quorumIn(contract, type))
@@ -72,14 +77,18 @@ export class StatedContracts {
     return 1
   }
 
-  /** The mode of each voter that has stated one. Only a state machine's classes can differ in their rules. */
+  /**
+   * Returns the mode of each voter that has reported a contract. The first class stands for all: only a state
+   * machine's classes can differ in their rules.
+   */
   modesOf(voters: ReadonlyArray<ReplicaId>): ReadonlyArray<ModeContract> {
     return this.#contractsOf(voters).flatMap(({ classes }) => classes[0]?.mode ?? [])
   }
 
   /**
-   * The group's kind of mode and its reads, if enough voters agree to refuse a caller with this mode: a
-   * majority of those that are not absent, and more than that caller expects to lie.
+   * Returns the group's mode kind and read consistencies, if enough voters agree on them to justify rejecting
+   * a caller whose mode is `own`. That takes a majority of the voters that are not absent, and more than that
+   * caller assumes may lie.
    */
   agreedMode(
     own: Mode & Pick<ModeContract, "quorum">,
@@ -101,7 +110,10 @@ export class StatedContracts {
   readonly #isKnown = (replica: ReplicaId): boolean => this.#stated.has(replica) || this.#absent.has(replica)
 }
 
-/** An unlisted class may have been added since the statement: it gets the largest quorum of those listed. */
+/**
+ * Returns a class's quorum in a contract. An unlisted class may have been added since, so it gets the largest
+ * listed quorum.
+ */
 function quorumIn({ classes }: Contract, type: string): number {
   const listed = classes.find(({ name }) => name === type)
   return listed?.mode.quorum ?? classes.reduce((largest, { mode }) => Math.max(largest, mode.quorum), 1)
@@ -111,7 +123,7 @@ function majorityOf({ length }: ReadonlyArray<ReplicaId>): number {
   return Math.floor(length / 2) + 1
 }
 
-/** The first item among those that occur most often. */
+/** Returns the most frequent item and its count. In a tie, the first one wins. */
 export function mostCommon<Item>(
   items: ReadonlyArray<Item>,
   isSame: (a: Item, b: Item) => boolean,

@@ -4,105 +4,133 @@ import type { TermStatus } from "./term.ts"
 import type { QuorumStatus } from "./quorum.ts"
 
 /**
- * A replica that was wrong, or read a log that was, begins anew, and says nothing until f+1 others attest what it computes. One that
- * passed goes on as before; but the next time that it is wrong is no accident, and it halts.
+ * The state of a replica that rejoined after its state or log was found to be wrong. `"open"`: it does not
+ * vote until f+1 other replicas attest its state. `"passed"`: it votes again, but halts if it is found wrong
+ * a second time.
  */
 export type Probation = "open" | "passed"
 
-/** `"unlisted"`: the roster does not name it, because it is new or because it was removed. Without a vote it follows the log. */
+/**
+ * A replica's role in the roster. `"unlisted"`: the roster does not name it, because it is new or was
+ * removed. Non-voters still follow the log.
+ */
 export type ReplicaRole = "voter" | "standby" | "unlisted"
 
-/** What every replica says of itself. */
+/** Status fields that replicas of every mode report. */
 export interface CommonStatus {
-  /** It has all that others had when it started, as far as it can know. */
+  /** Whether the replica has everything that its peers had when it started, as far as it can tell. */
   readonly caughtUp: boolean
   readonly halted: HaltReport | undefined
-  /** Why it executes nothing until somebody does something. */
+  /** Why the replica is not executing and needs an operator's action; undefined otherwise. */
   readonly waits: string | undefined
   readonly roster: Roster
   readonly role: ReplicaRole
   readonly actors: number
-  /** Actors that are in memory. */
+  /** Number of actors in memory. */
   readonly resident: number
-  /** Commands executed, and entries and messages that were not understood. */
+  /** Number of commands executed. `malformed` counts the invalid entries and messages. */
   readonly executed: number
   readonly malformed: number
-  /** Whether others can go on without this replica, as far as it was told to end (`Leave`). Undefined where nobody counts on it. */
+  /**
+   * After a `Leave` input, whether the other replicas can continue without this one. Undefined if none
+   * depends on it.
+   */
   readonly mayLeave?: boolean | undefined
-  /** A digest of all state: equal on correct replicas that have seen the same. Costs time in proportion to the state. */
+  /**
+   * Returns a digest of the whole state, equal on correct replicas that have applied the same commands. Takes
+   * time proportional to the state's size.
+   */
   stateDigest(): Digest
 }
 
-/** What one adds that reads the ordered log. */
+/** Status fields of a replica that reads the ordered log. */
 export interface LogStatus {
-  /** The last position that was executed; 0 before the first. The roster, and the schema, are those at this position. */
+  /** The last executed position; 0 before the first. `roster` and `schema` are as of this position. */
   readonly applied: number
   readonly chain: Digest
-  /** Where to read the log from: the last executed entry once more, to check that it is still the same. */
+  /** The log position to read from. The last executed entry is read again, to check that it is unchanged. */
   readonly from: number
-  /** The id of a log that it has executed, and that is not there: it executes nothing before an operator has decided. */
+  /**
+   * Id of the log that this replica executed, if that log is gone. The replica executes nothing until an
+   * operator intervenes.
+   */
   readonly lostLog?: string
   readonly sessions: number
-  /** Batches answered from the session table. */
+  /** Number of duplicate batches detected by the session table. */
   readonly repeated: number
-  /** It was wrong before: it executes, and does not vote. */
+  /** Whether the replica is on probation: it executes, but does not vote. */
   readonly onProbation: boolean
-  /** To be handed to the protocol that takes this one's place. */
+  /** The probation state, to pass on to the protocol instance that replaces this one. */
   readonly probation: Probation | undefined
-  /** What entries are executed with. */
+  /** The class versions that entries are executed with. */
   readonly schema: Schema
-  /** Which build executes, where the log states one. */
+  /** The active build and how this replica's build compares; undefined until a build is active. */
   readonly build?: BuildStatus | undefined
 }
 
-/** What one adds that takes checkpoints: the last one that f+1 replicas agree on, and the last one that f+1 of them hold on their disks; 0 before the first. */
+/**
+ * Status fields of a replica that takes checkpoints. `stable` is the position of the latest one that f+1
+ * replicas agree on, and `durable` of the latest one that enough replicas have persisted. Both are 0 before
+ * the first.
+ */
 export interface CheckpointStatus {
   readonly stable: number
   readonly durable: number
 }
 
-/** All of it. A mode without a log or checkpoints leaves those parts as {@link initialStatus} has them. */
+/**
+ * The full status of a replica. A mode without a log or checkpoints leaves those fields as in
+ * {@link initialStatus}.
+ */
 export interface ReplicaStatus extends CommonStatus, LogStatus, CheckpointStatus {
-  /** In a mode with a primary. */
+  /** The current term, in modes with a primary. */
   readonly term?: TermStatus
-  /** Where replicas write without asking each other: how far they are apart. Costs time in proportion to that. */
+  /**
+   * Returns the peers' replication lag, in modes whose replicas write without coordinating. Takes time
+   * proportional to the lag.
+   */
   readonly spread?: () => Spread
-  /** Where state merges: the encoded documents of one class, read from the disk as they are iterated. */
+  /**
+   * Returns the encoded documents of one class, in modes whose state merges. They are read from disk lazily.
+   */
   readonly documents?: (type: string) => Iterable<Uint8Array>
-  /** Where quorums read and write. */
+  /** Returns repair and hint counters, in modes with read and write quorums. */
   readonly quorums?: () => QuorumStatus
 }
 
-/** How far the other replicas are behind one that has written by itself, as they said last. */
+/** How far each peer is behind this replica, according to the peers' latest reports. */
 export interface Spread {
   readonly peers: ReadonlyMap<ReplicaId, PeerLag>
-  /** Bytes of records that peers had missed, and asked for. */
+  /** Bytes of records resent to peers that had missed them. */
   readonly repairedBytes: number
-  /** Records that are kept for peers who may ask for them: all that is left of what was removed. */
+  /**
+   * Number of records retained in case a peer requests them. They are the only remaining trace of removed
+   * data.
+   */
   readonly retained: number
 }
 
 export interface PeerLag {
-  /** So many records are here, and not there. */
+  /** Number of records that this replica has and the peer is missing. */
   readonly records: number
-  /** How long ago the first of these was written, by the clock of its writer; 0 where there is none. */
+  /** Age of the oldest of those records, by its writer's clock; 0 if there is none. */
   readonly ms: number
 }
 
-/** Which build executes a group's log. */
+/** The build that executes a group's log (the active build), compared with this replica's. */
 export interface BuildStatus {
-  /** The digest of what the log states, and of what this replica has. */
+  /** Digest of the active build. `own` is the digest of this replica's build. */
   readonly stated: Digest
   readonly own: Digest | undefined
-  /** Whether it is this replica's turn: it executes, and does not only follow the log. */
+  /** Whether this replica executes the log, as opposed to only following it. */
   readonly executes: boolean
-  /** The entry after which the stated one executes. */
+  /** The active build executes the entries after this position. */
   readonly since: number
-  /** In what they differ, in words. */
+  /** Human-readable differences between the active build and this replica's. */
   readonly differences: ReadonlyArray<string>
 }
 
-/** How a replica is that has executed nothing yet, and does nothing by itself. A mode says more where it has more to say. */
+/** Returns the status of a replica that has executed nothing. A mode overrides the fields that it tracks. */
 export function initialStatus({
   logId,
   roster,

@@ -1,76 +1,103 @@
 import type { ReplicaId } from "@lockstep/core"
 
-/** Who is the primary, as the log says. */
+/** The current primary and its in-sync replicas, according to the log. */
 export interface TermReport {
-  /** Counts primaries, from 1. */
+  /** The term number. Starts at 1, and increases with each new primary. */
   readonly term: number
   readonly primary: ReplicaId | undefined
-  /** Replicas that surely hold all that was acknowledged, the primary included. */
+  /** Replicas known to have every acknowledged write, including the primary. */
   readonly inSync: ReadonlyArray<ReplicaId>
-  /** How many of the others must hold a write before it is acknowledged. */
+  /** Number of backups that must persist a write before it is acknowledged. */
   readonly acknowledgements: number
-  /** Fewer than the class asks for: it allows that, and says so. */
+  /**
+   * Whether writes are acknowledged with fewer backups than the class requests, which the class's options
+   * allow.
+   */
   readonly degraded: boolean
-  /** Where a primary begins anew: the last position that it holds. */
+  /** The last position that the primary held when its term started. */
   readonly position: number
-  /** How many acknowledged positions may have been lost with the primary before, at most. */
+  /** Upper bound on the acknowledged positions that may have been lost with the previous primary. */
   readonly lossWindow: number
 }
 
-/** How a primary came to be it. */
+/** How a replica became the primary. */
 export interface Succession {
-  /** `"hand-over"`: the one before named it. `"failover"`: that one did not. `"first"`: there was none before. */
+  /**
+   * `"hand-over"`: the previous primary chose it. `"failover"`: it took over without being chosen. `"first"`:
+   * there was no previous primary.
+   */
   readonly cause: "first" | "hand-over" | "failover"
-  /** The primary before. */
+  /** The previous primary. */
   readonly before: ReplicaId | undefined
 }
 
-/** A primary begins. `isPrimary`: it is this replica, in the life that it is in. */
+/** Reports the start of a term. `isPrimary`: the new primary is the current incarnation of this replica. */
 export interface TermBegun extends TermReport, Succession {
   readonly isPrimary: boolean
 }
 
 /**
- * Why a replica is counted on no more. `"late"`: it is silent, or did not move on in time. `"restarted"`: another life of it was heard of. `"leaving"`: it
- * said so. `"removed"`: it has no vote any more. `"failover"`, `"hand-over"`: of another primary, it is not known to hold everything.
+ * Why a replica left the in-sync set.
+ * - `"late"`: it did not respond or catch up in time.
+ * - `"restarted"`: a new incarnation of it appeared.
+ * - `"leaving"`: it announced its shutdown.
+ * - `"removed"`: it was removed from the voters.
+ * - `"failover"`, `"hand-over"`: the primary changed, and the replica is not known to have all of the new
+ *   primary's writes.
  */
 export type Departure = "late" | "restarted" | "leaving" | "removed" | "failover" | "hand-over"
 
-/** What a primary tells operators of its term. */
+/** An event that a primary reports to operators during its term. */
 export type PrimaryNotice =
-  /** Others are in sync from here on; the log says so. */
+  /** The log has recorded a change of the in-sync set. */
   | ({
       readonly event: "in-sync"
       readonly joined: ReadonlyArray<ReplicaId>
       readonly left: ReadonlyArray<{ readonly replica: ReplicaId; readonly reason: Departure }>
     } & Pick<TermReport, "term" | "inSync" | "acknowledgements" | "degraded">)
   /**
-   * It answers everything from here on: nobody else can be the primary, and what the one before has acknowledged is acknowledged by this one. `silentMs`: so
-   * long ago it heard of a primary for the last time, or, where it heard of none, wanted to be it.
+   * The primary has started to serve all requests: no other replica can be the primary, and it has
+   * acknowledged everything that its predecessor had. `silentMs` is the time since its last contact with a
+   * primary or, if it had none, since its candidacy.
    */
   | ({ readonly event: "serves"; readonly silentMs: number } & Succession &
       Pick<TermReport, "term" | "lossWindow">)
 
-/** What a replica of a mode with a primary says of itself. */
+/** Status fields of a replica in a mode with a primary. */
 export interface TermStatus extends TermReport {
-  /** Whether this replica is the primary, in the life that it is in. (An earlier life of it, that `primary` may name, is not.) */
+  /**
+   * Whether the current incarnation of this replica is the primary. False if `primary` refers to an earlier
+   * incarnation.
+   */
   readonly isPrimary: boolean
-  /** Whether nobody waits for it: it is not in sync, or it is the primary, has answered everything, and nobody could take over. */
+  /**
+   * Whether the replica can stop without delaying others: it is not in sync, or it is the primary with no
+   * pending replies and no possible successor.
+   */
   readonly mayLeave: boolean
-  /** Batches of asynchronous commands that it executes as the primary. It hands over once they have ended. */
+  /** Number of batches of asynchronous commands that the primary is executing. A hand-over waits for them. */
   readonly executing: number
-  /** Whether it may answer reads by itself: nobody else can be the primary. */
+  /**
+   * Whether this replica holds the lease. No other replica can then be the primary, so it may serve reads
+   * locally.
+   */
   readonly leased: boolean
-  /** Positions that are acknowledged, as far as it knows. */
+  /** The highest position that this replica knows to be acknowledged. */
   readonly committed: number
-  /** By how many positions each in-sync backup is behind the primary. Only the primary knows. */
+  /** Number of positions by which each in-sync backup is behind. Known only on the primary. */
   readonly lag: ReadonlyMap<ReplicaId, number>
-  /** Positions of this replica that a later primary did not have, and that it let go of. */
+  /** Number of positions that this replica discarded because a later primary did not have them. */
   readonly truncated: number
-  /** Commands that were acknowledged while degraded. */
+  /** Number of commands acknowledged while `degraded`. */
   readonly degradedCommands: number
-  /** Masters that were elected since this replica began because the one before was silent. */
+  /**
+   * Number of failovers since this replica started: primaries elected because their predecessor stopped
+   * responding.
+   */
   readonly failovers: number
-  /** How many more replicas may fail before writes are refused, or nobody is left, by whom the primary has heard of lately. Only the primary knows. */
+  /**
+   * How many more replicas may fail before writes are refused or no replica is left, judging by recent
+   * contact. Known only on the primary.
+   */
   readonly margin: number | undefined
 }

@@ -1,6 +1,9 @@
 import { decodeEnvelope, type Entry, type Envelope, Malformed } from "@lockstep/core"
 
-/** What an entry holds, if its writer is the one whom it names: the log says who wrote it. Undefined for garbage and false names. */
+/**
+ * Decodes an entry's envelope, and checks that the author it names is the entry's source in the log. Returns
+ * undefined for malformed or forged entries.
+ */
 export function authentic(entry: Entry): Envelope | undefined {
   try {
     const envelope = decodeEnvelope(entry.payload)
@@ -12,7 +15,10 @@ export function authentic(entry: Entry): Envelope | undefined {
   }
 }
 
-/** Undefined for what operators state, and for what a mode reads itself: whether its writer may say it is among the rules for that. */
+/**
+ * Returns the source that an envelope must have. Undefined for operator and mode entries, whose own rules
+ * check the source.
+ */
 function writerOf(envelope: Envelope): string | undefined {
   switch (envelope._tag) {
     case "Opening":

@@ -1,23 +1,23 @@
 import type { ReplicaStatus } from "../protocol/status.ts"
 
-/** So long a replica that is to end waits, at most, until another one is the primary, or nobody counts on it; milliseconds. */
+/** Maximum time that a stopping replica waits for a new primary, or until no peer depends on it. */
 export const LEAD_MS = 2000
 const FOLLOW_MS = 300
 
-/** The end of a replica that is told to end: others go on without it first, where they can. */
+/** Decides how long a replica that is shutting down keeps running, so that the others can take over first. */
 export class Leave {
-  /** Until when it may execute what it has begun. */
+  /** Deadline for finishing the commands in progress. */
   readonly #untilMs: number
-  /** Since when only others are waited for. */
+  /** When the replica began to wait only for its peers. */
   #sinceMs: number
 
-  /** `drainMs`: how long commands that it executes may take yet. */
+  /** `drainMs` is how long the commands in progress may still run. */
   constructor(nowMs: number, drainMs: number) {
     this.#sinceMs = nowMs
     this.#untilMs = nowMs + drainMs
   }
 
-  /** Whether others, or callers, may still wait for this replica. */
+  /** Whether the shutdown should still wait, because peers or callers depend on this replica. */
   isNeeded({ term, mayLeave }: Pick<ReplicaStatus, "term" | "mayLeave">, nowMs: number): boolean {
     if (term === undefined) return mayLeave === false && nowMs - this.#sinceMs < LEAD_MS
     if (term.executing > 0 && nowMs < this.#untilMs) {

@@ -1,4 +1,7 @@
-/** In words for an operator: this replica needs a checkpoint of the others, and nobody has one. */
+/**
+ * Returns the operator message for a replica that is behind the truncated log while no peer offers a
+ * checkpoint.
+ */
 export function leftBehind(firstSeq: number): string {
-  return `the log begins at entry ${firstSeq}, after what this replica has read, and no other replica offers a checkpoint: entries were deleted that were still needed. One that was not restarted since offers its next checkpoint; where all were, what those entries held is lost, unless the log is restored from a copy`
+  return `the log starts at entry ${firstSeq}, beyond this replica's position, and no other replica offers a checkpoint: entries that were still needed have been deleted. Any replica that has not restarted since then will offer its next checkpoint. If all have restarted, the data in those entries is lost unless you restore the log from a backup`
 }

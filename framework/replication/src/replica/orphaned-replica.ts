@@ -2,14 +2,18 @@ import type { ReplicaOptions, ReplicaOutput, ReplicaProtocol } from "../protocol
 import { initialStatus, type ReplicaStatus } from "../protocol/status.ts"
 
 /**
- * A replica whose log is gone, and another one is in its place. It holds what was answered, and so does nothing: it would forget that if it began with the new log,
- * and f+1 that did would speak for a group that remembers nothing. An operator decides.
+ * Stands in for a replica whose log was deleted and recreated. It does nothing until an operator intervenes.
+ * Starting on the new log would discard acknowledged state, and f+1 replicas that did so would form a quorum
+ * with empty state.
  */
 export class OrphanedReplica implements ReplicaProtocol {
   readonly status: ReplicaStatus
   #hasTold = false
 
-  /** `applied` entries of the lost log were executed here; `why` is for the operator. */
+  /**
+   * `applied` is the number of entries of the lost log that this replica executed. `why` is the message for
+   * the operator.
+   */
   constructor(
     options: Pick<ReplicaOptions, "logId" | "roster" | "replica">,
     { lostLog, applied, why }: { readonly lostLog: string; readonly applied: number; readonly why: string },

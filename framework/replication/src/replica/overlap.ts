@@ -1,23 +1,26 @@
-/** How long the last executed entry may take to come once more after an attachment, before the log is asked again. */
+/** How long to wait after attaching for the last executed entry to be redelivered, before reattaching. */
 export const OVERLAP_WAIT_MS = 2000
-/** So many attachments in a row must show a log that ends too early before it is judged: stream info may be stale. */
+/**
+ * Consecutive attachments that must show missing entries before they count as lost, because stream info may
+ * be stale.
+ */
 export const LOST_TAIL_ATTACHMENTS = 3
 
 /**
- * After an attachment the last executed entry must come once more. Where it does not, the log is asked again; it is judged only
- * when it was there each time, and each time said that it ends before that entry. (A log that cannot be reached, or delivers
- * nothing, has lost nothing.)
+ * Detects a log that has lost its tail. After each attachment, the last executed entry must be redelivered;
+ * otherwise the replica reattaches. The entry counts as lost only if several attachments in a row report that
+ * the log ends before it. An unreachable or silent log proves no loss.
  */
 export class Overlap {
   #sinceMs: number | undefined
-  /** The log was there, and said that it ends before the entry. */
+  /** The last attachment reported that the log ends before the entry. */
   #endsTooEarly = false
-  /** Attachments in a row that said so, and after which the entry did not come. */
+  /** Consecutive attachments that reported a short log and did not redeliver the entry. */
   #missed = 0
-  /** Attachments in a row after which a later entry came than the next one, and the last one that was executed then. */
+  /** Consecutive attachments that skipped entries, and the last executed position at that time. */
   #gap = { attachments: 0, after: -1 }
 
-  /** The entry has not come yet. */
+  /** Whether the last executed entry has yet to be redelivered. */
   get isAwaited(): boolean {
     return this.#sinceMs !== undefined
   }
@@ -33,15 +36,16 @@ export class Overlap {
     this.#missed = 0
   }
 
-  /** Another server is attached to next: what this one said counts for nothing there. */
+  /** Resets the counters before switching servers, so that each server is checked separately. */
   forget(): void {
     this.#missed = 0
     this.#gap = { attachments: 0, after: -1 }
   }
 
   /**
-   * A later entry came than the next one. A reader that the log's truncation has overtaken is moved on without a word: the log
-   * says so when it is attached to again. One that says each time that it holds what it does not deliver is broken.
+   * Handles a gap after position `applied`. A consumer overtaken by truncation skips ahead silently, and
+   * reattaching reveals that. Returns `"lost"` if the log repeatedly claims to hold entries that it does not
+   * deliver.
    */
   skipped(applied: number): "reattach" | "lost" {
     const attachments = this.#gap.after === applied ? this.#gap.attachments + 1 : 1

@@ -4,47 +4,53 @@ import type { Attached } from "../protocol/log.ts"
 import type { ReplicaOptions } from "../protocol/mode.ts"
 import { Overlap } from "./overlap.ts"
 
-/** What an entry of the log is to a replica. */
+/** The result of checking a delivered entry against the replica's log cursor. */
 export type Continuation =
-  /** The next one: it is in the chain now, and is to be executed. */
+  /** The next entry. It was added to the chain, and must be executed. */
   | "next"
-  /** The last one once more, unchanged. */
+  /** The last entry, redelivered unchanged. */
   | "again"
-  /** The log has moved on without this replica: ask it what it holds. */
+  /** Entries were skipped: reattach to learn which positions the log holds. */
   | "reattach"
   | Broken
 
-/** How the log breaks its promise. */
+/** A violation of the log's guarantees: entries that are missing, reordered or changed. */
 export interface Broken {
   readonly reason: HaltReport["reason"]
   readonly detail: string
-  /** Where entries are missing: the first one behind them, if it was there before this replica was. Others may hold what came of those. */
+  /**
+   * For a gap, the first position after it, if that entry predates this replica's first attachment. Peers may
+   * have a checkpoint that covers the gap.
+   */
   readonly goesOnAt?: number
 }
 
-/** How far a log was read, and what came of it: enough to go on from there. */
+/** The state of a `LogCursor`: enough to resume reading from that position. */
 export interface ReadUpTo {
   readonly seq: number
   readonly chain: Digest
   readonly chainBefore: Digest
-  /** Replicated time. */
+  /** Replicated time at this position, derived from the log's timestamps. */
   readonly timeNs: bigint
 }
 
-/** What a replica has read of the log: up to where, and the chain of it. It goes on only where the log continues that. */
+/**
+ * A replica's position in the log, and the hash chain up to it. Advances only on entries that continue that
+ * chain.
+ */
 export class Past {
   #seq = 0
   #chain: Digest
-  /** The chain before the last entry: what it must still extend to when it comes once more. */
+  /** The chain before the last entry, to verify that entry when it is redelivered. */
   #chainBefore: Digest
   #timeNs = 0n
   readonly #overlap = new Overlap()
-  /** Where the log ended when it was attached to; and the first time. */
+  /** The end of the log at the latest attachment. `#firstEnd` is its end at the first. */
   #lastSeq = 0
   #firstEnd = 0
-  /** The log broke its promise, and was not seen whole since. */
+  /** The log has violated its guarantees, and has not been seen intact since. */
   #isSuspect = false
-  /** How far an earlier life has read: the log must lead there again. */
+  /** The position and chain that an earlier incarnation reached. The log must reproduce them. */
   readonly #before: ReplicaOptions["before"]
   readonly #tailBefore = new Overlap()
 
@@ -53,7 +59,7 @@ export class Past {
     this.#before = before
   }
 
-  /** The last position; 0 before the first. */
+  /** The last position read; 0 before the first. */
   get seq(): number {
     return this.#seq
   }
@@ -62,12 +68,12 @@ export class Past {
     return this.#chain
   }
 
-  /** Replicated time: it never goes back, whatever the clocks of the log do. */
+  /** Replicated time. It never decreases, even if the log's timestamps do. */
   get timeNs(): bigint {
     return this.#timeNs
   }
 
-  /** What a checkpoint says of it. */
+  /** The cursor's state, for a checkpoint header. */
   get position(): ReadUpTo {
     return {
       seq: this.#seq,
@@ -77,7 +83,7 @@ export class Past {
     }
   }
 
-  /** Begins where a checkpoint was taken. */
+  /** Moves the cursor to a checkpoint's position. */
   restore({ seq, chain, chainBefore, timeNs }: ReadUpTo): void {
     this.#seq = seq
     this.#chain = chain
@@ -94,12 +100,18 @@ export class Past {
     else this.#tailBefore.attached(log, this.#before.seq, nowMs)
   }
 
-  /** Others have voted on entries up to here: those that the log holds, and those that an earlier life of this replica has executed. */
+  /**
+   * Returns the last position that counts as a replay, which others have voted on: the end of the log, or the
+   * position an earlier incarnation reached if that is higher.
+   */
   replayUntil(log: { readonly lastSeq: number }): number {
     return Math.max(log.lastSeq, this.#before?.seq ?? 0)
   }
 
-  /** The log breaks its promise. Whether another server, judged by itself, may still show it whole: not where one after the other does not. */
+  /**
+   * Records a violation by the log. Returns true if another server should be tried, and false if two servers
+   * in a row have shown one.
+   */
   suspect(): boolean {
     if (this.#isSuspect) return false
     this.#isSuspect = true
@@ -108,18 +120,21 @@ export class Past {
     return true
   }
 
-  /** Checks that the entry continues the past, and takes it in. */
+  /** Checks that the entry continues the chain, and if so advances the cursor. */
   follow(entry: Entry): Continuation {
     if (entry.seq === this.#seq && this.#overlap.isAwaited) {
       if (extend(this.#chainBefore, entry) !== this.#chain)
-        return { reason: "log-rewritten", detail: `entry ${entry.seq} is no longer what was executed` }
+        return {
+          reason: "log-rewritten",
+          detail: `log entry ${entry.seq} has changed since this replica executed it`,
+        }
       this.#overlap.arrived()
-      if (this.#seq >= this.#lastSeq) this.#isSuspect = false // that is all there is
+      if (this.#seq >= this.#lastSeq) this.#isSuspect = false // the log ends here, and is intact
       return "again"
     }
     if (entry.seq !== this.#seq + 1 || this.#overlap.isAwaited) {
       if (entry.seq > this.#seq && this.#overlap.skipped(this.#seq) === "reattach") return "reattach"
-      const detail = `entry ${entry.seq} came after entry ${this.#seq}`
+      const detail = `the log delivered entry ${entry.seq} directly after entry ${this.#seq}`
       if (entry.seq <= this.#seq) return { reason: "log-regression", detail }
       return { reason: "log-gap", detail, ...(entry.seq <= this.#firstEnd && { goesOnAt: entry.seq }) }
     }
@@ -127,7 +142,7 @@ export class Past {
     if (entry.seq === this.#before?.seq && chain !== this.#before.chain)
       return {
         reason: "log-rewritten",
-        detail: `the log up to entry ${entry.seq} is no longer what was executed before this replica was started`,
+        detail: `the log up to entry ${entry.seq} differs from the log that this replica executed before its restart`,
       }
     this.#isSuspect = false
     this.#chainBefore = this.#chain
@@ -143,6 +158,9 @@ export class Past {
     const before = standing === "lost" ? "lost" : this.#tailBefore.tick(nowMs)
     if (before !== "lost") return before
     const seq = standing === "lost" ? this.#seq : this.#before?.seq
-    return { reason: "log-lost-tail", detail: `the log no longer holds entry ${seq}, which was executed` }
+    return {
+      reason: "log-lost-tail",
+      detail: `entry ${seq}, which this replica has executed, is missing from the log`,
+    }
   }
 }

@@ -1,16 +1,25 @@
-/** What waits for its turn on some actors. */
+/** A request for exclusive access to some actors. `begin` is called once all of their locks are held. */
 export interface Turn {
   readonly actors: ReadonlyArray<{ readonly id: string }>
   begin(): void
 }
 
-/** One execution at a time for each actor, in the order of arrival; those that share no actor do not wait for each other. */
+/**
+ * Per-actor FIFO locks: each actor runs one execution at a time. Executions that share no actor do not wait
+ * for each other.
+ */
 export class Turns {
   readonly #queues = new Map<string, Array<Waiting>>()
-  /** The only one that has not ended. It stands in no queue until another one comes: where commands are synchronous, none does. */
+  /**
+   * Fast path: the only open request is not queued until a second one arrives, which never happens with
+   * synchronous commands.
+   */
   #alone: Waiting | undefined
 
-  /** Begins now, or when all that came before on one of its actors has ended. Where it ends before that, it never begins. */
+  /**
+   * Calls `begin` now, or once all earlier requests on the same actors have ended. `end` releases the locks,
+   * or cancels a request that has not begun.
+   */
   add(turn: Turn): { end(): void } {
     const waiting: Waiting = { turn, blockedBy: 0 }
     const end = (): void => this.#end(waiting)

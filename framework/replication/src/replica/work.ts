@@ -13,7 +13,7 @@ import {
 import type { ChangedRow } from "../storage/changed-row.ts"
 import { actorIdsOf } from "../storage/row.ts"
 
-/** The actors of a batch, each once, and which of its commands are for which. */
+/** A batch prepared for execution: its distinct actors, and its commands with the index of their actor. */
 export interface Work {
   readonly batch: Batch
   readonly actors: ReadonlyArray<ActorName>
@@ -23,11 +23,14 @@ export interface Work {
 export interface ActorName {
   readonly type: string
   readonly key: string
-  /** Of its row in a checkpoint. Made once for all who look it up: a text that was looked up knows its hash. */
+  /**
+   * The actor's row id in a checkpoint. Built once and shared, because V8 caches a string's hash for later
+   * lookups.
+   */
   readonly id: string
 }
 
-/** Stands for batches that nobody looks into. */
+/** A placeholder for batches whose content is never read. */
 export const NO_BATCH: Batch = {
   _tag: "Batch",
   client: ClientId("none"),
@@ -39,7 +42,7 @@ export const NO_BATCH: Batch = {
   commands: [],
 }
 
-/** Throws Malformed for a batch that names no method. */
+/** Resolves the actors and methods of a batch's commands. Throws Malformed for an invalid method index. */
 export function workOf(batch: Batch): Work {
   const indexes = new Map<string, number>()
   const actors: Array<ActorName> = []
@@ -47,7 +50,7 @@ export function workOf(batch: Batch): Work {
   const commands = batch.commands.map((command) => {
     const { method, key, args } = command
     const named = batch.methods[method]
-    if (named === undefined) throw new Malformed("a command names no method")
+    if (named === undefined) throw new Malformed("a command has an invalid method index")
     const { type, member } = named
     const id = `${ids[method]}${key}`
     let actor = indexes.get(id)
@@ -60,7 +63,7 @@ export function workOf(batch: Batch): Work {
   return { batch, actors, commands }
 }
 
-/** What an execution left behind: a row where it changed one. */
+/** Pairs an execution's result rows with their actors, and omits the actors that did not change. */
 export function changedRows(
   actors: Work["actors"],
   rows: ReadonlyArray<Uint8Array | undefined>,
@@ -73,21 +76,24 @@ export function changedRows(
   return changed
 }
 
-/** Whether all that a batch asks for is queries. */
+/** Whether every call in the batch is a query. */
 export function isQuery(batch: Batch, definitions: ReadonlyMap<string, ActorDefinition>): boolean {
   return batch.methods.every(
     ({ type, member }) => definitions.get(type)?.members.get(member)?.kind === "query",
   )
 }
 
-/** Whether anything that a batch asks for may take long. */
+/** Whether any call in the batch is to an asynchronous method, which may run for long. */
 export function isAsynchronous(batch: Batch, definitions: ReadonlyMap<string, ActorDefinition>): boolean {
   return batch.methods.some(
     ({ type, member }) => definitions.get(type)?.members.get(member)?.isAsynchronous === true,
   )
 }
 
-/** The envelope, if it is one that this client may have sent. */
+/**
+ * Decodes a session opening or a batch. Returns undefined for anything else, or if it names a different
+ * client.
+ */
 export function envelopeOf(client: string, bytes: Uint8Array): Opening | Batch | undefined {
   try {
     const envelope = decodeEnvelope(bytes)
@@ -99,7 +105,7 @@ export function envelopeOf(client: string, bytes: Uint8Array): Opening | Batch |
   }
 }
 
-/** Tells a batch, or the opening of a session, from all others. */
+/** Returns a unique key for a batch or a session opening. */
 export function keyOf(batch: {
   readonly client: string
   readonly session: number
@@ -108,7 +114,10 @@ export function keyOf(batch: {
   return `${batch.client}/${batch.session}/${batch.number}`
 }
 
-/** Why none of its commands can be executed. */
+/**
+ * Encodes a refusal for every command of a batch whose session has expired or whose numbers overlap another
+ * batch's.
+ */
 export function refusals(batch: Batch, found: "Expired" | "Overlapping"): Buffer {
   const [reason, detail] =
     found === "Expired"

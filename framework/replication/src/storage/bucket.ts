@@ -1,6 +1,6 @@
 import { bucketOf, ByteReader, ByteWriter, Malformed } from "@lockstep/core"
 
-/** The bytes of a bucket's rows, as peers send them: the same ones for the same rows. */
+/** Encodes a bucket's rows for state transfer. Deterministic: equal rows give equal bytes. */
 export function encodeBucket(rows: ReadonlyMap<string, Uint8Array>): Buffer {
   writer.reset()
   for (const [id, bytes] of [...rows].toSorted(([a], [b]) => (a < b ? -1 : 1))) {
@@ -10,32 +10,37 @@ export function encodeBucket(rows: ReadonlyMap<string, Uint8Array>): Buffer {
   return writer.take()
 }
 
-/** The rows of the bucket with this index. Throws Malformed for bytes that are not a bucket's, or for rows of another one. */
+/**
+ * Decodes the rows of the bucket at `index`. Throws Malformed for invalid bytes, or for a row of another
+ * bucket.
+ */
 export function decodeBucket(bytes: Uint8Array, index: number): ReadonlyMap<string, Uint8Array> {
   const reader = new ByteReader(bytes)
   const rows = new Map<string, Uint8Array>()
   while (reader.remaining > 0) {
     const id = reader.string()
     rows.set(id, reader.bytes())
-    if (placeOf(id) !== index) throw new Malformed("a row of another bucket")
+    if (placeOf(id) !== index) throw new Malformed("a bucket contains a row that belongs to another bucket")
   }
   return rows
 }
 
-/** The bucket that a kept row belongs to: that of its id; that of its rows, for a shard of them. */
+/**
+ * Returns the index of the bucket that a stored row belongs to. For a shard, that is the bucket it encodes.
+ */
 export function placeOf(id: string): number {
   if (!id.startsWith(SHARD)) return bucketOf(id)
   const index = Number(id.slice(SHARD.length).split("\0")[0])
-  if (!Number.isSafeInteger(index)) throw new Malformed("a shard of no bucket")
+  if (!Number.isSafeInteger(index)) throw new Malformed("a shard's id has an invalid bucket index")
   return index
 }
 
-/** The id under which a replica keeps its shard of a bucket, instead of the bucket's rows. */
+/** Returns the row id under which a replica stores its shard of a bucket. */
 export function shardId(index: number, slot: number): string {
   return `${SHARD}${index}\0${slot}`
 }
 
-/** Which shard of its bucket it is; undefined for the id of another row. */
+/** Returns the shard index in a shard's row id; undefined for other rows. */
 export function slotOf(id: string): number | undefined {
   return id.startsWith(SHARD) ? Number(id.split("\0")[2]) : undefined
 }

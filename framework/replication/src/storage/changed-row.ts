@@ -1,13 +1,15 @@
 import { type ByteReader, type ByteWriter, Malformed } from "@lockstep/core"
 import { actorIdsOf } from "./row.ts"
 
-/** What a batch did to an actor. */
+/** An actor's row as changed by a batch. */
 export interface ChangedRow {
   readonly type: string
   readonly key: string
-  /** Of its row in a checkpoint: type and key in one. */
+  /** The actor's row id in a checkpoint, which combines type and key. */
   readonly id: string
-  /** The version of its class, and its canonical state; or the operations on it, where the mode tells these. */
+  /**
+   * The class version and canonical state, or the operations on the actor in modes that replicate operations.
+   */
   readonly bytes: Uint8Array
 }
 
@@ -22,7 +24,7 @@ export function writeRows(writer: ByteWriter, rows: ReadonlyArray<Omit<ChangedRo
   }
 }
 
-/** Throws {@link Malformed}. */
+/** Reads rows written by `writeRows`. Throws {@link Malformed}. */
 export function readRows(reader: ByteReader): ReadonlyArray<ChangedRow> {
   const rows: Array<ChangedRow> = []
   let type = ""
@@ -30,13 +32,13 @@ export function readRows(reader: ByteReader): ReadonlyArray<ChangedRow> {
   for (let left = reader.count(); left > 0; left--) {
     const kind = reader.byte()
     if (kind === OTHER_TYPE) ids = actorIdsOf((type = reader.string()))
-    else if (kind !== SAME_TYPE || ids === "") throw new Malformed("a row is of no type")
+    else if (kind !== SAME_TYPE || ids === "") throw new Malformed("a row has no valid actor type")
     const key = reader.string()
     rows.push({ type, key, id: ids + key, bytes: reader.bytes() })
   }
   return rows
 }
 
-/** Before a row: whether its actor is of the type of the row before it. */
+/** Marker before each row: whether its actor type is the same as the previous row's. */
 const SAME_TYPE = 0
 const OTHER_TYPE = 1

@@ -1,24 +1,40 @@
 import { ErasureCode } from "@lockstep/core"
 
-/** How a checkpoint is kept by the replicas: as a whole copy by each, or as one shard of a code by each. */
+/** The parameters of an erasure code for checkpoints, as returned by `erasureCoded()`. */
 export interface Coding {
-  /** Shards that restore a checkpoint. */
+  /** Number of shards needed to restore a checkpoint. */
   readonly data: number
-  /** Shards that may be missing, or wrong. */
+  /** Number of shards that may be missing or corrupt. */
   readonly parity: number
 }
 
 /**
- * Spreads checkpoints over the replicas as Reed–Solomon shards, one per replica: any `data` of the `data` + `parity` shards restore
- * one. Together the disks hold (data + parity) / data times the state, instead of one copy each. What it costs: a replica that starts
- * again needs `data` others (or itself and `data` − 1) to get its state back, all actors are in memory, and the log is truncated only
- * behind checkpoints of which data + f shards are on disks. (Reed and Solomon 1960; Plank 1997.)
+ * Stores checkpoints as Reed–Solomon shards, one per replica, instead of a whole copy on each. Any `data` of
+ * the `data` + `parity` shards restore a checkpoint, and all disks together hold (data + parity) / data times
+ * the state. (Reed and Solomon 1960; Plank 1997.)
  *
- * Throws RangeError for numbers that no code has.
+ * The costs: a restarted replica needs `data` shards, counting its own, to recover its state. All actors stay
+ * in memory. The log is truncated only behind checkpoints of which `data` + f shards are on disk.
+ *
+ * Throws RangeError if `data` is less than 2, or the numbers do not form a valid code.
+ *
+ * @example
+ * ```ts
+ * import { erasureCoded, stateMachine } from "lockstep"
+ *
+ * // 5 replicas; any 3 shards restore a checkpoint
+ * const mode = stateMachine({
+ *   faults: 2,
+ *   faultModel: "byzantine",
+ *   checkpoints: erasureCoded({ data: 3, parity: 2 }),
+ * })
+ * ```
  */
 export function erasureCoded(options: { readonly data: number; readonly parity: number }): Coding {
   const { data, parity } = new ErasureCode(options)
   if (data < 2)
-    throw new RangeError(`data must be at least 2, not ${data}: one shard that restores all is a copy`)
+    throw new RangeError(
+      `\`data\` (${data}) must be at least 2. To store whole copies, omit \`checkpoints\`.`,
+    )
   return Object.freeze({ data, parity })
 }

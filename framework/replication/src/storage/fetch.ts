@@ -5,12 +5,15 @@ import type { ReplicaOutput } from "../protocol/mode.ts"
 import { Parts } from "../wire/parts.ts"
 import { BUCKETS_AT_ONCE } from "./reading.ts"
 
-/** A fetch that leads to nothing for so long is given up, milliseconds: the peer may have taken another checkpoint since. */
+/** Time without progress before a download is abandoned. The peer may have replaced the checkpoint since. */
 const IDLE_MS = 1000
 
 type Request = ReplicaOutput & { readonly _tag: "Request" }
 
-/** Fetches a checkpoint of a peer, whose later records follow it. It is checked, because disks and networks damage things. */
+/**
+ * Downloads a checkpoint from one trusted peer, which then supplies the records after it. Digests are still
+ * verified, to catch disk and network corruption.
+ */
 export class Fetch {
   readonly from: ReplicaId
   readonly #seq: number
@@ -25,9 +28,9 @@ export class Fetch {
     from: ReplicaId,
     options: {
       readonly seq: number
-      /** Buckets that need not be fetched. */
+      /** Digests of the buckets that are already available locally. */
       readonly staged: Iterable<Digest>
-      /** What the header of a checkpoint says. Throws Malformed. */
+      /** Decodes the mode's checkpoint header. Throws Malformed. */
       readonly read: (header: Uint8Array) => { readonly position: number; readonly root: Digest }
       readonly nowMs: number
     },
@@ -47,7 +50,10 @@ export class Fetch {
     return nowMs - this.#movedAtMs > IDLE_MS
   }
 
-  /** What to keep, and what to ask next. `"gone"`: the peer does not have it any more. */
+  /**
+   * Handles the peer's reply. Returns the buckets to stage and the next request, or `"gone"` if the peer
+   * cannot supply the checkpoint.
+   */
   answered(answer: TransferAnswer, nowMs: number): ReadonlyArray<ReplicaOutput> | "gone" {
     try {
       if (answer._tag === "Manifest") return this.#takeManifest(answer, nowMs)
@@ -56,12 +62,12 @@ export class Fetch {
       if (answer._tag === "Paused") return this.#ask()
       return this.#takePiece(answer, nowMs)
     } catch (cause) {
-      if (cause instanceof Malformed) return "gone" // another attempt reads another checkpoint
+      if (cause instanceof Malformed) return "gone" // the next attempt fetches another checkpoint
       throw cause
     }
   }
 
-  /** The checkpoint, once all of it is here. */
+  /** The checkpoint, once all of its buckets are staged. */
   get complete(): StagedCheckpoint | undefined {
     if (this.#header === undefined || this.#missing.size > 0) return undefined
     return { seq: this.#seq, header: this.#header, buckets: this.#buckets }
@@ -74,7 +80,7 @@ export class Fetch {
     const { position, root } = this.#read(header)
     if (this.#header !== undefined || position !== this.#seq) return []
     if (buckets.length !== BUCKETS || rootOf(buckets) !== root)
-      throw new Malformed("the buckets of a checkpoint are not those of its header")
+      throw new Malformed("the checkpoint's bucket digests do not match its header")
     this.#header = header
     this.#buckets = new Map([...buckets.entries()].filter(([, bucket]) => bucket !== EMPTY_BUCKET))
     for (const [index, bucket] of this.#buckets)
@@ -93,7 +99,7 @@ export class Fetch {
     const bytes = parts.whole()
     if (bytes === undefined) return []
     const rows = decodeBucket(bytes, index)
-    if (bucketDigest(rows) !== wanted) throw new Malformed("a bucket of a checkpoint is damaged")
+    if (bucketDigest(rows) !== wanted) throw new Malformed("a checkpoint bucket does not match its digest")
     this.#missing.delete(index)
     const bucket: StagedBucket = { digest: wanted, rows }
     return [{ _tag: "Stage", bucket }]

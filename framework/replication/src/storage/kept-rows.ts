@@ -11,51 +11,57 @@ import { actorOf, damagedRow, isActorId, sessionOf } from "./row.ts"
 import { Rows } from "./rows.ts"
 import { Underway } from "./underway.ts"
 
-/** A group that does nothing takes checkpoints too: what its replicas say in the log must not grow without end. */
+/**
+ * A checkpoint is due after this many log entries. Even an idle group's replicas append entries, and the log
+ * must not grow forever.
+ */
 const LOG_ENTRIES_MAX = 10_000
-/** A checkpoint that is not on the disk after so many ticks is taken again. */
+/** Ticks to wait for a checkpoint to reach the disk before taking it again. */
 const PATIENCE_TICKS = 40
-/** A checkpoint is taken each time that so many records are committed, where the group does not say otherwise. */
+/** Default number of committed records between checkpoints. */
 const CHECKPOINT_EVERY = 1000
 
-/** Up to where a checkpoint has taken in the journal, and the log. */
+/** The journal position and the log position that a checkpoint covers. */
 export interface Extent {
   readonly position: number
-  /** 0 where nothing was read there. */
+  /** The log position; 0 if no entry was read. */
   readonly log: number
 }
 
 /**
- * The rows of a replica that is given what commands came to, or executes them alone; and checkpoints of these rows. What has changed since the last one is in memory, the
- * rest may be on the disk only.
+ * Holds a replica's rows and takes their checkpoints, in modes that replicate results instead of commands.
+ * Rows changed since the last checkpoint are in memory; the rest may be only on disk.
  */
 export class KeptRows {
-  /** Somebody needs a checkpoint, although none is due. */
+  /** Set this to request a checkpoint before one is due. */
   wantsCheckpoint = false
   readonly #options: ReplicaOptions
   readonly #every: number
   readonly #tree = new StateTree()
   readonly #rows = new Rows()
-  /** Rows that are as the shelf holds them, and were used last: to read one there takes longer than to execute a command. */
+  /**
+   * Recently used rows that are unchanged on disk. Cached, because a disk read takes longer than executing a
+   * command.
+   */
   readonly #shelfRows: RecentMap<string, Uint8Array>
-  /** Buckets that the tree has digested since a checkpoint was begun last. */
+  /** Bucket digests computed since the last checkpoint began. */
   #buckets = new Map<number, Digest>()
   #actors = 0
-  /** The last checkpoint that was taken, with commands and bytes since then. */
+  /** The last checkpoint begun. The counters below are since then. */
   #taken: Extent = { position: 0, log: 0 }
   #commands = 0
   #bytes = 0
   #logBytes = 0
   #underway: Underway | undefined
-  /** The shell was asked for time for it, and has not said that there is some. */
+  /** Whether a `Continue` was requested and has not arrived yet. */
   #hasAsked = false
-  /** It is taken, or on its way to the disk. */
+  /** Whether a checkpoint is being taken or written to disk. */
   #isBeingKept = false
-  /** Checkpoints that are not on the disk, as far as is known: more than one where the disk takes long. */
+  /** Checkpoints not yet confirmed on disk. There are several if the disk is slow. */
   #onItsWay: ReadonlyArray<Extent> = []
-  /** Ticks since then. */
+  /** Ticks since the last checkpoint was handed to the disk. */
   #waited = 0
-  /** The last one that is on the disk, with the one before that. */
+  /** The latest checkpoint on disk. `before` is the position of the one before it. */
   #shelved = { position: 0, log: 0, before: 0 }
 
   constructor(options: ReplicaOptions) {
@@ -68,12 +74,15 @@ export class KeptRows {
     return this.#actors
   }
 
-  /** Where the last checkpoint stands that is on the disk, and the one before that. */
+  /** The extent of the latest checkpoint on disk. `before` is the position of the one before it. */
   get shelved(): Extent & { readonly before: number } {
     return this.#shelved
   }
 
-  /** Begins with the rows of a checkpoint, which digest to this. Yields those that are no actors. Throws Malformed. */
+  /**
+   * Loads a checkpoint's rows, and returns its session rows. Throws Malformed unless the rows have the digest
+   * `root`.
+   */
   restore(checkpoint: Checkpoint, root: Digest): ReadonlyMap<SessionId, Uint8Array> {
     const sessions = new Map<SessionId, Uint8Array>()
     for (const [id, bytes] of checkpoint.rows) {
@@ -85,18 +94,21 @@ export class KeptRows {
       }
     }
     if (this.#tree.root() !== root)
-      throw new Malformed("the rows of a checkpoint are not those of its header")
+      throw new Malformed("the checkpoint's rows do not match the digest in its header")
     this.#tree.takeChanges()
     return sessions
   }
 
-  /** The checkpoint that it begins with stands here. */
+  /** Sets the extent of the checkpoint that the replica starts from. */
   startAt(extent: Extent): void {
     this.#taken = extent
     this.#shelved = { ...extent, before: extent.position }
   }
 
-  /** The row, as committed records left it, or all. Throws Malformed where the shelf's is damaged. */
+  /**
+   * Returns a row as of the committed records, or with `"all"` including uncommitted ones. Throws Malformed
+   * if the row on disk is damaged.
+   */
   get(id: string, seen: "committed" | "all" = "committed"): Uint8Array | undefined {
     const known = this.#rows.get(id, seen) ?? this.#shelfRows.get(id)
     if (known !== undefined) return known
@@ -107,7 +119,7 @@ export class KeptRows {
     return bytes
   }
 
-  /** The rows of all actors, as committed records left them. */
+  /** Iterates over the committed rows of all actors. */
   *all(): Generator<readonly [id: string, bytes: Uint8Array]> {
     const changed = new Set<string>()
     for (const [id, bytes] of this.#rows.committed()) {
@@ -118,40 +130,45 @@ export class KeptRows {
       if (isActorId(id) && !changed.has(id)) yield [id, bytes]
   }
 
-  /** A record that is not committed has left it like this. */
+  /** Sets a row as written by the uncommitted record at `position`. */
   show(id: string, bytes: Uint8Array, position: number): void {
     this.#rows.show(id, bytes, position)
   }
 
-  /** Nothing that is not committed can be seen any more. */
+  /** Discards all uncommitted changes. */
   hide(): void {
     this.#rows.hide()
   }
 
-  /** The committed record at this position has left the row of an actor, or of a session, like this. */
+  /**
+   * Sets an actor's or session's row as written by the committed record at `position`. Undefined deletes it.
+   */
   change(id: string, bytes: Uint8Array | undefined, position: number): void {
     const isNew = this.#rows.change(id, bytes, position)
     if (isNew && isActorId(id) && !this.#tree.has(id)) this.#actors++
   }
 
-  /** A record of so many commands, and bytes, was committed. */
+  /** Counts a committed record's commands and bytes towards the next checkpoint. */
   committed(commands: number, bytes: number): void {
     this.#commands += commands
     this.#bytes += bytes
   }
 
-  /** Something was read in the log: it takes room there until a checkpoint has read further. */
+  /** Counts log bytes towards the next checkpoint, because only a checkpoint frees their space. */
   read(bytes: number): void {
     this.#logBytes += bytes
   }
 
-  /** Whether a checkpoint is to be begun, with all that was committed up to here. Without a disk none is taken: everything stays in memory. */
+  /**
+   * Whether to begin a checkpoint at this committed extent. Always false without a disk: all rows then stay
+   * in memory.
+   */
   isDue({ position, log }: Extent): boolean {
     if (this.#options.shelf === undefined || this.#isBeingKept) return false
     return this.wantsCheckpoint || this.#progress(position) >= 1 || log - this.#taken.log >= LOG_ENTRIES_MAX
   }
 
-  /** Begins one of what is committed now. */
+  /** Begins a checkpoint of the committed rows. `seal` encodes its header from the root digest. */
   begin(extent: Extent, seal: (root: Digest) => Buffer): void {
     const { position } = extent
     const [rows, buckets, tree] = [this.#rows.take(), this.#buckets, this.#tree]
@@ -165,7 +182,7 @@ export class KeptRows {
     this.#underway.proceed(this.#rowsAtATime)
   }
 
-  /** Takes out the checkpoint that is underway, once it is complete. */
+  /** Removes and returns the checkpoint in progress, once it is complete. */
   complete(): CheckpointChanges | undefined {
     const complete = this.#underway?.complete
     if (complete === undefined) return undefined
@@ -174,25 +191,30 @@ export class KeptRows {
     return complete
   }
 
-  /** Whether the shell is to be asked for time, which it is once until it says that there is some. */
+  /**
+   * Whether to emit `Continue` for the checkpoint in progress. Returns true only once until `proceed` is
+   * called.
+   */
   asks(): boolean {
     if (this.#underway === undefined || this.#hasAsked) return false
     return (this.#hasAsked = true)
   }
 
-  /** There is time for more of the checkpoint that is underway: it is to be complete before the next one is due. */
+  /**
+   * Handles `Continue`: advances the checkpoint in progress, fast enough to finish before the next is due.
+   */
   proceed(position: number): void {
     this.#hasAsked = false
     this.#underway?.proceed(this.#rowsAtATime, this.#progress(position))
   }
 
-  /** A checkpoint is on the disk. Yields whether it was not known to be. */
+  /** Records that the checkpoint at `position` is on disk. Returns false if that was already known. */
   persisted(position: number): boolean {
     const kept = this.#onItsWay.findLast((taken) => taken.position === position)
     if (kept === undefined) return false
     this.#onItsWay = this.#onItsWay.filter((taken) => taken.position > position)
     if (position === this.#taken.position) {
-      this.#underway?.proceed(Number.POSITIVE_INFINITY) // an earlier attempt at the same position is on the disk
+      this.#underway?.proceed(Number.POSITIVE_INFINITY) // an earlier attempt at this position was persisted
       this.#isBeingKept = false
     }
     this.#shelved = { ...kept, before: this.#shelved.position }
@@ -201,16 +223,19 @@ export class KeptRows {
     return true
   }
 
-  /** A checkpoint that the disk did not take may reach it with the next one only. */
+  /**
+   * Call once per tick. Requests a new checkpoint if a write times out, because failed changes are written
+   * only with the next checkpoint.
+   */
   tick(): void {
     if (this.#underway !== undefined || !this.#isBeingKept || ++this.#waited < PATIENCE_TICKS) return
     this.#isBeingKept = false
     this.wantsCheckpoint = true
   }
 
-  /** The digests of all that is committed, bucket by bucket. */
+  /** Returns the digest tree of all committed rows. */
   tree(): StateTree {
-    this.#underway?.proceed(Number.POSITIVE_INFINITY) // before anything that came later
+    this.#underway?.proceed(Number.POSITIVE_INFINITY) // finish it before applying later changes
     for (const { id, bytes } of this.#rows.changed)
       if (bytes === undefined) this.#tree.delete(id)
       else this.#tree.set(id, bytes)
@@ -218,7 +243,7 @@ export class KeptRows {
     return this.#tree
   }
 
-  /** How far it is to the next checkpoint, since one was begun last: 1 where it is due. */
+  /** Returns the progress towards the next checkpoint: 0 when one has just begun, 1 when the next is due. */
   #progress(position: number): number {
     const { checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
     return Math.max(
@@ -234,14 +259,17 @@ export class KeptRows {
   }
 }
 
-/** A row, and its place in a map, about. */
+/** Estimates the memory used by a row and its map entry. */
 function bytesInMemory(row: Uint8Array): number {
   return ROW_OVERHEAD_BYTES + row.length
 }
 
 const ROW_OVERHEAD_BYTES = 256
 
-/** The same rows, which keep nothing else in memory: they were parts of messages, whose other parts nobody counts. */
+/**
+ * Copies the rows into one new buffer. As views of their messages, they would keep memory alive that the
+ * cache does not count.
+ */
 function* inOneBuffer(
   rows: ReadonlyArray<readonly [id: string, bytes: Uint8Array]>,
 ): Generator<readonly [id: string, bytes: Uint8Array]> {

@@ -1,6 +1,9 @@
 import type { CheckpointChanges } from "../protocol/checkpoint.ts"
 
-/** Changes of checkpoints that could not be kept, with those of the one that is to be kept next. */
+/**
+ * Merges the changes of checkpoints that failed to persist into those of the next checkpoint, so that one
+ * write covers both.
+ */
 export function together(overdue: CheckpointChanges | undefined, next: CheckpointChanges): CheckpointChanges {
   if (overdue === undefined) return next
   return {

@@ -2,25 +2,26 @@ import type { Digest } from "@lockstep/core"
 import { encodeBucket } from "./bucket.ts"
 import type { TransferAnswer, TransferRequest } from "../protocol/checkpoint.ts"
 
-// What a peer reads out of a checkpoint on its disk: the one side of a state transfer, which decides nothing.
+// The serving side of a state transfer: builds replies from a checkpoint on disk, without affecting protocol
+// state.
 
-/** Bytes of one piece, at most: the log's servers take messages of up to a megabyte. */
+/** Maximum size of one piece. NATS servers accept messages of up to 1 MB by default. */
 export const PIECE_BYTES_MAX = 256 * 1024
-/** Bytes of one answer, about: a peer that asks must not be flooded. */
+/** Approximate limit on the pieces sent for one request, so that the requesting peer is not flooded. */
 export const ANSWER_BYTES_MAX = 4 * 1024 * 1024
 
-/** Buckets in one request, at most: what is asked for beyond them is not even looked at, because to read it takes time. */
+/** Maximum number of buckets per request. Further ones are ignored, because reading them takes time. */
 export const BUCKETS_AT_ONCE = 512
 
-/** Checkpoints that can be read out. */
+/** Read access to the stored checkpoints that a replica serves to its peers. */
 export interface Library {
-  /** The checkpoint at this position, if it is still there. */
+  /** Returns the header and bucket digests of the checkpoint at `seq`, if it is still stored. */
   manifest(seq: number): { readonly header: Uint8Array; readonly buckets: ReadonlyArray<Digest> } | undefined
-  /** The rows of one of its buckets. */
+  /** Returns the rows of one bucket of the checkpoint at `seq`. */
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array>
 }
 
-/** What to answer to a peer. */
+/** Generates the reply messages for a peer's transfer request. */
 export function* answersTo(library: Library, request: TransferRequest): Generator<TransferAnswer> {
   const { seq } = request
   const manifest = library.manifest(seq)
@@ -30,7 +31,7 @@ export function* answersTo(library: Library, request: TransferRequest): Generato
   for (const { index, part: first } of request.wanted.slice(0, BUCKETS_AT_ONCE)) {
     const bytes = encodeBucket(library.bucket(seq, index))
     const parts = Math.max(1, Math.ceil(bytes.length / PIECE_BYTES_MAX))
-    if (first >= parts) break // nobody who fetches it asks for that
+    if (first >= parts) break // a correct peer never requests this
     for (let part = first; part < parts && sent < ANSWER_BYTES_MAX; part++) {
       const piece = bytes.subarray(part * PIECE_BYTES_MAX, (part + 1) * PIECE_BYTES_MAX)
       sent += piece.length

@@ -1,41 +1,45 @@
 import type { TakenRow } from "./underway.ts"
 
-/** A row that a record has changed, or that is kept in memory only. */
+/** A row that has changed since the last persisted checkpoint, or that exists only in memory. */
 interface Row {
   readonly id: string
-  /** As committed records left it; undefined where none has changed it, or the row is gone. */
+  /** The committed value; undefined if the row is unchanged or deleted. */
   bytes: Uint8Array | undefined
-  /** The last of those records. */
+  /** Position of the last committed record that changed the row. */
   position: number
-  /** As the last record left it that is not committed. */
+  /** The value written by the latest uncommitted record, if any. */
   ahead: Uint8Array | undefined
   aheadPosition: number
-  /** Since a checkpoint was taken last. */
+  /** Whether the row has changed since the last checkpoint began. */
   isChanged: boolean
 }
 
 /**
- * Rows that the last checkpoint on the disk does not hold as they are. What records left behind that are not committed stands apart, so
- * that it can be taken back. A row that is changed again and again keeps its place: a Map whose entries come and go is garbage as a whole.
+ * The rows that differ from the last checkpoint on disk. Uncommitted values are kept separately, so that they
+ * can be rolled back. A row that changes repeatedly keeps its map entry, because deleting and re-adding
+ * entries makes a Map reallocate.
  */
 export class Rows {
   readonly #rows = new Map<string, Row>()
   #changed: Array<Row> = []
 
-  /** The row, as all records left it, or the committed ones. Undefined where it is what the checkpoint says. */
+  /**
+   * Returns a row's committed value, or with `"all"` its latest value. Undefined if the checkpoint on disk is
+   * current.
+   */
   get(id: string, seen: "committed" | "all"): Uint8Array | undefined {
     const row = this.#rows.get(id)
     return (seen === "all" ? row?.ahead : undefined) ?? row?.bytes
   }
 
-  /** A record that is not committed has left it like this. */
+  /** Sets a row as written by the uncommitted record at `position`. */
   show(id: string, bytes: Uint8Array, position: number): void {
     const row = this.#rows.get(id) ?? this.#add(id)
     row.ahead = bytes
     row.aheadPosition = position
   }
 
-  /** Nothing that is not committed can be seen any more. */
+  /** Discards all uncommitted changes. */
   hide(): void {
     for (const row of this.#rows.values()) {
       row.ahead = undefined
@@ -43,7 +47,10 @@ export class Rows {
     }
   }
 
-  /** A committed record has left it like this; undefined: it is gone. Yields whether there was nothing of it here. */
+  /**
+   * Sets a row's committed value; undefined deletes it. Returns true if no committed value was in memory
+   * before.
+   */
   change(id: string, bytes: Uint8Array | undefined, position: number): boolean {
     const row = this.#rows.get(id) ?? this.#add(id)
     const isNew = row.bytes === undefined
@@ -56,22 +63,22 @@ export class Rows {
     return isNew
   }
 
-  /** It is in a checkpoint that nobody can read again. */
+  /** Holds a restored row in memory, for a replica that cannot read its checkpoint back from disk. */
   keep(id: string, bytes: Uint8Array): void {
     this.#add(id).bytes = bytes
   }
 
-  /** Those that the last checkpoint on the disk does not hold as they are. */
+  /** Iterates over the committed rows that differ from the last checkpoint on disk. */
   *committed(): Generator<readonly [id: string, bytes: Uint8Array]> {
     for (const { id, bytes } of this.#rows.values()) if (bytes !== undefined) yield [id, bytes]
   }
 
-  /** What changed since a checkpoint was taken last. A row without bytes is gone. */
+  /** The rows changed since the last checkpoint began. A row without bytes is deleted. */
   get changed(): ReadonlyArray<{ readonly id: string; readonly bytes: Uint8Array | undefined }> {
     return this.#changed
   }
 
-  /** A checkpoint is to be taken: what changed since the one before, as it is now. */
+  /** Returns a snapshot of the changed rows for a new checkpoint, and resets the change list. */
   take(): ReadonlyArray<TakenRow> {
     const changed = this.#changed
     this.#changed = []
@@ -81,7 +88,10 @@ export class Rows {
     })
   }
 
-  /** The checkpoint of this position is on the disk: what has not changed since can be read there. Yields these rows. */
+  /**
+   * Drops and returns the rows that have not changed since the checkpoint at `position`, which is now on
+   * disk.
+   */
   persisted(position: number): ReadonlyArray<readonly [id: string, bytes: Uint8Array]> {
     const persisted: Array<readonly [string, Uint8Array]> = []
     for (const row of this.#rows.values()) {

@@ -1,11 +1,11 @@
 import type { Digest } from "@lockstep/core"
 import type { StagedBucket, StagedCheckpoint } from "../protocol/checkpoint.ts"
 
-/** Buckets of peers' checkpoints, in memory: for a replica that has no disk of its own. */
+/** Holds the buckets of a checkpoint being fetched, for a replica that has no disk. */
 export class Stage {
   readonly #buckets = new Map<Digest, StagedBucket["rows"]>()
 
-  /** What is here. */
+  /** Returns the digests of the staged buckets. */
   digests(): Iterable<Digest> {
     return this.#buckets.keys()
   }
@@ -14,7 +14,7 @@ export class Stage {
     this.#buckets.set(digest, rows)
   }
 
-  /** The rows of a checkpoint, all of whose buckets are here. The stage is empty afterwards. */
+  /** Returns the rows of a fully staged checkpoint, and clears all staged buckets. */
   take({ buckets }: StagedCheckpoint): ReadonlyMap<string, Uint8Array> {
     const rows = new Map<string, Uint8Array>()
     for (const digest of buckets.values())

@@ -1,4 +1,4 @@
-/** What this replica's own disk holds is not what was written there. */
+/** Thrown when the data on this replica's disk differs from what was written. */
 export class StoreDamaged extends Error {
   override readonly name = "StoreDamaged"
 }

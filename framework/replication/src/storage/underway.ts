@@ -1,10 +1,13 @@
 import { type Digest, digest, type StateTree } from "@lockstep/core"
 import { BUCKETS_AT_A_TIME, type CheckpointChanges } from "../protocol/checkpoint.ts"
 
-/** A row as it is in a checkpoint; without bytes, it is gone. */
+/** A row of a checkpoint. A row without bytes is deleted. */
 export type TakenRow = readonly [id: string, bytes: Uint8Array | undefined]
 
-/** A checkpoint that is taken a part at a time: what is in it is settled, and what it all digests to is not yet. */
+/**
+ * A checkpoint that is digested in steps, so that it does not block commands. Its rows are fixed when it is
+ * created.
+ */
 export class Underway {
   readonly #position: number
   readonly #rows: ReadonlyArray<TakenRow>
@@ -16,13 +19,16 @@ export class Underway {
 
   constructor(of: {
     readonly position: number
-    /** What changed since the one before, as of this position. */
+    /** The rows changed since the previous checkpoint, as of `position`. */
     readonly rows: ReadonlyArray<TakenRow>
-    /** Buckets that the tree has digested since then. */
+    /** Bucket digests already computed since the previous checkpoint. */
     readonly buckets: Map<number, Digest>
-    /** As of the one before, but for some of the rows. Nothing else is put into it until this is complete. */
+    /**
+     * The previous checkpoint's digest tree, with some of `rows` possibly applied. Nothing else may modify it
+     * until this checkpoint is complete.
+     */
     readonly tree: StateTree
-    /** Its header, for this root. */
+    /** Encodes the checkpoint's header from the root digest. */
     readonly seal: (root: Digest) => Buffer
   }) {
     this.#position = of.position
@@ -32,17 +38,17 @@ export class Underway {
     this.#seal = of.seal
   }
 
-  /** What it changes in the one before, once that is known. */
+  /** The delta from the previous checkpoint; undefined until all rows are digested. */
   get complete(): CheckpointChanges | undefined {
     return this.#changes
   }
 
-  /** Takes so many more rows; more of them where less than this share of all would be taken. */
+  /** Digests `rowsMax` more rows, or as many as are needed to reach the fraction `share` of all rows. */
   proceed(rowsMax: number, share = 0): void {
     if (this.#changes !== undefined) return
     const end = Math.max(this.#taken + rowsMax, Math.ceil(this.#rows.length * share))
     for (; this.#taken < Math.min(end, this.#rows.length); this.#taken++) {
-      const [id, bytes] = this.#rows[this.#taken] as TakenRow // inside the bounds
+      const [id, bytes] = this.#rows[this.#taken] as TakenRow // the index is in bounds
       if (bytes === undefined) this.#tree.delete(id)
       else this.#tree.set(id, bytes)
     }

@@ -8,7 +8,7 @@ import {
   writeRoster,
 } from "@lockstep/core"
 
-/** How a value is written, and read again. Reading throws {@link Malformed}. */
+/** Binary encoding and decoding for one type. `read` throws {@link Malformed}. */
 export interface Codec<Value> {
   write(writer: ByteWriter, value: Value): void
   read(reader: ByteReader): Value
@@ -22,7 +22,7 @@ export const flag: Codec<boolean> = {
   read: (from) => from.flag(),
 }
 export const text: Codec<string> = { write: (to, value) => to.string(value), read: (from) => from.string() }
-/** What is read is a view of its message. */
+/** Codec for a byte array. Decoding returns a view of the message, not a copy. */
 export const bytes: Codec<Uint8Array> = {
   write: (to, value) => to.bytes(value),
   read: (from) => from.bytes(),
@@ -77,7 +77,7 @@ export function pair<A, B>(first: Codec<A>, second: Codec<B>): Codec<readonly [A
 type Fields = Readonly<Record<string, Codec<unknown>>>
 type Struct<Of extends Fields> = { readonly [Name in keyof Of]: ValueOf<Of[Name]> }
 
-/** The fields, in the order in which they stand here. */
+/** Codec for an object. Fields are encoded in the order in which they are declared. */
 export function struct<Of extends Fields>(fields: Of): Codec<Struct<Of>> {
   const all = Object.entries(fields)
   return {
@@ -87,7 +87,7 @@ export function struct<Of extends Fields>(fields: Of): Codec<Struct<Of>> {
     read(from) {
       const value: Record<string, unknown> = {}
       for (const [name, codec] of all) value[name] = codec.read(from)
-      return value as Struct<Of> // each field by its codec
+      return value as Struct<Of> // each field was read by its codec
     },
   }
 }
@@ -96,7 +96,10 @@ type Union<Of extends Record<string, Fields>> = {
   [Tag in keyof Of & string]: { readonly _tag: Tag } & Struct<Of[Tag]>
 }[keyof Of & string]
 
-/** The byte that names the format, the number of the case, and its fields. So new cases go last. */
+/**
+ * Codec for a tagged union: a format byte, the case's index, then its fields. Add new cases last, to keep the
+ * indexes stable.
+ */
 export function union<Of extends Record<string, Fields>>(format: number, cases: Of): Codec<Union<Of>> {
   const [tags, codecs] = [Object.keys(cases), Object.values(cases).map(struct)]
   return {
@@ -109,8 +112,8 @@ export function union<Of extends Record<string, Fields>>(format: number, cases: 
     read(from) {
       const index = from.byte() === format ? from.byte() : -1
       const codec = codecs[index]
-      if (codec === undefined) throw new Malformed("not of this format")
-      return Object.assign(codec.read(from), { _tag: tags[index] }) as Union<Of> // the case of this number
+      if (codec === undefined) throw new Malformed("unknown message format or type")
+      return Object.assign(codec.read(from), { _tag: tags[index] }) as Union<Of> // the fields match this tag
     },
   }
 }
@@ -121,7 +124,7 @@ export function encode<Value>(codec: Codec<Value>, value: NoInfer<Value>): Buffe
   return scratch.take()
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes a value, which must use all the bytes. Throws {@link Malformed}. */
 export function decode<Value>(codec: Codec<Value>, encoded: Uint8Array): Value {
   const reader = new ByteReader(encoded)
   const value = codec.read(reader)

@@ -8,24 +8,37 @@ import {
   openConnection,
 } from "@lockstep/nats"
 
-/** What is given up. */
+/** Options for {@link abandonBuild}. */
 export interface AbandonBuildOptions extends Omit<ConnectionOptions, "name"> {
-  /** Default: `"main"`. */
+  /** Name of the replica group. Default: `"main"`. */
   readonly group?: string
-  /** Default: 0. */
+  /** The partition whose replicas are waiting for the old build. Default: 0. */
   readonly partition?: number
-  /** The last entry that may have been answered, as the replicas that wait say it. */
+  /**
+   * Position of the last log entry that the old build may have answered. Copy it from the `waits` message of
+   * the waiting replicas.
+   */
   readonly through: number
 }
 
 /**
- * Gives up the build that a group's log states, where no replica has it any more and the replicas that wait say that too few can vouch for what it answered. The
- * new build then executes those entries again, and may come to something else than callers were told. To start one more replica with the old build
- * loses nothing, and is the better way.
+ * Lets a state machine group continue without its previous build. Use it only if that build is gone for good
+ * and the waiting replicas report that too few of them can confirm its results. The new build then
+ * re-executes the unconfirmed entries, and its results may differ from those that callers received. If
+ * possible, start one more replica with the old build instead: that loses nothing.
  *
- * Nothing changes where `through` is not what the replicas say: somebody else was quicker, or the old build is back.
+ * Has no effect if `through` is not the position that the replicas report, for example because another
+ * operator acted first or the old build is running again.
  *
- * An operator does this, with the permission to publish on `cmd.<group>.<partition>.operator`. Rejects with LogUnavailable, ServerTooOld or UnknownGroup.
+ * Needs the operator's permission to publish on `cmd.<group>.<partition>.operator`. Rejects with
+ * LogUnavailable, ServerTooOld or UnknownGroup.
+ *
+ * @example
+ * ```ts
+ * import { abandonBuild } from "lockstep"
+ *
+ * await abandonBuild({ servers: "nats://127.0.0.1:4222", through: 8431 })
+ * ```
  */
 export async function abandonBuild(options: AbandonBuildOptions): Promise<void> {
   const group = GroupName(options.group ?? "main")
@@ -36,7 +49,9 @@ export async function abandonBuild(options: AbandonBuildOptions): Promise<void> 
     checkKey(connection.key, descriptor, "operator")
     const { partitions } = descriptor
     if (partition >= partitions)
-      throw new TypeError(`group ${group} has no partition ${partition}: they are 0 to ${partitions - 1}`)
+      throw new TypeError(
+        `Group ${group} has no partition ${partition}. Use a partition from 0 to ${partitions - 1}.`,
+      )
     const result = await append(
       connection,
       { group, partition, writer: OPERATOR },
@@ -46,7 +61,7 @@ export async function abandonBuild(options: AbandonBuildOptions): Promise<void> 
       throw new LogUnavailable(
         connection.nats.getServer(),
         result.detail,
-        "Say it again: twice is as good as once.",
+        "Call `abandonBuild()` again; repeating it is safe.",
       )
   } finally {
     await connection.close()

@@ -7,23 +7,32 @@ import { voter } from "../transport/subjects.ts"
 import { admitTelemetry } from "../telemetry/traces/in-commands.ts"
 import { Transfers } from "../transport/transfers.ts"
 
-/** Classes, and the build that a replica in production makes of them with this engine. */
+/**
+ * Actor classes to be checked before an upgrade, with the build that a production replica would compute for
+ * them on this JavaScript engine.
+ */
 export interface Candidate {
   readonly actors: ReadonlyArray<ActorClass>
   readonly build: Build
 }
 
-/** `name`: as `build` of a host. Rejects with DefinitionError. */
+/**
+ * Computes the production build of `actors`. `name` is the same as the `build` option of `host()`. Rejects
+ * with DefinitionError.
+ */
 export async function candidateOf(actors: ReadonlyArray<ActorClass>, name?: string): Promise<Candidate> {
-  const { describeBuild } = await import("../build/build.ts") // it takes time that callers need not
+  const { describeBuild } = await import("../build/build.ts") // slow to load, and clients never need it
   return { actors, build: describeBuild(defineAll(actors), { determinism: "guarded", name }) }
 }
 
-/** Under this name an operator may fetch checkpoints. */
+/** The replica name under which an operator may fetch checkpoints. */
 const GATE = ReplicaId("gate")
 const TICK_MS = 250
 
-/** The shell around the gate of one partition. It needs an operator's permissions, and holds all actors in memory. */
+/**
+ * I/O shell for one partition's upgrade gate, which replays the log with a candidate build and compares the
+ * results with the current build's. Needs an operator's permissions, and holds all actors in memory.
+ */
 export class GateHost implements Disposable {
   readonly #gate: Gate
   readonly #tail: Tail
@@ -31,7 +40,10 @@ export class GateHost implements Disposable {
   readonly #stops: ReadonlyArray<() => void>
   #failure: { readonly cause: unknown } | undefined
 
-  /** `from`: an entry at or before the last certified checkpoint. `stated`: the voters' build, in place of their votes. */
+  /**
+   * `from` is a log position at or before the last certified checkpoint. If `stated` (the voters' current
+   * build) is given, the gate runs it for comparison instead of collecting votes.
+   */
   constructor(
     connection: Connection,
     { actors, build }: Candidate,
@@ -46,7 +58,10 @@ export class GateHost implements Disposable {
     const { partition, from, stated } = of
     const { group, rosters, logIds } = of.group
     const [roster, logId] = [rosters[partition], logIds[partition]]
-    invariant(roster !== undefined && logId !== undefined, "a gate is of one of the group's partitions")
+    invariant(
+      roster !== undefined && logId !== undefined,
+      "the upgrade gate's partition must exist in the group",
+    )
     const place = { group, partition, replica: GATE }
     const { quorum: votes, holders } = cautionOf(actors, of.group)
     const callers = of.group.authority === undefined ? "anonymous" : "named"
@@ -71,12 +86,12 @@ export class GateHost implements Disposable {
       {
         onFound: (log) => this.#step({ _tag: "Attached", log }),
         onEntries: (entries) => this.#step({ _tag: "Entries", entries }),
-        onAway: () => undefined, // it is tried again, and whoever waits has a deadline
+        onAway: () => undefined, // the tail retries, and the caller has a deadline
       },
     )
   }
 
-  /** Throws what has stopped the gate, such as WrongBuild. */
+  /** Returns the gate's progress. If the gate has failed, throws its error, such as WrongBuild. */
   status(): GateStatus {
     if (this.#failure !== undefined) throw this.#failure.cause
     return this.#gate.status

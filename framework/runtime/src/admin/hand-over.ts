@@ -10,32 +10,35 @@ import {
 import { handOverSubject, peer, primarySubject } from "../transport/subjects.ts"
 import { decodeView, encodeHandOver, type PrimaryView } from "../transport/hand-over-request.ts"
 
-/** Which replica is to be the primary, and of what. */
+/** Options for {@link handOver}. */
 export interface HandOverOptions extends Omit<ConnectionOptions, "name"> {
-  /** Default: `"main"`. */
+  /** Name of the replica group. Default: `"main"`. */
   readonly group?: string
-  /** The replica that is to be the primary. */
+  /** Name of the replica that should become the primary. */
   readonly to: string
-  /** Default: all partitions, one after the other. */
+  /** The partition to hand over. Default: all partitions, one after the other. */
   readonly partition?: number
-  /** How long to wait for each partition, milliseconds. Default: 10 000. */
+  /** Time to wait for each partition, in milliseconds. Default: 10,000. */
   readonly deadlineMs?: number
 }
 
-/** The replica was not seen to be the primary in time. It may become it yet: the request was sent. */
+/**
+ * The target replica did not confirm that it is the primary before the deadline. The request was sent, so the
+ * hand-over may still complete.
+ */
 export class HandOverUnfinished extends Error {
   readonly _tag = "HandOverUnfinished"
   override readonly name = "HandOverUnfinished"
   readonly partition: Partition
-  /** The primary, by the word of the replica that has read furthest in the log; undefined where none is known. */
+  /** The current primary, according to the replica that reported the highest term. Undefined if unknown. */
   readonly primary: string | undefined
-  /** @deprecated Say `primary`. */
+  /** @deprecated Use `primary`. */
   readonly master: string | undefined
 
   constructor(partition: Partition, to: ReplicaId, views: ReadonlyMap<string, PrimaryView>) {
     const newest = [...views.values()].toSorted((a, b) => b.term - a.term)[0]
     super(
-      `${to} is not seen to be the primary of partition ${partition} yet: ${situation(to, views, newest)}. See that ${to} and the primary are up and ${to} is in sync, and say it again: the request was sent, and may still be fulfilled`,
+      `Hand-over of partition ${partition} to ${to} was not confirmed in time: ${situation(to, views, newest)}. The request was sent and may still complete. Check that ${to} and the primary are running and that ${to} is in sync, then retry.`,
     )
     this.partition = partition
     this.primary = this.master = newest?.primary
@@ -43,15 +46,23 @@ export class HandOverUnfinished extends Error {
 }
 
 /**
- * Makes this replica the primary of a group that has one, without a failover: the present one hands over once the other has everything,
- * and calls that come meanwhile wait. Does nothing where it is the primary already. Resolves when it says so itself, with the terms in
- * which it is, by partition.
+ * Makes a replica the primary of a `primaryBackup` group without a failover. The current primary hands over
+ * once the target has caught up, and calls wait in the meantime. Does nothing if the target is already the
+ * primary. Resolves when the target confirms, with its term for each partition.
  *
- * An operator does this, with permissions that neither replicas nor callers have: to publish on `operator.<group>.>`, `$JS.API.STREAM.NAMES` and
- * `$JS.API.STREAM.INFO.*` of the group's streams; to subscribe to `reign.<group>.>` and `_INBOX.>`.
+ * Needs operator permissions, which replicas and callers do not have: publish on `operator.<group>.>`,
+ * `$JS.API.STREAM.NAMES` and `$JS.API.STREAM.INFO.*` of the group's streams; subscribe to `reign.<group>.>`
+ * and `_INBOX.>`.
  *
- * Rejects with HandOverUnfinished, LogUnavailable, ServerTooOld or UnknownGroup, and with TypeError for a replica that has no vote, or a partition
- * that there is not: then nothing was asked for.
+ * Rejects with HandOverUnfinished, LogUnavailable, ServerTooOld or UnknownGroup. Rejects with TypeError,
+ * before sending any request, if the target is not a voter or the partition does not exist.
+ *
+ * @example
+ * ```ts
+ * import { handOver } from "lockstep"
+ *
+ * await handOver({ servers: "nats://127.0.0.1:4222", to: "r1" })
+ * ```
  */
 export async function handOver(options: HandOverOptions): Promise<ReadonlyMap<Partition, number>> {
   const group = GroupName(options.group ?? "main")
@@ -61,12 +72,14 @@ export async function handOver(options: HandOverOptions): Promise<ReadonlyMap<Pa
   try {
     const { partitions, rosters } = await describeGroup(connection, group)
     if (only !== undefined && !(Number.isSafeInteger(only) && only >= 0 && only < partitions))
-      throw new TypeError(`the group ${group} has partitions 0 to ${partitions - 1}, and no ${only}`)
+      throw new TypeError(
+        `Group ${group} has no partition ${only}. Use a partition from 0 to ${partitions - 1}.`,
+      )
     const asked = [...rosters.entries()].filter(([index]) => only === undefined || only === index)
     for (const [index, { voters }] of asked)
       if (!voters.includes(to))
         throw new TypeError(
-          `${to} has no vote in partition ${index} of the group ${group}, and so cannot be its primary: ${voters.join(", ")} have`,
+          `Replica ${to} cannot become the primary: it is not a voter in partition ${index} of group ${group}. Choose one of ${voters.join(", ")}.`,
         )
     const terms = new Map<Partition, number>()
     for (const [index] of asked) {
@@ -80,11 +93,11 @@ export async function handOver(options: HandOverOptions): Promise<ReadonlyMap<Pa
 }
 
 const DEADLINE_MS = 10_000
-/** How often it is said again: messages may be lost, and the primary may be another by then. */
+/** Interval between resends of the request. Messages can be lost, and the primary can change. */
 const AGAIN_MS = 250
 const LOOK_AGAIN_MS = 10
 
-/** Says it until the replica says that it is so. */
+/** Resends the hand-over request until `to` confirms that it is the primary. Returns its term. */
 async function request(connection: Connection, log: Log, to: ReplicaId, deadlineMs: number): Promise<number> {
   const views = new Map<string, PrimaryView>()
   const stop = connection.subscribe(primarySubject(log.group, log.partition, "*"), (subject, bytes) => {
@@ -114,8 +127,8 @@ function situation(
   views: ReadonlyMap<string, PrimaryView>,
   newest: PrimaryView | undefined,
 ): string {
-  if (newest === undefined) return "no replica of a class with a primary was heard of"
+  if (newest === undefined) return "no primaryBackup replica replied"
   const { term, primary, inSync } = newest
-  const silent = views.has(to) ? "" : `, and ${to} itself was not heard of`
-  return `in term ${term} ${primary ?? "nobody"} is, ${inSync.join(", ") || "nobody"} are in sync${silent}`
+  const silent = views.has(to) ? "" : `; ${to} did not reply`
+  return `the primary in term ${term} is ${primary ?? "unknown"} (in sync: ${inSync.join(", ") || "none"})${silent}`
 }

@@ -30,40 +30,46 @@ import { Move } from "./move.ts"
 import { onReports, REPORTS_MS } from "../transport/reports.ts"
 import { SiteChange } from "./site-change.ts"
 
-/** Who is to vote in a group from now on, and who is to follow. */
+/** Options for {@link changeMembership}. */
 export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name"> {
-  /** Default: `"main"`. */
+  /** Name of the replica group. Default: `"main"`. */
   readonly group?: string
   /**
-   * The mode of the classes that the group hosts: it says how many voters a decision needs. Where they have several, the one that
-   * needs most equal votes: replicas judge a roster by that.
+   * Replication mode of the group's classes, which determines the quorum. If the classes have different
+   * modes, pass the one with the largest quorum: replicas validate the roster against it.
    */
   readonly mode: ReplicationMode
-  /** All replicas that are to vote, those included that do so already. */
+  /** The complete list of voters after the change, including those that already vote. */
   readonly voters: ReadonlyArray<string>
-  /** All replicas that are to follow without a vote. Default: none. */
+  /** The complete list of standbys (replicas that follow without voting) after the change. Default: none. */
   readonly standbys?: ReadonlyArray<string>
-  /** With `leaderless` and `multiMaster`: how long to wait for actors to move, milliseconds. They go on moving after that. Default: 120 000. */
+  /**
+   * For `leaderless` and `multiMaster`: time to wait for actors to move to their new replicas, in
+   * milliseconds. They keep moving after the deadline. Default: 120,000.
+   */
   readonly deadlineMs?: number
 }
 
-/** A replica that is not fit to vote now. */
+/** A requested voter that is unreachable, behind the log or on probation. */
 export interface UnfitReplica {
   readonly replica: ReplicaId
-  /** How far it has executed; undefined where nothing was heard of it. */
+  /** Position of the last log entry that the replica executed. Undefined if it sent no report. */
   readonly applied: number | undefined
-  /** It was wrong, and is not believed again yet. */
+  /** True if the replica diverged and its peers have not yet confirmed its state. */
   readonly onProbation: boolean
 }
 
-/** With these voters the group could not answer, or would stop at the next fault for want of one that is not there yet. Nothing was changed. */
+/**
+ * Too few of the requested voters are healthy: the group would have no quorum, or would count on a new voter
+ * that is not ready. Nothing was changed.
+ */
 export class MarginTooSmall extends Error {
   readonly _tag = "MarginTooSmall"
   override readonly name = "MarginTooSmall"
   readonly partition: Partition
-  /** Voters that are up, caught up and believed, beyond those that a decision needs. */
+  /** Number of healthy voters (running, caught up and not on probation) minus the quorum. */
   readonly margin: number
-  /** Wanted voters that are not up, are behind, or are on probation. */
+  /** Requested voters that are unreachable, behind or on probation. */
   readonly unfit: ReadonlyArray<UnfitReplica>
 
   constructor(found: {
@@ -74,16 +80,16 @@ export class MarginTooSmall extends Error {
   }) {
     const { partition, lastSeq, margin, unfit } = found
     const who = unfit.map(({ replica, applied, onProbation }) => {
-      if (applied === undefined) return `${replica} is not heard of`
-      if (!onProbation) return `${replica} has executed ${applied} of ${lastSeq}`
-      return `${replica} was wrong, and its votes do not count until the others attest a checkpoint that it has, too`
+      if (applied === undefined) return `${replica} is not responding`
+      if (!onProbation) return `${replica} has executed only ${applied} of ${lastSeq} log entries`
+      return `${replica} is on probation after diverging (its votes do not count until its checkpoint matches the other replicas')`
     })
     const why =
       margin < 0
-        ? `of the voters that were asked for, ${-margin} too few are fit to decide anything`
-        : "a replica that gets a vote must be fit to use it"
+        ? `the requested voters are ${-margin} short of a healthy quorum`
+        : "a new voter is not ready"
     super(
-      `the membership was left as it was, because in partition ${partition} ${why}: ${who.join(", ")}. Start what is missing, as a standby where it is new, let it catch up, and say it again`,
+      `Membership was not changed. In partition ${partition}, ${why}: ${who.join(", ")}. Start the missing replicas (new ones as standbys), let them catch up, then retry.`,
     )
     this.partition = partition
     this.margin = margin
@@ -91,18 +97,21 @@ export class MarginTooSmall extends Error {
   }
 }
 
-/** Another operator was quicker, and wanted something else. What was asked for here was not done. */
+/**
+ * Another operator changed the membership concurrently, to a different roster. The requested change was not
+ * applied to this partition.
+ */
 export class MembershipConflict extends Error {
   readonly _tag = "MembershipConflict"
   override readonly name = "MembershipConflict"
   readonly partition: Partition
-  /** What the other one made of it. */
+  /** The roster that the other operator set. */
   readonly roster: Roster
 
   constructor(partition: Partition, roster: Roster) {
     const { epoch, voters, standbys } = roster
     super(
-      `another operator changed partition ${partition} at the same time: in epoch ${epoch} ${voters.join(", ")} vote, and ${standbys.join(", ") || "nobody"} stands by. Look at it, and say again what you want`,
+      `Another operator changed the membership of partition ${partition} concurrently, so this change was not applied there. Epoch ${epoch} has voters ${voters.join(", ")} (standbys: ${standbys.join(", ") || "none"}). Review it, then retry if needed.`,
     )
     this.partition = partition
     this.roster = roster
@@ -110,31 +119,47 @@ export class MembershipConflict extends Error {
 }
 
 /**
- * Says who votes in a group from now on, and who follows: the whole of it, whatever it was. A replica that is left out is fenced:
- * what it says counts no longer. Does nothing where all is so already, and completes what was begun and not finished.
+ * Replaces a group's voters and standbys. A replica that is left out is fenced: its messages stop counting.
+ * Idempotent: does nothing if the membership already matches, and completes an interrupted change.
  *
- * It listens for some seconds to what the replicas tell each other. A replica that is to vote and did not before must be up,
- * caught up and not on probation, and so must as many of all voters as a decision needs. Start a new replica with `standby: true` beforehand.
+ * The call first collects the replicas' status reports for a few seconds. Every new voter, and at least a
+ * quorum of all requested voters, must be running, caught up and not on probation. Start a new replica with
+ * `standby: true` beforehand.
  *
- * With `leaderless`, actors move to their new owners while calls go on. It needs n voters, the move before complete, and at most n − w of the present voters
- * silent; otherwise it rejects with MoveRefused. It resolves when the replicas that were left out may be stopped, or rejects with MoveUnfinished: say it again.
+ * With `leaderless`, actors move to their new owners while calls continue. This needs at least n voters, the
+ * previous move to be complete, and at most n − w of the current voters to be unreachable; otherwise the call
+ * rejects with MoveRefused. It resolves when the removed replicas can be stopped. If it rejects with
+ * MoveUnfinished, call it again.
  *
- * With `multiMaster`, the voters are the sites. All that stay or join must be up; one that is left out
- * may be lost. It rejects as with `leaderless`, and also asks on `status.<group>` and listens below that.
+ * With `multiMaster`, the voters are the sites. Every site that stays or joins must be running; a removed
+ * site may be down. The errors are the same as with `leaderless`. The call also publishes on `status.<group>`
+ * and subscribes to the subjects below it.
  *
- * An operator does this, with permissions that neither replicas nor callers have: to publish on `cmd.<group>.*.operator`,
- * `$JS.API.STREAM.NAMES`, and `$JS.API.STREAM.INFO.*`, `$JS.API.STREAM.MSG.GET.*` and `$JS.API.STREAM.UPDATE.*` of the group's
- * streams; to subscribe to `peer.<group>.>` and `_INBOX.>`.
+ * Needs operator permissions, which replicas and callers do not have: publish on `cmd.<group>.*.operator`,
+ * `$JS.API.STREAM.NAMES`, and `$JS.API.STREAM.INFO.*`, `$JS.API.STREAM.MSG.GET.*` and
+ * `$JS.API.STREAM.UPDATE.*` of the group's streams; subscribe to `peer.<group>.>` and `_INBOX.>`.
  *
- * Rejects with MarginTooSmall (nothing was changed), MembershipConflict, LogUnavailable, ServerTooOld, UnknownGroup or
- * UnsafeSetting, and with TypeError for names that no group could have. After LogUnavailable some partitions may be changed and
- * others not: say it again.
+ * Rejects with MarginTooSmall (nothing was changed), MembershipConflict, LogUnavailable, ServerTooOld,
+ * UnknownGroup or UnsafeSetting, and with TypeError for an invalid list of replicas. After LogUnavailable,
+ * only some partitions may have changed: call it again.
+ *
+ * @example
+ * ```ts
+ * import { changeMembership, stateMachine } from "lockstep"
+ *
+ * // Replace r2 with r3, which is already running as a standby.
+ * await changeMembership({
+ *   servers: "nats://127.0.0.1:4222",
+ *   mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
+ *   voters: ["r0", "r1", "r3"],
+ * })
+ * ```
  */
 export async function changeMembership(options: ChangeMembershipOptions): Promise<GroupDescriptor> {
   const group = GroupName(options.group ?? "main")
   const wanted = wantedRoster(options)
   const { mode, deadlineMs = MOVE_MS } = options
-  if (!(deadlineMs >= 0)) throw new TypeError(`deadlineMs is ${deadlineMs}, and must be a number from 0`)
+  if (!(deadlineMs >= 0)) throw new TypeError(`deadlineMs must be a non-negative number; got ${deadlineMs}.`)
   const connection = await openConnection({ ...options, name: "lockstep-change-membership" })
   try {
     const descriptor = await describeGroup(connection, group)
@@ -153,19 +178,19 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
 type Membership = Omit<Roster, "epoch">
 
 const LOOK_AGAIN_MS = 20
-const SAY_AGAIN = "Do that, and say it again."
-/** How often an entry that the log did not confirm is stated again. */
+const SAY_AGAIN = "Fix the cause, then retry the membership change."
+/** Maximum number of attempts to append a roster entry that the log does not confirm. */
 const ATTEMPTS = 5
-/** Longer than replicas wait for one that was removed, and is silent. */
+/** Default deadline. Longer than the time that replicas wait for a removed replica that is unreachable. */
 const MOVE_MS = 120_000
 
-/** What an operator asks of each partition. */
+/** The change that is applied to every partition. */
 interface Change {
   readonly wanted: Membership
   readonly mode: ReplicationMode
 }
 
-/** Where every replica has all actors. */
+/** Changes the roster in modes that use the log, in which every replica holds all actors. */
 async function changeVotes(
   connection: Connection,
   logs: ReadonlyArray<Log>,
@@ -174,7 +199,7 @@ async function changeVotes(
   const { quorum } = mode
   const known = await Promise.all(
     logs.map(async (log, index) => {
-      const copy = rosters[index] as Roster // one for each partition
+      const copy = rosters[index] as Roster // one per partition
       const said = await listen(connection, log, wanted.voters)
       const { roster } = await statedRoster(connection, log, copy, quorum)
       const current = latest(roster, forgotten(said.heard, wanted.voters, quorum))
@@ -183,10 +208,10 @@ async function changeVotes(
     }),
   )
   for (const [index, log] of logs.entries())
-    await change(connection, log, { wanted, known: known[index] as Roster, mode }) // one for each partition
+    await change(connection, log, { wanted, known: known[index] as Roster, mode }) // one per partition
 }
 
-/** Where every replica has all actors, and reads no log. */
+/** Changes the roster of a `multiMaster` group, whose replicas hold all actors and read no log. */
 async function changeSites(
   connection: Connection,
   { group, rosters }: GroupDescriptor,
@@ -200,7 +225,10 @@ async function changeSites(
   for (const log of logs) await sites.ended(log.partition, await readRoster(connection, log), deadlineMs)
 }
 
-/** Where each has some of them. */
+/**
+ * Changes the roster of a `leaderless` group, whose replicas each own some actors, and waits for the actors
+ * to move.
+ */
 async function moveActors(
   connection: Connection,
   logs: ReadonlyArray<Log>,
@@ -209,7 +237,8 @@ async function moveActors(
   const checked = await Promise.all(
     logs.map(async (log) => {
       const move = new Move(connection, log, moves)
-      // these replicas follow the copy: what was stated and never copied has not begun
+      // These replicas follow the roster in the stream metadata. A roster that is only in the log has not
+      // taken effect.
       const known = await copyUntilCurrent(connection, log, await readRoster(connection, log), mode)
       if (!isSameMembership(wanted, known)) await move.mayBegin(known, wanted.voters)
       return { log, move, known }
@@ -226,22 +255,24 @@ function wantedRoster(options: ChangeMembershipOptions): Membership {
   const { voters, standbys = [], mode } = options
   const names = replicaIds([...voters, ...standbys])
   if (mode.moves !== undefined && voters.length < mode.replicas)
-    throw new TypeError(`${voters.length} voters are too few where each actor lives on ${mode.replicas}`)
+    throw new TypeError(
+      `At least ${mode.replicas} voters are required, because each actor is stored on ${mode.replicas} replicas; got ${voters.length}.`,
+    )
   checkVoters(voters, mode.quorum)
   return { voters: names.slice(0, voters.length), standbys: names.slice(voters.length) }
 }
 
-/** Throws TypeError. */
+/** Throws TypeError if there are fewer than `needed` voters. */
 function checkVoters(voters: ReadonlyArray<string>, needed: number): void {
   if (voters.length < needed)
-    throw new TypeError(
-      `${voters.length} voters cannot decide anything where ${needed} equal votes are needed`,
-    )
+    throw new TypeError(`At least ${needed} voters are required to form a quorum; got ${voters.length}.`)
 }
 
 /**
- * The roster that so many replicas follow that one of them is surely right, as far as they tell: its epoch. It may have been stated and never copied, and
- * the log be truncated behind it: then nobody can say any more who is in it, and the next one must follow it all the same.
+ * Returns a placeholder roster, without members, for the highest epoch that a quorum of replicas reports, so
+ * at least one correct replica has reached it. That epoch's entry may have been truncated before it was
+ * copied to the stream metadata. Its members are then unknown, but the next roster must still have a higher
+ * epoch.
  */
 function forgotten(heard: Heard["heard"], replicas: ReadonlyArray<ReplicaId>, quorum: number): Roster {
   const epochs = replicas.map((replica) => heard.get(replica)?.epoch ?? 0).toSorted((a, b) => b - a)
@@ -252,20 +283,23 @@ function latest(roster: Roster, other: Roster): Roster {
   return other.epoch > roster.epoch ? other : roster
 }
 
-/** What replicas say of themselves, and where the log ended then. */
+/** The replicas' status reports, and the log's last position when collection started. */
 interface Heard {
   readonly heard: ReadonlyMap<ReplicaId, PeerReport>
   readonly lastSeq: number
 }
 
-/** Throws MarginTooSmall, and TypeError where the replicas would not follow the roster. */
+/**
+ * Throws MarginTooSmall if too few voters are healthy, or TypeError if the replicas would reject the roster.
+ */
 function checkMargin(
   log: Log,
   { heard, lastSeq }: Heard,
   asked: { readonly current: Roster; readonly wanted: Membership; readonly quorum: number },
 ): void {
   const { current, wanted, quorum } = asked
-  // the replicas judge by the modes that they were started with: what they do not follow must not be copied, or no client counts their votes any more
+  // Replicas validate a roster against their own modes. A roster that they reject must not reach the stream
+  // metadata, or clients would stop counting their votes.
   const said = wanted.voters.flatMap((voter) => heard.get(voter)?.votersMin ?? []).toSorted((a, b) => a - b)
   checkVoters(wanted.voters, said[Math.floor((said.length - 1) / 2)] ?? quorum)
   const unfit = wanted.voters
@@ -279,7 +313,10 @@ function checkMargin(
     throw new MarginTooSmall({ partition: log.partition, lastSeq, margin, unfit })
 }
 
-/** What these replicas say of themselves; until all have got to where the log is now and are believed, or for some seconds. */
+/**
+ * Collects status reports until all `replicas` are caught up and off probation, or until
+ * `PEER_REPORT_TIMEOUT_MS` has passed.
+ */
 async function listen(connection: Connection, log: Log, replicas: ReadonlyArray<ReplicaId>): Promise<Heard> {
   const heard = new Map<ReplicaId, PeerReport>()
   const stop = onReports(connection, log, (report) => void heard.set(report.replica, report))
@@ -294,12 +331,12 @@ async function listen(connection: Connection, log: Log, replicas: ReadonlyArray<
   }
 }
 
-/** Whether its vote would be worth something now. */
+/** Whether the replica is caught up and not on probation, so its vote would count. */
 function isFit(report: PeerReport | undefined, lastSeq: number): boolean {
   return report !== undefined && report.seq >= lastSeq && !report.onProbation
 }
 
-/** States the roster in the log, unless it is stated there, and then copies it beside the log. */
+/** Appends the roster to the log unless it is already there, then copies it to the stream metadata. */
 async function change(
   connection: Connection,
   log: Log,
@@ -309,22 +346,22 @@ async function change(
   const { quorum } = mode
   const copy = latest(await readRoster(connection, log), known)
   let { roster: current } = await statedRoster(connection, log, copy, quorum)
-  // a move may only follow the one that was seen to be complete
+  // A rebalance may only start from the roster whose own rebalance was verified as complete.
   if (mode.moves !== undefined && current.epoch > known.epoch && !isSameMembership(wanted, current))
     throw new MembershipConflict(log.partition, current)
   const before = current
   for (let left = ATTEMPTS; left > 0 && !isSameMembership(wanted, current); left--) {
-    // an entry that comes twice takes effect once
+    // Retrying is safe: a duplicate entry takes effect only once.
     const result = await stateRoster(connection, log, nextRoster(before, wanted))
     if (result._tag === "Refused")
       throw new LogUnavailable(connection.nats.getServer(), result.detail, SAY_AGAIN)
     current = (await statedRoster(connection, log, current, quorum)).roster
     if (current.epoch > before.epoch) break
   }
-  // also what another operator has stated: whoever finds it unfinished finishes it
+  // Also copies another operator's roster: any operator completes an interrupted change.
   if (current.voters.length > 0) await copyUntilCurrent(connection, log, current, mode)
   if (current.epoch === before.epoch && !isSameMembership(wanted, current))
-    throw new LogUnavailable(connection.nats.getServer(), "the log did not confirm the entry")
+    throw new LogUnavailable(connection.nats.getServer(), "the log did not confirm the roster entry")
   if (!isSameMembership(wanted, current)) throw new MembershipConflict(log.partition, current)
 }
 
@@ -332,7 +369,10 @@ function nextRoster(current: Roster, wanted: Membership): Roster {
   return { epoch: Epoch(current.epoch + 1), ...wanted }
 }
 
-/** Two operators may copy at once, and the older copy come last: so each looks again after it has written. */
+/**
+ * Copies the latest roster from the log to the stream metadata. Checks again after each write, because a
+ * concurrent operator may overwrite it with an older roster.
+ */
 async function copyUntilCurrent(
   connection: Connection,
   log: Log,

@@ -5,54 +5,66 @@ import type { MoveReport, Moves } from "@lockstep/replication"
 import { REPORTS_MS } from "../transport/reports.ts"
 import { peer, peersSubject } from "../transport/subjects.ts"
 
-/** Actors cannot move to these voters now: replicas are missing, or the move before is not complete. Nothing was changed. */
+/**
+ * Actors cannot be moved to the requested voters now, because replicas are missing or the previous move is
+ * incomplete. Nothing was changed.
+ */
 export class MoveRefused extends Error {
   readonly _tag = "MoveRefused"
   override readonly name = "MoveRefused"
   readonly partition: Partition
-  /** Who was waited for. */
+  /** The replicas that were unreachable or not ready. */
   readonly missing: ReadonlyArray<ReplicaId>
 
   constructor(partition: Partition, obstacles: Obstacles) {
     super(
-      `the membership was left as it was, because in partition ${partition} ${textOf(obstacles)}. Start what is missing (as a standby where it is new, with an empty folder where its disk is lost), let it catch up, and say it again`,
+      `Membership was not changed. In partition ${partition}, ${textOf(obstacles)}. Start the missing replicas (new ones as standbys; with an empty dataDir if the disk was lost), let them catch up, then retry.`,
     )
     this.partition = partition
     this.missing = [...obstacles.keys()]
   }
 }
 
-/** The new roster counts, and actors are still on their way to their new owners. Calls go on; the replicas that were removed must keep running. */
+/**
+ * The new roster is in effect, but actors were still moving to their new owners at the deadline. Calls
+ * continue. Keep the removed replicas running.
+ */
 export class MoveUnfinished extends Error {
   readonly _tag = "MoveUnfinished"
   override readonly name = "MoveUnfinished"
   readonly partition: Partition
-  /** Who was waited for. */
+  /** The replicas that had not finished by the deadline. */
   readonly missing: ReadonlyArray<ReplicaId>
 
   constructor(partition: Partition, obstacles: Obstacles) {
     super(
-      `the membership was changed, and actors are still moving: in partition ${partition} ${textOf(obstacles)}. Stop no replica yet, start the voters that are missing, and say it again`,
+      `Membership was changed, but actors are still moving. In partition ${partition}, ${textOf(obstacles)}. Do not stop any replica yet. Start the missing voters, then repeat the change to keep waiting.`,
     )
     this.partition = partition
     this.missing = [...obstacles.keys()]
   }
 }
 
-/** Why each of these replicas is waited for. */
+/** The replicas that block progress, each with the reason. */
 type Obstacles = ReadonlyMap<ReplicaId, string>
 
-/** Who has said nothing for so long is silent, milliseconds. */
+/** A replica that sends no report for this long counts as unreachable. */
 const SILENT_MS = 3000
 const LOOK_AGAIN_MS = 20
-const UNHEARD = "is not heard of"
+const UNHEARD = "is not responding"
 
-/** An operator's view of a partition whose actors move with the roster. It listens as long as the connection is open. */
+/**
+ * Tracks the replicas' reports for an operator while a `leaderless` partition moves actors to a new roster.
+ * Stays subscribed until the connection closes.
+ */
 export class Move {
   readonly #partition: Partition
   readonly #moves: Moves
   readonly #heard = new Map<string, { readonly report: MoveReport; readonly atMs: number }>()
-  /** An operator who was paused has not listened meanwhile. */
+  /**
+   * Time spent listening for reports. Excludes long pauses of this process, so they do not make replicas look
+   * unreachable.
+   */
   #listenedMs = 0
 
   constructor(connection: Connection, { group, partition }: Log, moves: Moves) {
@@ -64,20 +76,24 @@ export class Move {
     })
   }
 
-  /** A roster remembers one epoch before it, so the last move must be complete. Rejects with MoveRefused. */
+  /**
+   * Rejects with MoveRefused unless the new voters are ready and the previous rebalance is complete. A roster
+   * records only one previous epoch, so rebalances cannot overlap.
+   */
   async mayBegin(current: Roster, voters: ReadonlyArray<ReplicaId>): Promise<void> {
     const obstacles = await this.#outwait(REPORTS_MS, () => {
       const found = this.#unfilled(current, voters)
       for (const replica of voters.filter((voter) => !current.voters.includes(voter))) {
         const report = this.#reportOf(replica)
-        if (report?.isReady !== true) found.set(replica, report === undefined ? UNHEARD : "is catching up")
+        if (report?.isReady !== true)
+          found.set(replica, report === undefined ? UNHEARD : "is still catching up")
       }
       return found
     })
     if (obstacles.size > 0) throw new MoveRefused(this.#partition, obstacles)
   }
 
-  /** Resolves when those who were removed may be stopped. Rejects with MoveUnfinished. */
+  /** Resolves when the removed replicas can be stopped. Rejects with MoveUnfinished at the deadline. */
   async ended(roster: Roster, deadlineMs: number): Promise<void> {
     const { epoch, voters, previous = [] } = roster
     const obstacles = await this.#outwait(deadlineMs, () => {
@@ -85,17 +101,21 @@ export class Move {
       for (const replica of previous.filter((voter) => !voters.includes(voter) && !this.#isSilent(voter))) {
         const report = this.#reportOf(replica)
         if (report === undefined) found.set(replica, UNHEARD)
-        else if (report.roster.epoch !== epoch) found.set(replica, `follows epoch ${report.roster.epoch}`)
-        else if (report.foreign > 0) found.set(replica, `has yet to hand over ${report.foreign} actors`)
+        else if (report.roster.epoch !== epoch)
+          found.set(replica, `is still on roster epoch ${report.roster.epoch}`)
+        else if (report.foreign > 0) found.set(replica, `still has ${report.foreign} actors to transfer`)
       }
-      // an actor is handed over to all its owners
+      // An actor must reach all its new owners, so any unreachable voter blocks the transfer.
       if (found.size > 0) for (const voter of voters.filter(this.#isSilent)) found.set(voter, UNHEARD)
       return found
     })
     if (obstacles.size > 0) throw new MoveUnfinished(this.#partition, obstacles)
   }
 
-  /** The voters that are not known to hold their actors, but for as many silent ones as may be. */
+  /**
+   * Returns the voters that have not confirmed that they hold their actors. Unreachable voters are ignored if
+   * the mode tolerates that many.
+   */
   #unfilled({ epoch, voters }: Roster, next = voters): Map<ReplicaId, string> {
     const silent = voters.filter(this.#isSilent)
     const staying = silent.filter((voter) => next.includes(voter))
@@ -105,14 +125,15 @@ export class Move {
     for (const replica of voters.filter((voter) => !excused.includes(voter))) {
       const report = this.#reportOf(replica)
       if (report === undefined) found.set(replica, UNHEARD)
-      else if (report.roster.epoch !== epoch) found.set(replica, `follows epoch ${report.roster.epoch}`)
+      else if (report.roster.epoch !== epoch)
+        found.set(replica, `is still on roster epoch ${report.roster.epoch}`)
       else if (!report.isFilled || !report.isReady)
-        found.set(replica, `is fetching its actors of epoch ${epoch}`)
+        found.set(replica, `is still fetching its actors for roster epoch ${epoch}`)
     }
     return found
   }
 
-  /** What is still in the way after so long. */
+  /** Polls for up to `ms` until no obstacles remain. Returns the remaining ones. */
   async #outwait(ms: number, look: () => Obstacles): Promise<Obstacles> {
     for (const untilMs = this.#listenedMs + ms; ;) {
       const obstacles = look()

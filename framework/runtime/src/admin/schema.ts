@@ -25,31 +25,40 @@ import {
 import { cautionOf } from "../group/hosting.ts"
 import { onReports, REPORTS_MS } from "../transport/reports.ts"
 
-/** Which build a group is to go on with. */
+/** Options for {@link upgradeSchema}. */
 export interface UpgradeOptions extends Omit<ConnectionOptions, "name"> {
-  /** Default: `"main"`. */
+  /** Name of the replica group. Default: `"main"`. */
   readonly group?: string
-  /** All classes of the new build, those included that did not change. */
+  /** All actor classes of the new build, including unchanged ones. */
   readonly actors: ReadonlyArray<ActorClass>
-  /** How long to wait for the checkpoints that the new build begins with, milliseconds. Default: 60 000. */
+  /**
+   * Time to wait for replicas to persist the checkpoint that the new build starts from, in milliseconds.
+   * Default: 60,000.
+   */
   readonly deadlineMs?: number
 }
 
-/** The group could not go on with that build. Nothing was changed: it goes on as it is. */
+/**
+ * A precondition of the schema upgrade failed. Nothing was changed, and the group keeps running its current
+ * build.
+ */
 export class UpgradeRefused extends Error {
   readonly _tag = "UpgradeRefused"
   override readonly name = "UpgradeRefused"
   readonly partition: Partition
 
   constructor(partition: Partition, why: string, remedy: string) {
-    super(`the group goes on as it is, because in partition ${partition} ${why}. ${remedy}`)
+    super(
+      `Upgrade refused in partition ${partition}: ${why}. The group keeps running its current build. ${remedy}.`,
+    )
     this.partition = partition
   }
 }
 
 /**
- * The log states it, and the old build executes nothing after that; but too few replicas hold the checkpoint that the new build
- * begins with. Start what is missing with the old build, and say it again: it waits again.
+ * The upgrade is in the log and the old build has stopped executing, but too few replicas have persisted the
+ * checkpoint that the new build starts from. Start the missing replicas with the old build, then call
+ * `upgradeSchema()` again to keep waiting.
  */
 export class UpgradeUnfinished extends Error {
   readonly _tag = "UpgradeUnfinished"
@@ -60,24 +69,27 @@ export class UpgradeUnfinished extends Error {
   constructor(partition: Partition, seq: number, found: Holders) {
     const { holders, needed } = found
     super(
-      `entry ${seq} of partition ${partition} states the upgrade, and the checkpoint that the new build begins with is on the disks of ${holders.join(", ") || "nobody"}, where ${needed} replicas must hold it. Do not start the new build yet: see that the replicas of the old one are up, and say it again`,
+      `The upgrade is recorded at entry ${seq} of partition ${partition}, but only ${holders.length} of the required ${needed} replicas have persisted its checkpoint (${holders.join(", ") || "none"}). Do not start the new build yet. Start the missing replicas with the old build, then call \`upgradeSchema()\` again.`,
     )
     this.partition = partition
     this.holders = holders
   }
 }
 
-/** Another operator was quicker, and stated another build. What was asked for here was not done. */
+/**
+ * Another operator upgraded the group concurrently, to different class versions. The requested upgrade was
+ * not applied to this partition.
+ */
 export class SchemaConflict extends Error {
   readonly _tag = "SchemaConflict"
   override readonly name = "SchemaConflict"
   readonly partition: Partition
-  /** The version of every class, as the other one stated it. */
+  /** The class versions that the other operator set, by class name. */
   readonly versions: ReadonlyMap<string, number>
 
   constructor(partition: Partition, { versions }: Schema) {
     super(
-      `another operator upgraded partition ${partition} at the same time, to ${described(versions)}. Look at it, and say again what you want`,
+      `Another operator upgraded partition ${partition} concurrently, to ${described(versions)}, so this upgrade was not applied there. Review these versions, then call \`upgradeSchema()\` again if needed.`,
     )
     this.partition = partition
     this.versions = versions
@@ -85,33 +97,47 @@ export class SchemaConflict extends Error {
 }
 
 /**
- * Says in the log from where on the versions of this build count. Replicas of the old build execute nothing after that entry, and
- * calls wait, until as many replicas as it takes to decide were started with the new build: do that as soon as this resolves. It
- * resolves when so many replicas hold the checkpoint at that entry that it is surely there. Yields the position of the entry in each
- * partition; undefined where the log no longer holds it.
+ * Switches a state machine group to new class versions by appending an entry to each partition's log.
+ * Replicas of the old build execute nothing after that entry, and calls wait until a quorum runs the new
+ * build. So restart the replicas with the new build as soon as this resolves.
  *
- * Before the first upgrade of a group it also says, one entry earlier, what was executed so far: f+1 replicas tell it. With the
- * classes that the group executes already it says that and nothing else, and nothing waits. Said again it waits again, and finishes
- * what was begun.
+ * Resolves when enough replicas have persisted the checkpoint at that entry for it to survive the tolerated
+ * faults. Returns the entry's position for each partition, or undefined if it has been truncated.
  *
- * An operator does this, with permissions that neither replicas nor callers have: to publish on `cmd.<group>.*.operator`,
- * `$JS.API.STREAM.NAMES`, and `$JS.API.STREAM.INFO.*` and `$JS.API.STREAM.MSG.GET.*` of the group's streams; to subscribe to
- * `peer.<group>.>` and `_INBOX.>`.
+ * A group's first upgrade is preceded by an entry that records the current versions, as reported by f+1
+ * replicas. If `actors` has the current versions, only that entry is written and no call waits. Calling this
+ * again resumes an interrupted upgrade.
  *
- * Classes that one replica executes are upgraded by starting the replicas anew: TypeError says how, and nothing was changed.
+ * Needs operator permissions, which replicas and callers do not have: publish on `cmd.<group>.*.operator`,
+ * `$JS.API.STREAM.NAMES`, and `$JS.API.STREAM.INFO.*` and `$JS.API.STREAM.MSG.GET.*` of the group's streams;
+ * subscribe to `peer.<group>.>` and `_INBOX.>`.
  *
- * Rejects with UpgradeRefused (nothing was changed), UpgradeUnfinished, SchemaConflict, DefinitionError, LogUnavailable,
- * ServerTooOld, UnknownGroup or UnsafeSetting. After LogUnavailable some partitions may be upgraded and others not: say it again.
+ * Other modes are upgraded by restarting the replicas. For their classes, this changes nothing and rejects
+ * with a TypeError that explains the steps.
+ *
+ * Rejects with UpgradeRefused (nothing was changed), UpgradeUnfinished, SchemaConflict, DefinitionError,
+ * LogUnavailable, ServerTooOld, UnknownGroup or UnsafeSetting. After LogUnavailable, only some partitions may
+ * be upgraded: call it again.
+ *
+ * @example
+ * ```ts
+ * import { upgradeSchema } from "lockstep"
+ *
+ * declare class Account {} // the new version of the class
+ *
+ * await upgradeSchema({ servers: "nats://127.0.0.1:4222", actors: [Account] })
+ * // Now restart the replicas with the new build.
+ * ```
  */
 export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyArray<number | undefined>> {
   const group = GroupName(options.group ?? "main")
   const versions = new Map([...defineAll(options.actors)].map(([type, { version }]) => [type, version]))
   const [first] = options.actors
-  if (first === undefined) throw new TypeError("a build has at least one actor class in `actors`")
+  if (first === undefined) throw new TypeError("`actors` must contain at least one actor class.")
   const { kind, traits } = define(first).mode
   if (traits.executes !== "all")
     throw new TypeError(
-      `classes of the mode ${kind} are upgraded without an entry in the log: start the replicas with the new build, one after the other, the primary last (it hands over when it drains). From then on an actor is migrated when it is next changed; an old build that became the primary again would refuse it`,
+      `upgradeSchema() does not apply to ${kind} classes. Restart the replicas with the new build one at a time, the primary (if any) last; it hands over as it drains. Each actor is migrated on its next write, and the old build cannot read migrated actors.`,
     )
   const connection = await openConnection({ ...options, name: "lockstep-upgrade-schema" })
   try {
@@ -119,7 +145,8 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
     checkKey(connection.key, descriptor, "operator")
     const { holders: needed, quorum } = cautionOf(options.actors, descriptor)
     const { deadlineMs = 60_000 } = options
-    // what a replica says that was removed counts no longer, also where the copy of the roster does not say so yet
+    // Use the roster in the log: a removed replica must not count, even if the stream metadata still lists
+    // it.
     const partitions = await Promise.all(
       descriptor.rosters.map(async (copy, index) => {
         const log = { group, partition: Partition(index) }
@@ -127,7 +154,7 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
         return new PartitionUpgrade(connection, log, { voters, needed, deadlineMs })
       }),
     )
-    // no partition stops before all of them can
+    // Check every partition first, so none stops executing unless all can be upgraded.
     await Promise.all(partitions.map((each) => each.prepare(versions)))
     return await Promise.all(partitions.map((each) => each.upgrade(versions)))
   } finally {
@@ -139,7 +166,7 @@ type Versions = Schema["versions"]
 
 interface Replicas {
   readonly voters: ReadonlyArray<ReplicaId>
-  /** How many of them must go on. */
+  /** Number of voters that must agree on the schema and hold the checkpoint. */
   readonly needed: number
   readonly deadlineMs: number
 }
@@ -150,16 +177,16 @@ interface Holders {
 }
 
 const LOOK_AGAIN_MS = 50
-/** How often an entry that the log did not confirm is stated again. */
+/** Maximum number of attempts to append a schema entry that the log does not confirm. */
 const ATTEMPTS = 5
 
-/** The upgrade of one partition. */
+/** Performs the schema upgrade of one partition. */
 class PartitionUpgrade {
   readonly #connection: Connection
   readonly #log: Log
   readonly #options: Replicas
   #current: Schema = { number: 0, versions: new Map() }
-  /** The position of the entry that states the current one, where the log still holds it. */
+  /** Log position of the current schema's entry. Undefined if the log does not contain it. */
   #seq: number | undefined
 
   constructor(connection: Connection, log: Log, options: Replicas) {
@@ -168,7 +195,10 @@ class PartitionUpgrade {
     this.#options = options
   }
 
-  /** Finds out what the group executes, has the log say so, and sees that it could go on from a checkpoint. */
+  /**
+   * Determines the current schema, records it in the log if necessary, and checks that enough replicas hold a
+   * checkpoint for it.
+   */
   async prepare(wanted: Versions): Promise<void> {
     this.#current = await this.#reported()
     await this.#follow()
@@ -176,18 +206,21 @@ class PartitionUpgrade {
     if (number === 0) await this.#state({ number: 1, versions })
     const objection = this.#objectionTo(wanted)
     if (objection !== undefined)
-      throw this.#refusal(objection, "State the versions of the build that is to go on, all classes of it")
+      throw this.#refusal(
+        objection,
+        "Pass all classes of the new build in `actors`, and check their versions",
+      )
     const { needed } = this.#options
     const isThere = isSameVersions(this.#current.versions, wanted)
     const holders = isThere ? [] : await this.#holders()
     if (!isThere && holders.length < needed)
       throw this.#refusal(
-        `the checkpoint of what it executes now is on the disks of ${holders.join(", ") || "nobody"}, where ${needed} replicas must hold it`,
-        "See that they are up and have a `dataDir`, and say it again",
+        `only ${holders.length} of the required ${needed} replicas have persisted a checkpoint of the current schema (${holders.join(", ") || "none"})`,
+        "Check that the replicas are running and have a `dataDir`, then call `upgradeSchema()` again",
       )
   }
 
-  /** States the upgrade, if that is not done, and waits for the checkpoint at that entry. */
+  /** Appends the new schema unless it is already in the log, and waits for the checkpoint at that entry. */
   async upgrade(wanted: Versions): Promise<number | undefined> {
     if (!isSameVersions(this.#current.versions, wanted))
       await this.#state({ number: this.#current.number + 1, versions: wanted })
@@ -211,7 +244,10 @@ class PartitionUpgrade {
     return new UpgradeRefused(this.#log.partition, why, remedy)
   }
 
-  /** What enough replicas say that they execute with. */
+  /**
+   * Returns the schema that at least `needed` voters report. Rejects with UpgradeRefused if too few agree in
+   * time.
+   */
   async #reported(): Promise<Schema> {
     const { voters, needed } = this.#options
     const reports = new Map<string, Schema>()
@@ -232,12 +268,12 @@ class PartitionUpgrade {
     }
     const said = [...reports].map(([replica, { versions }]) => `${replica} executes ${described(versions)}`)
     throw this.#refusal(
-      `${needed} replicas must be up and execute with the same versions, and ${said.join(", ") || "none is heard of"}`,
-      "Start what is missing, with the build that the group has had, and say it again",
+      `${needed} replicas must be running with the same class versions, but ${said.join(", ") || "no replica responded"}`,
+      "Start the missing replicas with the old build, then call `upgradeSchema()` again",
     )
   }
 
-  /** What the log states beyond what is known. */
+  /** Advances the current schema through the valid schema entries in the log. */
   async #follow(): Promise<void> {
     for (const { seq, schema } of await statedSchemas(this.#connection, this.#log)) {
       const isNext = objectionToSchema(schema, { source: OPERATOR, current: this.#current }) === undefined
@@ -250,12 +286,13 @@ class PartitionUpgrade {
   async #state(next: Schema): Promise<void> {
     const before = this.#current.number
     for (let left = ATTEMPTS; left > 0 && this.#current.number === before; left--) {
-      // an entry that comes twice takes effect once
+      // Retrying is safe: a duplicate entry takes effect only once.
       const result = await stateSchema(this.#connection, this.#log, next)
-      if (result._tag === "Refused") throw this.#unavailable(result.detail, "Do that, and say it again.")
+      if (result._tag === "Refused")
+        throw this.#unavailable(result.detail, "Fix the cause, then call `upgradeSchema()` again.")
       await this.#follow()
     }
-    if (this.#current.number === before) throw this.#unavailable("the log did not confirm the entry")
+    if (this.#current.number === before) throw this.#unavailable("the log did not confirm the schema entry")
     if (!isSame(this.#current, next)) throw new SchemaConflict(this.#log.partition, this.#current)
   }
 
@@ -264,13 +301,14 @@ class PartitionUpgrade {
   }
 
   /**
-   * Voters whose disks hold the checkpoint at the entry, or a later one, alike: as many as are needed, or as there are after some time. (Who votes
-   * since then has later ones only; and there are none before the build that the entry names has executed.)
+   * Waits until enough voters attest the same durable checkpoint at or after the schema entry, or until the
+   * deadline, and returns those voters. Later checkpoints count because a newer voter has no others, and they
+   * exist only once the entry's build has executed.
    */
   async #holders(): Promise<ReadonlyArray<ReplicaId>> {
     const { voters, needed, deadlineMs } = this.#options
     const since = this.#seq
-    if (since === undefined) return voters // it was long ago
+    if (since === undefined) return voters // the entry has been truncated
     const untilMs = performance.now() + deadlineMs
     for (;;) {
       const said = (await attestations(this.#connection, this.#log, since)).filter(

@@ -13,17 +13,20 @@ import { REPORTS_MS } from "../transport/reports.ts"
 
 const SURVEY_MS = 100
 
-/** Why a replica is waited for in a partition, if it is. */
+/** A replica, and the reason why it blocks the change (undefined if it does not). */
 type Finding = readonly [replica: ReplicaId, obstacle: string | undefined]
 
-/** An operator's view of a roster change among replicas that each hold all actors and read no log. */
+/**
+ * Surveys the replicas for an operator during a roster change of a `multiMaster` group, whose replicas hold
+ * all actors and read no log.
+ */
 export class SiteChange {
   readonly #connection: Connection
   readonly #group: GroupName
-  /** The latest, by subject. */
+  /** The latest report of each replica, by subject. */
   readonly #reports = new Map<string, ReplicaReport>()
 
-  /** It listens as long as the connection is open. */
+  /** Subscribes to the replicas' reports until the connection closes. */
   constructor(connection: Connection, group: GroupName) {
     this.#connection = connection
     this.#group = group
@@ -32,14 +35,14 @@ export class SiteChange {
         const report: ReplicaReport = JSON.parse(Buffer.from(bytes).toString())
         if (Array.isArray(report.partitions)) this.#reports.set(subject, report)
       } catch {
-        // not a report
+        // Ignore a message that is not a valid report.
       }
     })
   }
 
   /**
-   * All wanted voters must answer, and the new ones be ready. One that stays may still be recovering, perhaps
-   * from the very site that is retired, if another present voter is ready. Rejects with MoveRefused.
+   * Rejects with MoveRefused unless all requested voters reply and the new ones are ready. A voter that stays
+   * may still be recovering, even from the site being removed, provided that another current voter is ready.
    */
   async mayBegin(partition: Partition, current: Roster, voters: ReadonlyArray<ReplicaId>): Promise<void> {
     const obstacles = await this.#outwait(REPORTS_MS, () => {
@@ -64,7 +67,8 @@ export class SiteChange {
   #absent(replica: ReplicaId): string | undefined {
     const subject = reportSubject(this.#group, replica)
     const report = this.#reports.get(subject)
-    if (report === undefined) return `does not answer (it is down, or may not publish on ${subject})`
+    if (report === undefined)
+      return `is not responding (it is down, or is not permitted to publish on ${subject})`
     if (report.followsRosters !== true) return "runs an earlier release, and must be upgraded first"
     return report.live ? undefined : "has halted"
   }
@@ -72,12 +76,12 @@ export class SiteChange {
   #unready(replica: ReplicaId, partition: Partition, epoch = 1): string | undefined {
     const absent = this.#absent(replica)
     const status = this.#reports.get(reportSubject(this.#group, replica))?.partitions[partition]
-    if (absent !== undefined || status === undefined) return absent ?? "lacks this partition"
-    if (status.epoch < epoch) return `follows epoch ${status.epoch}`
-    return status.caughtUp ? undefined : `is not ready (${status.waits ?? "it is catching up"})`
+    if (absent !== undefined || status === undefined) return absent ?? "does not host this partition"
+    if (status.epoch < epoch) return `is still on roster epoch ${status.epoch}`
+    return status.caughtUp ? undefined : `is not ready (${status.waits ?? "still catching up"})`
   }
 
-  /** Surveys until nothing is in the way, or the time is up. Returns what is left. */
+  /** Surveys the replicas for up to `ms` until no obstacles remain. Returns the remaining ones. */
   async #outwait(ms: number, look: () => ReadonlyArray<Finding>): Promise<ReadonlyMap<ReplicaId, string>> {
     for (let waitedMs = 0; ; waitedMs += SURVEY_MS) {
       const obstacles = new Map(

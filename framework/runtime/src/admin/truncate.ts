@@ -11,34 +11,53 @@ import {
 } from "@lockstep/nats"
 import type { Certificates, ReplicationMode } from "@lockstep/replication"
 
-/** Whose logs are to be truncated, and how far. */
+/** Options for {@link truncateLogs}. */
 export interface TruncateOptions extends Omit<ConnectionOptions, "name"> {
-  /** Default: `"main"`. */
+  /** Name of the replica group. Default: `"main"`. */
   readonly group?: string
-  /** The mode of the classes that the group hosts: it says how many replicas must hold a checkpoint. Where they have several, the one that tolerates most faults. */
+  /**
+   * Replication mode of the group's classes, which determines how many replicas must hold a checkpoint. If
+   * the classes have different modes, pass the one that tolerates the most faults.
+   */
   readonly mode: ReplicationMode
-  /** Entries that are left below the checkpoint: replicas that are a little behind need not fetch it. */
+  /**
+   * Number of entries to retain before the checkpoint, so that slightly lagging replicas can catch up without
+   * fetching it.
+   */
   readonly marginEntries: number
 }
 
-/** A log, as it is now. */
+/** The range of entries that a partition's log holds after truncation. */
 export interface TruncatedLog {
   readonly partition: Partition
-  /** The first entry that it holds. */
+  /** Position of the first remaining entry. */
   readonly firstSeq: number
   readonly lastSeq: number
 }
 
 /**
- * Removes from a group's logs what no replica needs any more: entries below the last checkpoint that enough replicas attest, in the
- * log, to hold on their disks. Reads what the logs hold, and takes nobody's word for it. Does nothing where there is no such
- * checkpoint.
+ * Removes log entries that no replica needs: those before the latest checkpoint that enough replicas have
+ * persisted. That checkpoint is determined only from the attestations in the log itself. Does nothing if
+ * there is none.
  *
- * An operator does this from time to time, with permissions that replicas had better not have (one that may purge a log can destroy
- * it): to publish on `$JS.API.STREAM.PURGE.*`, `$JS.API.STREAM.INFO.*`, `$JS.API.CONSUMER.CREATE.*.*` and `$JS.API.CONSUMER.DELETE.*.*` of the
- * group's streams, and on `$JS.FC.>`; to subscribe to `_INBOX.>`. Where replicas are trusted with that, `truncateMarginEntries` in their settings does the same by itself.
+ * Run it periodically with operator permissions. Replicas should not have these, because purging can destroy
+ * a log: publish on `$JS.API.STREAM.PURGE.*`, `$JS.API.STREAM.INFO.*`, `$JS.API.CONSUMER.CREATE.*.*` and
+ * `$JS.API.CONSUMER.DELETE.*.*` of the group's streams, and on `$JS.FC.>`; subscribe to `_INBOX.>`. If you
+ * trust replicas to purge, their `truncateMarginEntries` option truncates automatically.
  *
- * Rejects with LogUnavailable (some logs may have been truncated), ServerTooOld, UnknownGroup or UnsafeSetting.
+ * Rejects with LogUnavailable (some logs may have been truncated), ServerTooOld, UnknownGroup or
+ * UnsafeSetting.
+ *
+ * @example
+ * ```ts
+ * import { stateMachine, truncateLogs } from "lockstep"
+ *
+ * await truncateLogs({
+ *   servers: "nats://127.0.0.1:4222",
+ *   mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
+ *   marginEntries: 10_000,
+ * })
+ * ```
  */
 export async function truncateLogs(options: TruncateOptions): Promise<ReadonlyArray<TruncatedLog>> {
   const { mode, marginEntries } = options
@@ -60,16 +79,21 @@ export async function truncateLogs(options: TruncateOptions): Promise<ReadonlyAr
   }
 }
 
-/** Throws TypeError: with less than none, entries go that no checkpoint holds. */
+/**
+ * Throws TypeError unless the truncation margin is a non-negative integer. A negative margin would remove
+ * entries that no checkpoint covers.
+ */
 export function checkMarginEntries(entries: number): void {
   if (!Number.isSafeInteger(entries) || entries < 0)
-    throw new TypeError(`the margin of a truncation is a whole number of entries from 0, not ${entries}`)
+    throw new TypeError(
+      `The truncation margin must be a non-negative integer number of entries; got ${entries}.`,
+    )
 }
 
-/** Without anything new of the log for so long, whoever reads it gives up, milliseconds. */
+/** Reading the log fails after this long without progress. */
 const SILENCE_MS_MAX = 10_000
 
-/** What replicas attest in what a log holds at this moment. */
+/** Reads a partition's log up to its current end and collects the checkpoint attestations in it. */
 async function readCertificates(
   connection: Connection,
   group: GroupDescriptor,
@@ -78,11 +102,15 @@ async function readCertificates(
 ): Promise<{ readonly certificates: Certificates; readonly firstSeq: number; readonly lastSeq: number }> {
   const read = Promise.withResolvers<Awaited<ReturnType<typeof readCertificates>>>()
   let log: { certificates: Certificates; firstSeq: number; lastSeq: number } | undefined
-  let [reached, reason] = [0, "the log was not delivered"]
+  let [reached, reason] = [0, "timed out reading the log"]
   const giveUp = setTimeout(
     () =>
       read.reject(
-        new LogUnavailable(connection.nats.getServer(), reason, "See whether this user may read the log."),
+        new LogUnavailable(
+          connection.nats.getServer(),
+          reason,
+          "Check that this NATS user has permission to read the log.",
+        ),
       ),
     SILENCE_MS_MAX,
   )
@@ -91,15 +119,15 @@ async function readCertificates(
     { group: group.group, partition, from: () => 1 },
     {
       onFound: ({ firstSeq: first, lastSeq, roster }) => {
-        const firstSeq = Math.max(1, first) // a log that never held an entry says 0
+        const firstSeq = Math.max(1, first) // a log that was always empty reports 0
         log = { certificates: mode.certificates({ from: firstSeq, roster }), firstSeq, lastSeq }
         if (lastSeq < firstSeq) read.resolve(log)
       },
-      onAway: (detail) => void (reason = detail), // it is attached to again
+      onAway: (detail) => void (reason = detail), // the tail reattaches by itself
       onEntries: (entries) => {
         log?.certificates.read(entries)
         const seq = entries.at(-1)?.seq ?? 0
-        // it may begin anew again and again, and never get further
+        // Only new entries reset the timeout: the tail may keep restarting without progress.
         if (seq > reached) giveUp.refresh()
         reached = Math.max(reached, seq)
         if (log !== undefined && seq >= log.lastSeq) read.resolve(log)

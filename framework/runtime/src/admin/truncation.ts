@@ -1,16 +1,25 @@
 import type { GroupName, Partition } from "@lockstep/core"
 import { type Connection, readSize, truncateLog } from "@lockstep/nats"
 
-/** Nobody has said how many entries are to stay: the log is left alone up to this part of its room, */
+/** Without a configured margin, truncation starts once this fraction of the log's capacity is used. */
 const ROOM_USED_MIN = 0.5
-/** and then this part of what may go stays, so that replicas which are a little behind need not fetch a checkpoint. */
+/**
+ * Without a configured margin, this fraction of the removable entries is retained, so slightly lagging
+ * replicas need not fetch a checkpoint.
+ */
 const STAYS = 0.25
-/** The room of a log without a bound, which ends where the disk is full. */
+/** Assumed capacity of a log that has no size limit and would otherwise fill the disk. */
 const ROOM_BYTES = 1024 ** 3
-/** After a failure it is not tried for so long, milliseconds: this user may not be permitted to. */
+/**
+ * Automatic truncation pauses this long after a failure, because this NATS user may not have permission to
+ * purge.
+ */
 const PAUSE_MS = 60_000
 
-/** Truncates a log behind checkpoints that f+1 replicas hold: but for a margin where one is given, and else where the log fills up. */
+/**
+ * Truncates a log up to a checkpoint that f+1 replicas hold. With a configured margin, it always truncates
+ * and retains that many entries. Otherwise it truncates only when the log is filling up.
+ */
 export class Truncation {
   readonly #connection: Connection
   readonly #log: { readonly group: GroupName; readonly partition: Partition }
@@ -30,7 +39,7 @@ export class Truncation {
     this.#onFailed = onFailed
   }
 
-  /** The log is not needed below this position. */
+  /** Truncates the log, given that no replica needs the entries below `seq`. */
   async behind(seq: number): Promise<void> {
     try {
       const below =
@@ -38,7 +47,7 @@ export class Truncation {
       if (below > 0) await truncateLog(this.#connection, this.#log, below)
     } catch (cause) {
       this.#pausedUntilMs = performance.now() + PAUSE_MS
-      // nobody has asked for it: whoever watches the log tells when it is filling up
+      // Report failures only if truncation was configured. Otherwise `LogWatch` warns when the log fills up.
       if (this.#marginEntries !== undefined)
         this.#onFailed(cause instanceof Error ? cause.message : String(cause))
     }

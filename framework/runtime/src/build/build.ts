@@ -4,8 +4,9 @@ import { engine } from "./engine.ts"
 import { modulesOf } from "./modules.ts"
 
 /**
- * With what this process executes. `name`: what its author calls it, in place of the code of its modules: for a bundle that is built on each machine, or
- * for a class that reads a configuration while it is loaded.
+ * Computes the build (code and JavaScript engine) that this process executes with. If `name` is given, it
+ * identifies the code instead of a digest of the modules. Use that if each machine bundles the code itself,
+ * or if a class reads configuration at load time.
  */
 export function describeBuild(
   definitions: ReadonlyMap<string, ActorDefinition>,
@@ -40,7 +41,7 @@ export function describeBuild(
     digest: digestOf([ofCode, ...[...machine].flat()]),
     code: ofCode,
     classes,
-    // the names of files are for people: the digest is of what is in them
+    // File names are only for display. The digest covers the contents.
     parts: briefly([
       ...machine,
       ...code,
@@ -49,7 +50,10 @@ export function describeBuild(
   }
 }
 
-/** Characters of what an operator may read of a build, at most: it is in an entry of the log, which may be short. */
+/**
+ * Maximum length, in characters, of a build's human-readable parts. They are stored in a log entry, whose
+ * size limit may be small.
+ */
 const PARTS_LENGTH_MAX = 4000
 
 function briefly(all: ReadonlyArray<readonly [string, string]>): ReadonlyMap<string, string> {
@@ -63,7 +67,10 @@ function short(text: string): string {
   return digest(Buffer.from(text.replaceAll("\r\n", "\n"))).slice(0, 8)
 }
 
-/** By method, and what is left of the class: so that an operator reads what has changed. */
+/**
+ * Returns a digest for each method and one for the rest of the class, so operators can see which part
+ * changed.
+ */
 function methodsOf({ type, actorClass, members }: ActorDefinition): ReadonlyArray<readonly [string, string]> {
   let rest = Function.prototype.toString.call(actorClass)
   const methods = [...members].map(([name, { implementation }]): readonly [string, string] => {

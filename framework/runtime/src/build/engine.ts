@@ -1,6 +1,9 @@
 import { digest } from "@lockstep/core"
 
-/** What the engine computes and formats with. Two releases of it may differ in the last digit of a power, or in the name of a month. */
+/**
+ * Returns the versions of the JavaScript engine's components and a fingerprint of its `Math` results. Engine
+ * releases can differ in the last digit of a power or in the name of a month.
+ */
 export function engine(): ReadonlyMap<string, string> {
   const versions: Readonly<Record<string, string | undefined>> = process.versions
   const sample = SAMPLES.map((compute) => compute().toString()).join()
@@ -10,7 +13,7 @@ export function engine(): ReadonlyMap<string, string> {
   ])
 }
 
-/** An engine may be built without some of them. */
+/** Display name and `process.versions` key of each component. An engine may be built without some of them. */
 const NAMED = [
   ["Node", "node"],
   ["V8", "v8"],
@@ -20,7 +23,7 @@ const NAMED = [
   ["time zones", "tz"],
 ] as const
 
-/** The standard leaves their last digits to the engine, which may leave them to the machine. */
+/** Computations whose last digits ECMAScript leaves unspecified, so they can vary by engine or CPU. */
 const SAMPLES: ReadonlyArray<() => number> = [
   () => 10 ** -5,
   () => 1.1 ** 77,

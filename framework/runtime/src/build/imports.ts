@@ -1,22 +1,22 @@
 import { createRequire } from "node:module"
 import type * as Parser from "rolldown/utils"
 
-/** A module that another one loads at run time. The kind selects the conditions of a package's `exports`. */
+/** A run-time import of a module. `kind` selects the conditions that apply to a package's `exports`. */
 export interface Import {
   readonly specifier: string
   readonly kind: "import" | "require"
 }
 
-/** The imports of one file, in source order, and the reasons why there may be more. */
+/** The imports of one file in source order, and any problems that may make the list incomplete. */
 export interface Imports {
   readonly imports: ReadonlyArray<Import>
   readonly problems: ReadonlyArray<string>
 }
 
-/** Parses JavaScript or TypeScript. Type-only imports load nothing and are left out. */
+/** Returns the imports of a JavaScript or TypeScript file. Omits type-only imports, which load nothing. */
 export function importsOf(file: string, text: string): Imports {
   // Required on first use, so that neither callers nor bundlers load the native parser.
-  const { parseSync, Visitor } = createRequire(import.meta.url)("rolldown/utils") as typeof Parser // its types
+  const { parseSync, Visitor } = createRequire(import.meta.url)("rolldown/utils") as typeof Parser // require() is untyped
   const { program, errors } = parseSync(file, text)
   const imports: Array<Import> = []
   const problems = errors.slice(0, 1).map(({ message }) => `cannot be parsed (${message})`)
@@ -47,7 +47,7 @@ export function importsOf(file: string, text: string): Imports {
   return { imports, problems }
 }
 
-/** The callee of a CommonJS import. Bundlers rename `require` to `__require`. */
+/** Matches the callee of a CommonJS import. Bundlers rename `require` to `__require`. */
 const REQUIRE = /^(_*require|module\.require|createRequire\([^()]*\))$/
 
 function constantOf(node: Parser.ESTree.Argument): string | undefined {

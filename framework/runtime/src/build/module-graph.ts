@@ -5,11 +5,16 @@ import { digest } from "@lockstep/core"
 import { type Import, type Imports, importsOf } from "./imports.ts"
 import { Resolver } from "./resolver.ts"
 
-/** The code that some files load. Only the warnings depend on the folder or the platform. */
+/**
+ * The modules and packages that a set of entry files loads, transitively. Only `warnings` depends on the
+ * install location or the platform.
+ */
 export interface Modules {
   /** Digests of the project's modules, workspace packages included, in breadth-first order. */
   readonly files: ReadonlyArray<readonly [name: string, digest: string]>
-  /** Versions of the installed packages that these depend on, directly or not, by name. */
+  /**
+   * Versions of the installed packages that the modules depend on, directly or indirectly, by package name.
+   */
   readonly packages: ReadonlyMap<string, string>
   /** One message for each import that could not be followed. */
   readonly warnings: ReadonlyArray<string>
@@ -23,21 +28,24 @@ export function modulesFrom(entries: ReadonlyArray<string>): Modules {
   return new ModuleGraph(entries).walk()
 }
 
-/** A service with more modules has to name its build. */
+/** Maximum number of modules to analyse. A larger service must set an explicit build name. */
 const FILES_MAX = 5000
-/** The framework is counted by the number of its semantics. */
+/**
+ * Matches Lockstep's own packages. They are skipped, because the build includes the `SEMANTICS` version
+ * instead.
+ */
 const OWN = /^(lockstep|@lockstep\/[^/]+)(\/|$)/
-/** Packages declare these for their types, and a production install may lack them. */
+/** Matches dependencies that are only needed for types, and may be absent from a production install. */
 const TYPES_ONLY = /^(typescript$|@types\/)/
 const SCRIPT = /\.[mc]?[jt]sx?$/
 const PACKAGE_NAME = /^(@[^/]+\/)?[^./#][^/]*/
-/** Matches the folder of the installed package that holds a path. */
+/** Matches the root directory of the installed package that contains a path. */
 const INSTALLED = /^.*[\\/]node_modules[\\/](@[^\\/]+[\\/])?[^.\\/][^\\/]*(?=[\\/])/
 
-/** The latest parse of each file: one process may start many replicas. */
+/** Caches the imports of each file, because one process may start many replicas. */
 const parsed = new Map<string, Imports & { readonly id: string }>()
 
-/** A module or a package.json. Its `id` is the same in every folder. */
+/** A module or package.json that imports something. `id` does not depend on the install location. */
 interface Importer {
   readonly path: string
   readonly id: string
@@ -61,7 +69,7 @@ interface Use {
 }
 
 class ModuleGraph {
-  /** Grows while it is walked. */
+  /** Files to visit. Grows during the walk. */
   readonly #queue: Set<string>
   readonly #files: Array<readonly [string, string]> = []
   readonly #visitedPackages = new Set<string>()
@@ -167,12 +175,18 @@ function readManifest(path: string): Manifest {
   return JSON.parse(readFileSync(path, "utf8").trimStart()) as Manifest // a package.json, perhaps with a BOM
 }
 
-/** Such as a prebuilt binary. The version of the package that selects it stands for it. */
+/**
+ * Whether a package is limited to an OS or CPU, like a prebuilt binary. An optional one is covered by the
+ * version of the package that depends on it.
+ */
 function isPlatformSpecific({ os, cpu }: Manifest): boolean {
   return os !== undefined || cpu !== undefined
 }
 
-/** If several versions of a package are installed, it also matters which importer gets which. */
+/**
+ * Formats the installed versions of a package. If there are several, appends a digest of which importer uses
+ * which.
+ */
 function versionsOf(uses: ReadonlyArray<Use>): string {
   const versions = [...new Set(uses.map(({ version }) => version))].toSorted()
   if (versions.length === 1) return versions.join()

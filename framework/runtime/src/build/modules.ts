@@ -3,12 +3,14 @@ import { Session } from "node:inspector"
 import { fileURLToPath } from "node:url"
 import { type Modules, modulesFrom } from "./module-graph.ts"
 
-/** The files that define these classes, and everything that they import. */
+/** Returns the files that define these classes, and everything that those files import. */
 export function modulesOf(classes: ReadonlyArray<object>): Modules {
   return modulesFrom(filesOf(classes))
 }
 
-/** Where classes were defined, as the engine knows it; none for those that no file holds. */
+/**
+ * Finds the source files of classes through the V8 inspector. Skips classes that were not loaded from a file.
+ */
 function filesOf(classes: ReadonlyArray<object>): Array<string> {
   const session = new Session()
   const urls = new Map<string, string>()
@@ -30,7 +32,7 @@ function filesOf(classes: ReadonlyArray<object>): Array<string> {
             { objectId, ownProperties: true },
             (__, { internalProperties }) => {
               const found = internalProperties?.find(({ name }) => name === "[[FunctionLocation]]")?.value
-              const { scriptId = "" } = (found?.value ?? {}) as { scriptId?: string } // by the engine's protocol
+              const { scriptId = "" } = (found?.value ?? {}) as { scriptId?: string } // per the inspector protocol
               const url = urls.get(scriptId) ?? ""
               const file = url.startsWith("file:") ? fileURLToPath(url) : url
               if (isFile(file)) files.push(file)

@@ -4,20 +4,23 @@ import { parseArgs } from "node:util"
 import type * as Rolldown from "rolldown/experimental"
 import type { Import } from "./imports.ts"
 
-/** Resolves imports to real paths as this process does. It caches the file system: use one per build. */
+/**
+ * Resolves imports to real paths the way this process does. Caches file system lookups, so use a new instance
+ * for each build.
+ */
 export class Resolver {
   readonly #byKind: Readonly<Record<Import["kind"], Record<"plain" | "aliased", Rolldown.ResolverFactory>>>
   readonly #manifests: Rolldown.ResolverFactory
 
   constructor() {
     // Required on first use, so that neither callers nor bundlers load the native resolver.
-    const rolldown = createRequire(import.meta.url)("rolldown/experimental") as typeof Rolldown // its types
+    const rolldown = createRequire(import.meta.url)("rolldown/experimental") as typeof Rolldown // require() is untyped
     this.#manifests = new rolldown.ResolverFactory({ exportsFields: [] })
     const resolversFor = (kind: Import["kind"]) => {
       const options = { ...EXTENSIONS, conditionNames: [kind, ...conditions()] }
       return {
         plain: this.#manifests.cloneWithOptions(options),
-        // A clone would share a cache in which no file has a tsconfig.json.
+        // Not a clone: a clone would share a cache that records no tsconfig.json for any file.
         aliased: new rolldown.ResolverFactory({ ...options, tsconfig: "auto" }),
       }
     }
@@ -46,7 +49,7 @@ const EXTENSIONS = {
   extensionAlias: { ".js": [".js", ".ts", ".tsx"], ".mjs": [".mjs", ".mts"], ".cjs": [".cjs", ".cts"] },
 }
 
-/** Node's own export conditions, and those given with `--conditions`. */
+/** Returns Node's built-in export conditions and those passed with `--conditions`. */
 function conditions(): ReadonlyArray<string> {
   const inherited = (process.env["NODE_OPTIONS"] ?? "").replaceAll('"', "").split(/\s+/)
   const { values } = parseArgs({

@@ -23,16 +23,23 @@ import {
 import { retry } from "./retry.ts"
 import type { Request } from "./waiting.ts"
 
-/** How the calls of one actor's client are made. */
+/** Options for {@link Client.actor}. They apply to every call made through the returned object. */
 export interface ActorOptions<Allowed extends Reads = Reads, Quorum extends number = number> {
-  /** What its queries may miss, of what its mode has. Default: nothing, where the mode can promise that; with `leaderless`, what r replicas lack. */
+  /**
+   * Consistency of queries. Must be a level that the class's mode supports. Default: `"linearizable"` if the
+   * mode can guarantee it. With `leaderless`, a query by default sees the writes that its r replicas hold.
+   */
   readonly reads?: Allowed
-  /** With `leaderless`: how many of the actor's n replicas a call reads. With fewer than its class says, it may miss acknowledged writes. */
+  /**
+   * For `leaderless`: how many of the actor's n replicas a call reads. A value below the class's `r` may miss
+   * acknowledged writes.
+   */
   readonly r?: Quorum
   /**
-   * Names one command, such as by an order's number, so that it can be called again from another process: the same method with the same arguments under the same
-   * key is executed once, and every caller gets the first answer. The actor remembers that for a day, and the last 1,000 keys at most. 1 to 255 characters.
-   * Queries ask anew.
+   * Identifies one command, for example by an order number, so that it can be repeated safely, even from
+   * another process. Calls with the same key, method and arguments execute once, and all receive the first
+   * result. An actor remembers its last 1,000 keys, for up to a day. Must be 1 to 255 characters. Queries
+   * ignore the key.
    */
   readonly idempotencyKey?: string
 }
@@ -41,10 +48,11 @@ export interface ActorOptions<Allowed extends Reads = Reads, Quorum extends numb
 export interface Client extends AsyncDisposable {
   readonly group: GroupDescriptor
   /**
-   * The client of one actor, typed from its class. Costs nothing on the network; the actor is created on first use.
+   * Returns a typed proxy for one actor. Sends no message: the actor is created on first use.
    *
-   * Throws InvalidArgument for a key that is none (also an idempotency key), DefinitionError for a class that this group cannot host, TypeError for `reads` or `r` that its mode
-   * does not have, and RangeError for an `r` that cannot be met. Where the class says its mode itself (`static readonly mode`), options that it lacks do not compile.
+   * Throws InvalidArgument for an invalid key or idempotency key, DefinitionError if this group cannot host
+   * the class, TypeError if its mode does not support `reads` or `r`, and RangeError if `r` is out of range.
+   * If the class declares `static readonly mode`, unsupported options are compile errors.
    */
   actor<Instance extends object, Way = unknown>(
     actorClass: ActorClass<Instance> & { readonly mode?: Way },
@@ -52,37 +60,56 @@ export interface Client extends AsyncDisposable {
     options?: ActorOptions<ReadsOf<Way>, ReadQuorumOf<Way>>,
   ): ActorClient<Instance>
   /**
-   * Waits again for a command that ended undecided, under its own number: it is never executed twice. Rejects like the
-   * call itself would. What the call returns is not known to an error: say it, as in `client.retry<number>(error)`.
+   * Resumes a command that failed with an unknown outcome, and returns its result. Unlike a new call, a retry
+   * keeps the command's identity, so replicas that have recorded the command do not apply it again. The
+   * method itself may run again, depending on the mode:
+   *
+   * - `stateMachine`: the command is executed at most once.
+   * - `primaryBackup`: if the command was lost in a failover, the new primary runs it.
+   * - `multiMaster`: the command runs only if it is certain that no replica has recorded it, or if its
+   *   session has been evicted from the session table.
+   * - `leaderless`: a partial write is completed on w replicas. The method may run again at another
+   *   coordinator, but only one run counts.
+   *
+   * So outside `stateMachine`, external side effects can repeat. Every run has the same `context.id`: pass it
+   * to other systems so that they can deduplicate.
+   *
+   * Rejects with the same kinds of error as the original call, or with `error` itself if the client is
+   * closed. Pass the result type explicitly, as in `client.retry<number>(error)`.
    */
   retry<Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Promise<NoInfer<Result>>
-  // said twice: of overloads the compiler compares no type parameters, so a stand-in that returns anything is still a Client
+  // Declared twice on purpose. TypeScript does not compare the type parameters of overloads, so a test double
+  // with any return type still satisfies `Client`.
   retry<Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Promise<NoInfer<Result>>
   /**
-   * What this client has written and seen, as a text for a header or a cookie. Whoever connects with it (`connect({ session })`) sees no less, whichever replica answers. It
-   * grows with each answer: read it after the last one. Where no answer can be old, it is empty; so it is with `leaderless`, where the quorums say what is seen.
+   * A token for everything this client has written and read, suitable for a header or cookie. A client
+   * created with `connect({ session })` sees at least the same state on any replica. The token changes with
+   * each reply, so read it after the last call. Empty in modes that never return stale results, and with
+   * `leaderless`, whose quorums determine visibility.
    */
   readonly session: string
   /**
-   * Resolves when all replicas have what this client has written and seen by now: at once, where answers cannot be old. Rejects with NotConverged after `deadlineMs` (default:
-   * 10 000), such as while a site is cut off; and with TypeError for `leaderless` classes, whose callers cannot know.
+   * Resolves when all replicas have everything this client has written and read so far. Resolves immediately
+   * in modes that never return stale results. Rejects with NotConverged after `deadlineMs` (default: 10,000),
+   * for example while a site is cut off. Rejects with TypeError for `leaderless` classes, whose clients
+   * cannot observe convergence.
    */
   converged(options?: { readonly deadlineMs?: number }): Promise<void>
-  /** What the votes were, since the start. */
+  /** Counters for this client's calls and the replicas' votes since it connected. */
   readonly counts: ClientCounts
-  /** Ends what waits with an error and disconnects. What is called afterwards is rejected: it is not executed. */
+  /** Rejects all pending calls and disconnects. Later calls are rejected without being executed. */
   close(): Promise<void>
 }
 
-/** Who makes a client's calls. */
+/** The transport behind a {@link Client}: a NATS connection or an in-memory group. */
 interface Caller {
   readonly group: GroupDescriptor
-  /** How this actor is called. */
+  /** Returns the function that sends calls to one actor. */
   readonly callTo: (
     target: { readonly type: string; readonly key: string },
     mode: ReplicationMode,
   ) => (...request: Request) => Promise<unknown>
-  /** The mode that the replicas state, for a caller with this one. */
+  /** Returns the mode that the replicas report, for comparison with the caller's mode `own`. */
   readonly agreedMode?: (own: ReplicationMode) => AgreedMode
   readonly counts: () => ClientCounts
   readonly session: () => string
@@ -90,7 +117,10 @@ interface Caller {
   readonly close: () => Promise<void>
 }
 
-/** The client of a group, wherever that is. `first`: a class that the group hosts, where one is known. */
+/**
+ * Builds the public {@link Client} on top of a backend. `first` is a class that the group is known to host;
+ * other classes must have a compatible mode.
+ */
 export function clientWith(caller: Caller, first?: ActorClass): Client {
   const { group, callTo, counts, close } = caller
   let latest = first
@@ -117,7 +147,7 @@ export function clientWith(caller: Caller, first?: ActorClass): Client {
       if (reads !== undefined && agreed !== undefined) checkHostedReads(reads, actorClass, agreed.reads)
       if (r !== undefined) checkReadQuorum(r, reads, actorClass, mode)
       const call = callTo({ type: definition.type, key }, mode)
-      // where one replica executes, queries go another way than commands
+      // Only modes that execute on a single replica route queries differently from commands.
       const seen = mode.traits.executes === "all" ? undefined : (reads ?? defaultReads(mode))
       const methods = actorMethods(
         definition,
@@ -128,7 +158,7 @@ export function clientWith(caller: Caller, first?: ActorClass): Client {
             : call(callee, args, callee.member.kind === "query" ? seen : undefined, r),
         idempotencyKey,
       )
-      return methods as unknown as ActorClient<Instance> // define() checked that these are the methods
+      return methods as unknown as ActorClient<Instance> // define() validated these methods
     },
     async retry(error) {
       if (isClosed) throw error

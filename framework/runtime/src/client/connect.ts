@@ -24,11 +24,11 @@ import { PartitionClient } from "./partition-client.ts"
 import { decodeSession, encodeSession, NotConverged, type Told } from "./session.ts"
 import { checkBaggage } from "../telemetry/traces/baggage.ts"
 
-/** Where a group is, and what the client may take up. */
+/** Options for {@link connect}. */
 export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
   /** The replica group to call. Default: `"main"`. */
   readonly group?: string
-  /** Shown in the servers' connection lists. */
+  /** Connection name shown in NATS server monitoring. */
   readonly name?: string
   /**
    * The name that `allow` and `context.callerName` see under `develop()` and `lockstep dev`. A signed group takes
@@ -36,27 +36,46 @@ export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly callerName?: string
   /**
-   * What a caller was told before, as the `session` of another client says: whatever answers now has seen that, too, also at another site. Default: nothing.
+   * The `session` token of another client. This client then sees at least what that client has written and
+   * read, even at another site. Default: a new session.
    */
   readonly session?: string
-  /** Bounds of everything that waits; `deadlineMs` is how long a call may take. */
+  /** Overrides for the client's timeouts and queue limits. `deadlineMs` is the timeout of a call. */
   readonly limits?: Partial<ClientLimits>
-  /** Told of every vote that differed from what was decided. */
+  /** Called for every replica vote that differs from the decided result. */
   readonly onDissent?: (dissent: Dissent) => void
   /**
-   * Names of OpenTelemetry baggage entries that travel with a call that is traced, for spans and log records of replicas. Default: none. Replicas and their logs see
-   * them, and a command must not decide by them: a replica that executes it once more has none.
+   * Names of OpenTelemetry baggage entries to send with traced calls, for the replicas' spans and log
+   * records. Default: none. The values are visible to replicas and in their logs. Commands must not depend on
+   * them, because they are absent when a command is re-executed.
    */
   readonly baggage?: ReadonlyArray<string>
-  /** Spans of calls name the actor's key (`lockstep.actor.key`). Default: false, because a key may be personal data. */
+  /**
+   * If true, call spans include the actor's key as `lockstep.actor.key`. Default: false, because keys may be
+   * personal data.
+   */
   readonly traceKeys?: boolean
 }
 
 /**
- * Connects to a replica group.
+ * Connects to a replica group and returns a client for calling its actors.
  *
- * Rejects with LogUnavailable, ServerTooOld, UnknownGroup or UnsafeSetting, and with TypeError for what is no name of a baggage entry, no session, or no caller's key:
- * nothing was sent then.
+ * Rejects with LogUnavailable, ServerTooOld, UnknownGroup or UnsafeSetting, and with TypeError for an invalid
+ * baggage name, session token or caller key. No call has been sent in any of these cases.
+ *
+ * @example
+ * ```ts
+ * import { connect } from "lockstep"
+ *
+ * declare class Counter {
+ *   increment(): number
+ * }
+ *
+ * const client = await connect({ servers: "nats://127.0.0.1:4222" })
+ * const value = await client.actor(Counter, "visits").increment()
+ * console.log(value)
+ * await client.close()
+ * ```
  */
 export async function connect(options: ConnectOptions): Promise<Client> {
   const { name = "lockstep-client", limits, baggage = [] } = options
@@ -80,7 +99,7 @@ export async function connect(options: ConnectOptions): Promise<Client> {
       group,
       agreedMode: (own) => {
         const agreed = callers.contracts.agreedMode(own)
-        // a refused caller makes no calls that would refresh the contracts
+        // Refresh here, because a caller that is rejected makes no calls, and only calls trigger a refresh.
         if (agreed?.kind !== own.kind) callers.contracts.refresh(performance.now())
         return agreed
       },
@@ -106,13 +125,13 @@ export async function connect(options: ConnectOptions): Promise<Client> {
 function checkCallerName(name: string | undefined): void {
   if (name !== undefined && !/^[A-Za-z0-9_-]{1,32}$/.test(name))
     throw new TypeError(
-      `callerName is ${JSON.stringify(name)}, and must be 1 to 32 letters, digits, "_" or "-"`,
+      `callerName must be 1 to 32 letters, digits, "_" or "-"; got ${JSON.stringify(name)}.`,
     )
 }
 
 type Bounded = ConnectOptions & { readonly limits: ClientLimits }
 
-/** One for each partition that is called, and each mode: made when it is needed first. */
+/** Holds one {@link PartitionClient} per partition and mode, each created on first use. */
 class PartitionClients {
   readonly contracts: ContractWatch
   readonly #connection: Connection
@@ -120,7 +139,7 @@ class PartitionClients {
   readonly #options: Bounded
   readonly #client: string
   readonly #all = new Map<string, PartitionClient>()
-  /** What the caller was told before. */
+  /** The session token that was passed to `connect()`. */
   readonly #before: Told
 
   constructor(connection: Connection, group: GroupDescriptor, options: Bounded) {
@@ -138,7 +157,7 @@ class PartitionClients {
     })
   }
 
-  /** Of partitions that are not called here, it is what it was. */
+  /** The current session token. Partitions that this client has not called keep their initial value. */
   get session(): string {
     const told = new Map(this.#before)
     for (const { partition, session } of this.#all.values())
@@ -176,7 +195,8 @@ class PartitionClients {
         partition,
         roster: rosters[partition] ?? genesisRoster(replicas),
         logId: logIds[partition] ?? "",
-        // the underscore tells replicas that this client reads outcome format 2: see readsFormat2
+        // The underscore signals to replicas that this client understands outcome format 2. See
+        // `readsFormat2`.
         client: ClientId(`${this.#client}_${this.#all.size}`),
         limits,
         contracts: this.contracts.stated,
@@ -193,16 +213,22 @@ class PartitionClients {
   }
 }
 
-/** What is left out, or undefined, is as it is by default. Throws TypeError: a call that is compared with NaN would wait for ever. */
+/**
+ * Fills in defaults for missing or undefined limits. Throws TypeError for an invalid value: a deadline of NaN
+ * would never expire.
+ */
 function boundsOf(limits: Partial<ClientLimits> = {}) {
   const given = Object.entries(limits).filter(([, value]) => value !== undefined)
   for (const [name, value] of given) {
     const min = name === "undecidedMax" ? 0 : 1
     if (!(typeof value === "number" && value >= min))
-      throw new TypeError(`limits.${name} is ${String(value)}, and must be a number from ${min}`)
+      throw new TypeError(`limits.${name} must be a number of at least ${min}; got ${String(value)}.`)
   }
   return { ...CLIENT_LIMITS, ...Object.fromEntries(given) }
 }
 
-/** What JetStream counts towards the size of an entry beside its payload: the subject, one header and a signature, at most. */
+/**
+ * Upper bound on the bytes that count towards a JetStream entry's size besides its payload: the subject, one
+ * header and a signature.
+ */
 const ENTRY_OVERHEAD_BYTES = 512

@@ -11,7 +11,7 @@ import { contractSubject, voter, voteSubject, votesSubject } from "../transport/
 
 /** How long `connect()` waits for contracts, and the retry delay while they are unsettled. */
 const SETTLE_MS = 250
-/** A client in use requests the contracts again this often, to notice an upgrade. */
+/** Interval at which an active client requests the contracts again, to detect an upgrade. */
 const REFRESH_MS = 2000
 
 /** Requests the replicas' contracts for one client, and keeps them current while it makes calls. */
@@ -23,13 +23,13 @@ export class ContractWatch {
   readonly #onChange: () => void
   readonly #stops: ReadonlyArray<() => void>
   readonly #settled = Promise.withResolvers<void>()
-  /** By partition. */
+  /** The latest known roster of each partition. */
   readonly #rosters: Array<Roster>
-  /** Every replica that was ever asked; a request's token is the index. */
+  /** Every replica that has been sent a request. A request's token is an index into this array. */
   readonly #asked: Array<ReplicaId> = []
-  /** Those among them that have not sent this client anything yet. */
+  /** Requested replicas that have not yet sent this client any message. */
   readonly #silent = new Map<string, ReplicaId>()
-  /** Cached by `clientKey`, until anything changes. */
+  /** Results of `agreedMode` by `clientKey`. Cleared when a contract or roster changes. */
   readonly #agreed = new Map<string, AgreedMode>()
   #requestedMs = 0
   #isSettled = false
@@ -58,7 +58,10 @@ export class ContractWatch {
     ]
   }
 
-  /** Resolves when the contracts are settled, or soon: calls need not wait for them. */
+  /**
+   * Requests the contracts. Resolves when they are settled, or after `SETTLE_MS`: calls can proceed without
+   * them.
+   */
   async start(): Promise<void> {
     this.#requestAll()
     const timer = setTimeout(this.#settled.resolve, SETTLE_MS)
@@ -66,14 +69,17 @@ export class ContractWatch {
     clearTimeout(timer)
   }
 
-  /** The group's mode, if it is certain enough to refuse a caller with this one. */
+  /**
+   * Returns the group's mode once enough replicas have reported it to justify rejecting a caller whose mode
+   * is `own`.
+   */
   agreedMode(own: ReplicationMode): AgreedMode {
     if (!this.#agreed.has(own.clientKey))
       this.#agreed.set(own.clientKey, this.stated.agreedMode(own, this.#voters))
     return this.#agreed.get(own.clientKey)
   }
 
-  /** Requests the contracts again if that is due. */
+  /** Requests the contracts again if the refresh interval has elapsed. */
   refresh(nowMs: number): void {
     if (nowMs >= this.#requestedMs + (this.#isSettled ? REFRESH_MS : SETTLE_MS)) this.#requestAll()
   }
@@ -129,10 +135,10 @@ export class ContractWatch {
   }
 }
 
-/** Undefined while too few replicas have stated it. */
+/** The mode that a group's replicas agree on. Undefined until enough replicas have reported it. */
 export type AgreedMode = Pick<ModeContract, "kind" | "reads"> | undefined
 
-/** A replica answers requests for its contract as long as it is connected. */
+/** Replies to clients' requests for this replica's contract until the connection closes. */
 export function stateContract(
   connection: Connection,
   { group, replica }: { readonly group: GroupName; readonly replica: ReplicaId },
@@ -150,6 +156,6 @@ function clientIn(request: Uint8Array): ClientId | undefined {
   try {
     return ClientId(Buffer.from(request).toString())
   } catch {
-    return undefined // any caller may publish anything here
+    return undefined // untrusted input from any caller
   }
 }

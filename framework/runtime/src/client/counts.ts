@@ -1,7 +1,7 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { ClientCounts } from "@lockstep/replication"
 
-/** Counts of several protocols, as if one had counted. */
+/** Adds up the counters of several client protocols. */
 export function totalOf(all: ReadonlyArray<ClientCounts>): ClientCounts {
   const sum = (pick: (counts: ClientCounts) => number): number =>
     all.reduce((result, counts) => result + pick(counts), 0)

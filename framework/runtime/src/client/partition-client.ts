@@ -32,36 +32,39 @@ import { isJoining, surroundings } from "../telemetry/traces/joining.ts"
 import { isTold } from "../telemetry/traces/unsampled/notice.ts"
 import { type Request, type Turn, Waiting } from "./waiting.ts"
 
-/** How often the protocol is told the time while anything waits, milliseconds. */
+/** Interval between protocol ticks while calls are pending. */
 const TICK_MS = 20
-/** How often replicas are asked how far they are, while somebody waits for that. */
+/** Interval at which `converged()` polls the replicas for their progress. */
 const COMPARE_MS = 50
 
-/** The shell around one client protocol: the commands of one client to one partition, of classes that share a mode. */
+/**
+ * I/O shell around one client protocol. Carries one client's calls to one partition, for classes that share a
+ * mode.
+ */
 export class PartitionClient {
   readonly #protocol
   readonly #options: ClientOptions
   readonly #connection: Connection
   readonly #mode: ReplicationMode
   readonly #contracts: ContractWatch
-  /** The group's kind of mode, while it is known to differ from this client's. */
+  /** The group's mode kind, set only while it is known to differ from this client's. */
   #otherKind: string | undefined
-  /** In a signed group. */
+  /** Signs outgoing messages. Undefined unless the group is signed. */
   readonly #signer: Signer | undefined
   readonly #onDissent: (dissent: Dissent) => void
-  /** Each is opened when the protocol uses it first: not every mode sends entries to the log, or asks replicas. */
+  /** Opened on first use, because not every mode appends to the log or sends requests to replicas. */
   #appender: Appender | undefined
   #asker: Asker | undefined
   readonly #calls: Calls
   readonly #noQuorums: NoQuorums
-  /** Where anybody measures. */
+  /** Undefined if metrics are disabled. */
   readonly #metrics: ClientMetrics | undefined
   readonly #stops: Array<() => void>
-  /** Calls of this turn. */
+  /** Calls made in the current event loop turn, not yet submitted. */
   #gathered: Array<Waiting> = []
-  /** The one in which they are gathered. */
+  /** The event loop turn in which the queued calls were made. */
   #turn: Turn = { startMs: 0, overlooked: undefined, isTraced: false }
-  /** When the last input came. */
+  /** Monotonic time of the latest protocol input. */
   #nowMs = 0
   #timer: NodeJS.Timeout | undefined
   #refreshing = false
@@ -135,12 +138,15 @@ export class PartitionClient {
     return this.#protocol.counts
   }
 
-  /** What the caller was told, for another client that goes on for it. */
+  /** This partition's part of the session token, with which another client can continue the session. */
   get session(): Uint8Array | undefined {
     return this.#protocol.session
   }
 
-  /** Waits until all replicas have what the caller was told by now. Resolves with those that do not say so in time. */
+  /**
+   * Waits until all replicas have everything this session has seen so far. Returns the replicas that did not
+   * confirm before the deadline.
+   */
   async converged(deadlineMs: number): Promise<ReadonlyArray<ReplicaId>> {
     const { session } = this.#protocol
     if (session === undefined) return []
@@ -152,7 +158,7 @@ export class PartitionClient {
     }
   }
 
-  /** Sends one call. Calls of one turn of the event loop share a message, and a time. */
+  /** Sends one call. Calls made in the same event loop turn share one message and one start time. */
   invoke(...request: Request): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const place = this.#gathered.length
@@ -171,14 +177,17 @@ export class PartitionClient {
     })
   }
 
-  /** Fails all calls while the group has another kind of mode: its replicas cannot read this client's requests. */
+  /**
+   * Fails all calls if the group runs a different kind of mode, because its replicas cannot decode this
+   * client's requests.
+   */
   checkMode(): void {
     const kind = this.#contracts.agreedMode(this.#mode)?.kind
     this.#otherKind = kind === this.#mode.kind ? undefined : kind
     if (this.#otherKind !== undefined) this.#step({ _tag: "Close", nowMs: performance.now() })
   }
 
-  /** Hands what was gathered to the protocol. */
+  /** Submits the queued calls to the protocol. */
   #submit(): void {
     const gathered = this.#gathered
     this.#gathered = []
@@ -186,9 +195,9 @@ export class PartitionClient {
     this.#step({ _tag: "Submit", calls: gathered, nowMs: this.#turn.startMs })
   }
 
-  /** Waits again for a call that ended undecided. */
+  /** Resumes a call whose outcome is unknown, under its original command number. */
   retry(number: number, request: Request): Promise<unknown> {
-    // its first attempt was traced and measured, and has ended
+    // Only the first attempt is traced and measured.
     const made = { parent: ROOT_CONTEXT, turn: undefined, place: 0 }
     return new Promise((resolve, reject) =>
       this.#step({
@@ -200,7 +209,7 @@ export class PartitionClient {
     )
   }
 
-  /** Nothing that it is asked for would ever be answered. */
+  /** True after `close()`. A closed client would never settle a call. */
   get isClosed(): boolean {
     return this.#isClosed
   }
@@ -214,7 +223,7 @@ export class PartitionClient {
     for (const stop of this.#stops) stop()
   }
 
-  /** Tells the callers of all that was decided together. */
+  /** Settles the promises of calls that were decided together. */
   #settle(settled: ClientOutput<Waiting> & { readonly _tag: "Settle" }): void {
     const [metrics, nowMs] = [this.#metrics, this.#nowMs]
     this.#calls.settled(settled, nowMs)
@@ -271,7 +280,10 @@ export class PartitionClient {
     this.#contracts.refresh(this.#nowMs)
   }
 
-  /** Looks whether others vote by now. Where that cannot be read, the protocol asks again. */
+  /**
+   * Reads the current roster and passes it to the protocol. If the log is unavailable, the protocol requests
+   * it again later.
+   */
   async #refresh(): Promise<void> {
     if (this.#refreshing) return
     this.#refreshing = true
@@ -315,7 +327,7 @@ export class PartitionClient {
   }
 }
 
-/** What the user is told. */
+/** Copies only the public fields of a dissent, for the user's listener. */
 function dissentOf({ replica, seq, expected, actual }: Dissent): Dissent {
   return { replica, seq, expected, actual }
 }

@@ -1,7 +1,7 @@
 import { ActorError, Diverged, LockstepError, NoQuorum, OutcomeUnknown } from "@lockstep/core"
 import type { Request } from "./waiting.ts"
 
-/** Who sends calls, and waits for them again. */
+/** The part of a client that sends and retries calls. */
 interface Sender {
   readonly isClosed: boolean
   invoke(...request: Request): Promise<unknown>
@@ -12,24 +12,28 @@ interface Sender {
 interface FailedCall {
   readonly sender: Sender
   readonly request: Request
-  /** Where it was asked for again: what comes of that. */
+  /** The result of the retry, once one has started. Shared by all retries with the same error. */
   again?: Promise<unknown> | undefined
-  /** What that ended with, where nobody knows what it came to. */
+  /** The error of the retry, if its outcome was also unknown. */
   undecided?: LockstepError
   isAnswered?: boolean
 }
 
 const calls = new WeakMap<LockstepError, FailedCall>()
 
-/** Remembers which call an error is about, as long as somebody has the error. */
+/** Associates an error with its call for {@link retry}, until the error is garbage collected. */
 export function remember(error: LockstepError, sender: Sender, request: Request): void {
   calls.set(error, { sender, request })
 }
 
 /**
- * Waits again for the call that an error is about, under its own number. One that was never sent is sent now. However often it is asked for, at once or
- * later, it is one attempt with one answer, which the log need not remember.
- * Rejects with the same error where there is nothing to wait for: of what is decided, or forgotten, another attempt would be another command.
+ * Resumes the call that failed with `error` under its original command number, or sends it if it was never
+ * sent. Replicas that have recorded that number do not apply the command again. Outside `stateMachine` mode
+ * the method may still run again, for example if its first run was lost in a failover: see `Client.retry`.
+ *
+ * Concurrent and later retries with the same error share one attempt and its result, so replicas need not
+ * retain the result. Rejects with `error` itself if the client is closed, or if the call is already decided
+ * or its session has expired: another attempt would then be a new command.
  */
 export async function retry(error: LockstepError): Promise<unknown> {
   const failure = calls.get(error)
@@ -51,7 +55,7 @@ export async function retry(error: LockstepError): Promise<unknown> {
   }
 }
 
-/** Whether the call that an error is about has an answer by now, because somebody has asked for it again. */
+/** Whether a retry has since obtained the result of the call that failed with `error`. */
 export function isAnswered(error: LockstepError): boolean {
   const failure = calls.get(error)
   if (failure?.undecided !== undefined) return isAnswered(failure.undecided)

@@ -1,10 +1,16 @@
 import { ByteReader, ByteWriter, Malformed, Partition, type ReplicaId } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 
-/** What a caller was told, by partition: in the words of the mode's own protocol. */
+/**
+ * A decoded session token: the state that a client has seen in each partition, encoded by the mode's
+ * protocol.
+ */
 export type Told = ReadonlyMap<Partition, Uint8Array>
 
-/** As one text, for a header or a cookie; empty where nothing was told that could be missed elsewhere. */
+/**
+ * Encodes a session token as a string for a header or cookie. Returns an empty string if there is no state to
+ * carry over.
+ */
 export function encodeSession(told: Told, { logIds }: Pick<GroupDescriptor, "logIds">): string {
   if (told.size === 0) return ""
   const writer = new ByteWriter(256)
@@ -18,13 +24,16 @@ export function encodeSession(told: Told, { logIds }: Pick<GroupDescriptor, "log
   return writer.take().toString("base64url")
 }
 
-/** Nothing for a session of a group that was there before, under the same name: what that one told is gone. Throws TypeError for what is no session. */
+/**
+ * Parses a session token, or throws TypeError if it is invalid. A token from an earlier group of the same
+ * name decodes as empty, because that group's state is gone.
+ */
 export function decodeSession(text: string, { logIds }: Pick<GroupDescriptor, "logIds">): Told {
   const told = new Map<Partition, Uint8Array>()
   if (text === "") return told
   try {
     const reader = new ByteReader(Buffer.from(text, "base64url"))
-    if (reader.byte() !== VERSION) throw new Malformed("not a session of this version")
+    if (reader.byte() !== VERSION) throw new Malformed("unsupported session token version")
     const isOfThisGroup = reader.string() === tagOf(logIds)
     for (let count = reader.count(); count > 0; count--)
       told.set(Partition(reader.varint()), Buffer.from(reader.bytes()))
@@ -32,20 +41,26 @@ export function decodeSession(text: string, { logIds }: Pick<GroupDescriptor, "l
     return isOfThisGroup ? told : new Map()
   } catch (cause) {
     if (!(cause instanceof Malformed)) throw cause
-    throw new TypeError(`session ${JSON.stringify(text.slice(0, 100))} is none that a client has told`, {
-      cause,
-    })
+    throw new TypeError(
+      `Invalid session token ${JSON.stringify(text.slice(0, 100))}. Pass \`client.session\` unchanged.`,
+      {
+        cause,
+      },
+    )
   }
 }
 
-/** Tells a group from another that was made in its place. */
+/** Returns a tag that distinguishes a group from a recreated group of the same name. */
 function tagOf([logId = ""]: ReadonlyArray<string>): string {
   return logId.slice(0, 8)
 }
 
 const VERSION = 1
 
-/** Some replicas do not have all that the session was told, as far as is known: they are cut off, or away. They will have it once they are back. */
+/**
+ * `client.converged()` timed out: some replicas did not confirm that they have everything this session has
+ * seen. They are probably down or cut off, and will catch up when they reconnect.
+ */
 export class NotConverged extends Error {
   readonly _tag = "NotConverged"
   override readonly name = "NotConverged"
@@ -53,7 +68,7 @@ export class NotConverged extends Error {
 
   constructor(missing: ReadonlyArray<ReplicaId>) {
     super(
-      `${missing.join(", ")} did not say in time that all of this session is there. Nothing is lost: replicas that are cut off, or away, get it when they are back`,
+      `Timed out waiting for ${missing.join(", ")} to catch up with this session. Nothing is lost: replicas that are down or cut off catch up when they reconnect.`,
     )
     this.missing = missing
   }

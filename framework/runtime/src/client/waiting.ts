@@ -14,19 +14,25 @@ import type { Context } from "@opentelemetry/api"
 import type { WatchedCall } from "../telemetry/traces/calls.ts"
 import type { OverlookedCalls } from "../telemetry/traces/unsampled/unsampled.ts"
 
-/** What is called, with which arguments, what it may miss where it is a query that one replica executes, and how many replicas it reads. */
+/**
+ * One call: its target, its encoded arguments, the read consistency (only for a query that a single replica
+ * executes) and the read quorum.
+ */
 export type Request = readonly [callee: Callee, args: Slice, reads: Reads | undefined, r?: number | undefined]
 
-/** The turn of the event loop in which calls were made: one object for all of them. */
+/** State shared by all calls made in the same event loop turn. */
 export interface Turn {
   readonly startMs: number
-  /** Those that are not sampled, where there are any. */
+  /** The calls of this turn that were not sampled for tracing, if any. */
   overlooked: OverlookedCalls | undefined
-  /** Whether anybody may see them in a trace. */
+  /** Whether a tracer was registered when the turn started. */
   readonly isTraced: boolean
 }
 
-/** A call that somebody waits for: one object, from where it is made to where it is settled. (A thousand wait at a time: what they take in memory shows.) */
+/**
+ * A call that is waiting for its result. One object covers the call's whole lifetime, because allocations
+ * matter with thousands of calls in flight.
+ */
 export class Waiting implements Submission {
   readonly callee: Callee
   readonly args: Slice
@@ -34,13 +40,13 @@ export class Waiting implements Submission {
   readonly r: number | undefined
   readonly resolve: (value: unknown) => void
   readonly reject: (error: unknown) => void
-  /** Where it was made. */
+  /** Trace context in which the call was made. */
   readonly parent: Context
-  /** Undefined where it was measured before. */
+  /** The event loop turn in which the call was made. Undefined for a retry, which is not measured again. */
   readonly turn: Turn | undefined
-  /** Among the calls of that turn. */
+  /** Index of this call within its turn. */
   readonly place: number
-  /** Where it is traced. */
+  /** The call's span, if it is traced. */
   span: WatchedCall | undefined
 
   constructor(
@@ -60,7 +66,7 @@ export class Waiting implements Submission {
     this.span = undefined
   }
 
-  /** When it was made. */
+  /** Monotonic time at which the call was made. Undefined for a retry. */
   get sinceMs(): number | undefined {
     return this.turn?.startMs
   }
@@ -85,7 +91,7 @@ export class Waiting implements Submission {
     return this.span?.travels
   }
 
-  /** As it was made, to be made again. */
+  /** The original request, for a retry. */
   get request(): Request {
     return [this.callee, this.args, this.reads, this.r]
   }
@@ -122,7 +128,7 @@ function thrown(callee: Callee, { code, data, isUndone }: Outcome & { _tag: "Thr
 
 function refusal(callee: Callee, { reason, detail, isUndone }: Outcome & { _tag: "Refused" }): LockstepError {
   switch (reason) {
-    case "Postponed": // the protocols send it again, and tell nobody
+    case "Postponed": // never reaches the caller: the protocols resend it
     case "UnknownActor":
     case "UnknownMethod":
     case "InvalidArgument":
@@ -139,7 +145,7 @@ function refusal(callee: Callee, { reason, detail, isUndone }: Outcome & { _tag:
     case "Nondeterminism":
     case "AsyncCommand": {
       const isKept = isUndone !== true && reason !== "StateUnsupported" && reason !== "QueryChangedState"
-      const effect = isKept ? KEPT : "The state is as it was before the call."
+      const effect = isKept ? KEPT : "The actor's state is unchanged."
       return new ActorError({
         code: reason,
         data: detail,
@@ -151,7 +157,7 @@ function refusal(callee: Callee, { reason, detail, isUndone }: Outcome & { _tag:
 }
 
 const KEPT =
-  'Any changes that it made before the error were kept; onError: "rollback" on the class undoes them.'
+  'State changes made before the error were kept. Set onError: "rollback" on the class to undo them.'
 
 function target(callee: Callee): string {
   return `${callee.definition.type}(${JSON.stringify(callee.key)}).${callee.member.name}`

@@ -4,31 +4,56 @@ import type { HostEvent } from "../host/events.ts"
 import { type Host, host, hostAt } from "../host/host.ts"
 import { TimeAhead } from "./time-ahead.ts"
 
-/** How large the group is, and who is told of what its replicas do. */
+/** Options for {@link develop} and {@link developSites}. */
 export interface DevelopOptions {
-  /** Default: as many as the modes of the classes need. */
+  /** Number of replicas. Default: as many as the classes' modes require. */
   readonly replicas?: number
-  /** Default: 1. */
+  /** Number of partitions. Default: 1. */
   readonly partitions?: number
-  /** Default: what a class threw by mistake is written to stderr: callers are told its name alone. So is what its mode warns of. */
+  /**
+   * Receives the events of all replicas. Default: writes mode warnings and unexpected actor errors to stderr,
+   * because callers receive only such an error's name.
+   */
   readonly onEvent?: (event: HostEvent & { readonly replica: string }) => void
 }
 
-/** A whole group on this machine, in this process: for a first try and for a user's own tests. Nothing is kept. */
+/**
+ * A complete replica group running in this process, for experiments and tests. Its data is discarded when it
+ * closes.
+ */
 export interface Development extends AsyncDisposable {
-  /** Where to connect. */
+  /** Server URL to pass to `connect()`. */
   readonly servers: string
   readonly server: Server
   readonly hosts: ReadonlyArray<Host>
   /**
-   * Lets time pass for commands that are called from now on: `context.now` is so many milliseconds later, for good. What expires can be tested without a wait. (A
-   * class with a primary asks the machine's clock, which stays as it is.)
+   * Permanently moves `context.now` forward by `ms` milliseconds for subsequent commands, so tests can check
+   * expiry without waiting. Does not affect classes with a primary, which read the system clock.
    */
   advance(ms: number): void
   close(): Promise<void>
 }
 
-/** Starts a nats-server with a temporary store, and the replicas of a group `"main"` that hosts these classes. */
+/**
+ * Starts a local replica group named `"main"` that hosts `actors`, for development and tests. Launches a
+ * nats-server with temporary storage, and runs the replicas in this process.
+ *
+ * @example
+ * ```ts
+ * import { connect } from "lockstep"
+ * import { develop } from "lockstep/develop"
+ *
+ * declare class Counter {
+ *   increment(): number
+ * }
+ *
+ * const group = await develop([Counter])
+ * const client = await connect({ servers: group.servers })
+ * await client.actor(Counter, "visits").increment()
+ * await client.close()
+ * await group.close()
+ * ```
+ */
 export async function develop(
   actors: ReadonlyArray<ActorClass>,
   options: DevelopOptions = {},
@@ -39,7 +64,8 @@ export async function develop(
   const hosts: Array<Host> = []
   const ahead = new TimeAhead()
   const advance = (ms: number): void => {
-    if (!(ms >= 0)) throw new TypeError(`time passes by a number of milliseconds from 0, not by ${ms}`)
+    if (!(ms >= 0))
+      throw new TypeError(`advance() requires a non-negative number of milliseconds; got ${ms}.`)
     for (const [partition] of hosts[0]?.status.entries() ?? [])
       ahead.advance(partition, Math.max(...hosts.map(({ status }) => status[partition]?.applied ?? 0)), ms)
   }
@@ -68,20 +94,36 @@ export async function develop(
   return { servers: server.url, server, hosts, advance, close, [Symbol.asyncDispose]: close }
 }
 
-/** A group whose replicas are at sites of their own, each with a nats-server; in this process, too. */
+/**
+ * A replica group in this process that simulates several sites, each with one replica and its own
+ * nats-server.
+ */
 export interface DevelopedSites extends AsyncDisposable {
-  /** Where to connect at each site. */
+  /** The server URL of each site, to pass to `connect()`. */
   readonly servers: ReadonlyArray<string>
   readonly hosts: ReadonlyArray<Host>
-  /** Cuts the network between the sites: from here on each is alone. */
+  /** Cuts the network between the sites, isolating each from all others. */
   cut(): void
-  /** Mends it: the sites find each other within two seconds or so. */
+  /** Restores the network. The sites reconnect within about two seconds. */
   join(): void
   close(): Promise<void>
 }
 
 /**
- * As {@link develop}, at several sites whose network can be cut: for classes whose replicas all take writes (`multiMaster`). Default: three sites.
+ * Like {@link develop}, but starts several sites (default: three) whose network can be cut and restored. Use
+ * it to test `multiMaster` classes, whose replicas all accept writes.
+ *
+ * @example
+ * ```ts
+ * import { developSites } from "lockstep/develop"
+ *
+ * declare class Likes {} // a multiMaster class
+ *
+ * const sites = await developSites([Likes])
+ * sites.cut() // each site keeps accepting writes
+ * sites.join() // the sites merge their writes
+ * await sites.close()
+ * ```
  */
 export async function developSites(
   actors: ReadonlyArray<ActorClass>,
@@ -123,7 +165,10 @@ export async function developSites(
   }
 }
 
-/** Writes them to stderr. What all replicas come to, the first one tells. */
+/**
+ * Returns the default event listener, which writes mode warnings and actor errors to stderr. An event that
+ * every replica emits is printed only for the first replica.
+ */
 function mistakesOf(actors: ReadonlyArray<ActorClass>): NonNullable<DevelopOptions["onEvent"]> {
   const doAllExecute = actors.some((actor) => define(actor).mode.traits.executes === "all")
   return (event) => {
@@ -134,7 +179,7 @@ function mistakesOf(actors: ReadonlyArray<ActorClass>): NonNullable<DevelopOptio
   }
 }
 
-/** Whoever ends a test does not wait for what it has left undone, milliseconds. */
+/** Drain deadline on close. Short, so that unfinished commands do not delay the end of a test. */
 const PATIENCE_MS = 1000
 
 async function closeAll(hosts: ReadonlyArray<Host>, server: Server): Promise<void> {

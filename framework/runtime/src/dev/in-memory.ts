@@ -30,50 +30,52 @@ import { remember } from "../client/retry.ts"
 import { SoleWriter } from "./sole-writer.ts"
 import { Waiting } from "../client/waiting.ts"
 
-/** A command, and the machine's time. */
+/** A call to execute in memory, with the current time. */
 interface Executing {
   readonly callee: Callee
   readonly client: string
-  /** Canonical bytes of the list of arguments. */
+  /** The argument list in canonical encoding. */
   readonly args: Buffer
   readonly number: number
   readonly nowMs: number
   readonly state: ReplicationMode["state"]
 }
 
-/** What a command came to; and what the actor threw, where that is no ActorError. */
+/** The outcome of a call, and the value that the actor threw if it was not an ActorError. */
 interface Executed {
   readonly outcome: Outcome
   readonly thrown: unknown
 }
 
-/** One attempt to learn what a call comes to. */
+/** Identifies one attempt of a call to an in-memory client. */
 export interface Attempt {
-  /** The name of the class, as `@Replicated` says it. */
+  /** The class name given to `@Replicated`. */
   readonly type: string
   readonly key: string
   readonly method: string
-  /** 1 for the call itself, then one more whenever somebody waits for it again. */
+  /** 1 for the original call, incremented by each retry. */
   readonly attempt: number
 }
 
-/** What a group in memory does not do by itself. */
+/** Options for an in-memory client. */
 export interface InMemoryOptions {
-  /** Milliseconds since 1970. Default: the machine's clock. */
+  /** Returns the time in milliseconds since the Unix epoch. Default: the system clock. */
   readonly clock?: () => number
   /** The name that `allow` and `context.callerName` see. Default: none. */
   readonly callerName?: string
   /**
-   * Where it says so, an attempt ends as if too few replicas had answered in time: with NoQuorum, or OutcomeUnknown where there is a primary. The command
-   * is executed all the same, once, and whoever waits for it again makes the next attempt. Default: every attempt is answered.
+   * Injects timeouts. If this returns true, the attempt fails with NoQuorum (`stateMachine`) or
+   * OutcomeUnknown (other modes). The command is still executed exactly once, and a retry makes the next
+   * attempt. Default: no attempt times out.
    */
   readonly isUndecided?: (attempt: Attempt) => boolean
 }
 
 /**
- * The client of a group that lives in this process alone, without a server and without replicas: for tests of code that calls actors. Arguments, results
- * and state are made bytes as in production, and commands are checked as on a developer's machine: they run twice where replicas would vote. Nothing is
- * late, and nothing fails but what the actors refuse, and what the options say. Throws DefinitionError.
+ * Creates a client that runs actors in this process, without a server or replicas, for testing code that
+ * calls actors. Arguments, results and state are serialised as in production. State machine commands run
+ * twice to detect nondeterminism, as in development. There are no delays or failures, except actor errors and
+ * those injected through `options`. Throws DefinitionError.
  */
 export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOptions = {}): Client {
   const { clock = Date.now, isUndecided = () => false } = options
@@ -89,7 +91,7 @@ export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOpt
   let number = 0
   let nowMs = 0
   const invoke = (callee: Callee, given: Slice, { traits, state }: ReplicationMode): Promise<unknown> => {
-    const args = Buffer.from(bytesOf(given)) // the next call writes in the same place
+    const args = Buffer.from(bytesOf(given)) // copied: the next call reuses the buffer
     const executor = traits.executes === "all" ? voted : once
     nowMs = Math.max(nowMs, clock())
     const settle = ({ outcome, thrown }: Executed): Promise<unknown> =>
@@ -103,7 +105,7 @@ export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOpt
       })
     const own = number++
     const answer = executor.run({ callee, client, args, number: own, nowMs, state }).then(settle)
-    answer.catch(() => undefined) // whoever waits for it is told
+    answer.catch(() => undefined) // the error reaches the caller through `attempt`
     const request = [callee, given, undefined] as const
     const { type } = callee.definition
     const attempt = (count: number): Promise<unknown> => {
@@ -120,7 +122,7 @@ export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOpt
   return clientWith({ group, callTo, ...ALONE }, actors[0])
 }
 
-/** Runs commands that replicas would vote on: the same way as they do. */
+/** Runs `stateMachine` calls with the same executor as a replica. */
 class Voted {
   readonly #actors: Actors
   readonly #writer = new ByteWriter()
@@ -138,17 +140,17 @@ class Voted {
     this.#actors.execute(this.#writer, target, { key, readArgs: () => new ByteReader(args) }, position)
     const [outcome] = decodeOutcomes(this.#writer.take(), 1)
     const [uncaught] = this.#actors.takeUncaught()
-    return { outcome: outcome as Outcome, thrown: uncaught?.error } // there is one
+    return { outcome: outcome as Outcome, thrown: uncaught?.error } // exactly one was decoded
   }
 }
 
-/** Runs commands that one replica would, one at a time on each actor. */
+/** Runs calls for modes that execute on a single replica, one call at a time per actor. */
 class Once {
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
   readonly #clock: () => number
   readonly #rows = new Map<string, Uint8Array>()
   readonly #writer = new SoleWriter()
-  /** The end of the last one that was begun on each actor. */
+  /** Completion of the most recently queued call, by actor id. */
   readonly #last = new Map<string, Promise<unknown>>()
 
   constructor(definitions: ReadonlyMap<string, ActorDefinition>, clock: () => number) {
@@ -195,13 +197,13 @@ class Once {
         if (row !== undefined)
           this.#rows.set(id, state === undefined ? row : this.#writer.apply(this.#rows.get(id), row, nowMs))
         const [outcome] = decodeOutcomes(outcomes, 1)
-        resolve({ outcome: outcome as Outcome, thrown }) // there is one
+        resolve({ outcome: outcome as Outcome, thrown }) // exactly one was decoded
       }),
     )
   }
 }
 
-/** Who calls, as actors see it. */
+/** The client id that actors see. */
 const CALLER = "memory"
 
 const NONE: ClientCounts = {
@@ -217,7 +219,7 @@ const NONE: ClientCounts = {
   unsent: 0,
 }
 
-/** There are no replicas that could differ, and nothing that could be closed. */
+/** No-op backend methods: an in-memory group has no replicas and no connection. */
 const ALONE = {
   counts: () => NONE,
   session: () => "",
@@ -226,24 +228,27 @@ const ALONE = {
 }
 
 function unknown(reason: "UnknownActor" | "UnknownMethod", { definition, member }: Callee): Outcome {
-  return { _tag: "Refused", reason, detail: `this group hosts no ${definition.type}/${member.name}` }
+  return { _tag: "Refused", reason, detail: `this group does not host ${definition.type}.${member.name}` }
 }
 
-/** The first replica alone was heard, or its answer was lost. */
+/**
+ * Builds the injected timeout error, as if only the first replica had voted, or the executing replica's reply
+ * had been lost.
+ */
 function undecided(number: number, { replicas }: GroupDescriptor, { executes }: Traits) {
   const command = { partition: 0, session: 1, number }
   const about = { needed: 1, testimonies: [], missing: replicas.slice(0, 1), command }
   if (executes !== "all")
     return new OutcomeUnknown({
       ...about,
-      detail: `The ${executes === "primary" ? "primary" : "replica"} did not answer in time.`,
+      detail: `The ${executes === "primary" ? "primary" : "replica"} did not reply in time.`,
     })
   const seq = number + 1
-  const detail = `Too few equal answers came to the command at ${seq}.`
+  const detail = `Too few matching votes arrived for the command at log position ${seq}.`
   return new NoQuorum({ ...about, needed: 2, missing: replicas.slice(1), seq, detail })
 }
 
-/** One that is large enough for all of them. */
+/** Describes a fictitious group with enough replicas for all the classes. */
 function groupOf(definitions: ReadonlyMap<string, ActorDefinition>): GroupDescriptor {
   const count = Math.max(1, ...[...definitions.values()].map(({ mode }) => mode.replicas))
   const replicas = Array.from({ length: count }, (_, i) => ReplicaId(`r${i}`))

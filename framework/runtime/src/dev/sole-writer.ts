@@ -1,13 +1,16 @@
 import { ReplicaId } from "@lockstep/core"
 import { Document, HybridClock, VersionVector, Writer } from "@lockstep/replication/crdt"
 
-/** Makes the rows of actors whose fields merge, where nobody else writes: each command has seen all before it. */
+/**
+ * Applies CRDT operations to actor rows for the in-memory client. There is only one writer, so each command
+ * has seen all earlier ones.
+ */
 export class SoleWriter {
   readonly name = Writer(ReplicaId("r0"), "memory")
   readonly #seen = new VersionVector()
   readonly #clock = new HybridClock(this.name)
 
-  /** The row after these operations. */
+  /** Applies `operations` to `row` and returns the new row. */
   apply(row: Uint8Array | undefined, operations: Uint8Array, wallMs: number): Uint8Array {
     const document = row === undefined ? Document.empty() : Document.decode(row)
     const dot = { writer: this.name, seq: this.#seen.last(this.name) + 1 }

@@ -1,10 +1,13 @@
 import type { Entry } from "@lockstep/core"
 
-/** How far commands are ahead of the log's clock, from which entry on. Replicas that share it agree, whenever they read an entry. */
+/**
+ * Offsets added to log timestamps to implement `advance()` in development. Each applies from a log position
+ * onwards, so replicas that share this object see the same time whenever they read an entry.
+ */
 export class TimeAhead {
   readonly #steps = new Map<number, Array<{ readonly after: number; readonly ns: bigint }>>()
 
-  /** Entries of this partition behind that one are so much later, milliseconds. */
+  /** Adds `ms` to the timestamps of all entries after position `after` in the partition. */
   advance(partition: number, after: number, ms: number): void {
     const steps = this.#steps.get(partition) ?? []
     const ns = (steps.at(-1)?.ns ?? 0n) + BigInt(Math.round(ms * 1e6))

@@ -1,7 +1,10 @@
 import { type ActorDefinition, newActor, WrongBuild } from "@lockstep/actor"
 import type { ReplicationMode } from "@lockstep/replication"
 
-/** What stored actors depend on in a class. Part of a format: replicas store and exchange it as JSON. */
+/**
+ * The version and fields of an actor class, on which its stored actors depend. Replicas store and exchange
+ * this as JSON, so the format must stay compatible.
+ */
 export interface ClassShape {
   readonly type: string
   readonly version: number
@@ -9,15 +12,17 @@ export interface ClassShape {
 }
 
 interface FieldShape {
-  /** `limits`, or `limits.daily` for a property of a plain object. */
+  /** The field's name, such as `limits`, or a dotted path into a plain object, such as `limits.daily`. */
   readonly path: string
-  /** Absent if the initial value is null or undefined, which says nothing about later values. */
+  /**
+   * Type of the initial value. Absent if that is null or undefined, which reveals nothing about later values.
+   */
   readonly type?: string
   /** Digest of the initial value, in modes where existing actors read it. */
   readonly default?: string
 }
 
-/** The shape of a new actor of this class. */
+/** Derives a class's shape from a newly constructed actor. */
 export function shapeOf(definition: ActorDefinition): ClassShape {
   const state = mergingStateOf(definition)
   const fields = Object.entries(newActor(definition.actorClass)).flatMap(([path, value]) =>
@@ -38,7 +43,7 @@ export function checkShapes(
   }
 }
 
-/** Validates parsed JSON. */
+/** Whether parsed JSON is a valid list of class shapes. */
 export function areShapes(value: unknown): value is ReadonlyArray<ClassShape> {
   return (
     Array.isArray(value) &&
@@ -52,45 +57,52 @@ export function areShapes(value: unknown): value is ReadonlyArray<ClassShape> {
   )
 }
 
-/** Rows carry the version of their class, so one version must mean one shape. */
+/**
+ * Throws WrongBuild if the fields changed without a new version, or if a migration is missing. Rows carry
+ * their class version, so each version must have exactly one shape.
+ */
 function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<ClassShape>): void {
   const next = shapeOf(definition)
   const { type, version } = next
-  // the state machine checks versions and top-level names against its log, which knows what really executed
+  // A state machine checks versions and top-level field names against its log instead, which records what was
+  // really executed.
   const isInLog = definition.mode.traits.executes === "all"
   const last = history.at(-1)?.version ?? version
   if (!isInLog && last < version && !definition.migrations.has(last))
     throw new WrongBuild(
       type,
       `and version ${last}, which version ${version} of this build cannot read`,
-      `give the class a migration from version ${last}`,
+      `add a migration from version ${last} to the class`,
     )
   for (const stored of history) {
     if (stored.version !== version) continue
     const [added, removed] = [onlyIn(next, stored), onlyIn(stored, next)]
     if (isInLog && [...added, ...removed].some((path) => !path.includes("."))) continue
     const changes = [
-      ...added.map((path) => `\`${path}\` is new`),
-      ...removed.map((path) => `\`${path}\` is gone`),
+      ...added.map((path) => `\`${path}\` was added`),
+      ...removed.map((path) => `\`${path}\` was removed`),
       ...redefined(stored, next),
     ]
     if (changes.length > 0)
       throw new WrongBuild(
         type,
-        `and version ${version}, and in this build ${changes.join(", ")}`,
-        `give the class version ${version + 1}, and a migration from ${version} that makes the fields of the new one`,
+        `and version ${version}, but this build changes the fields of that version: ${changes.join(", ")}`,
+        `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
       )
   }
 }
 
-/** Old and new code write concurrently and nothing is migrated, so a field's name keeps its meaning. */
+/**
+ * Throws WrongBuild if a field was redefined or appears to be renamed. In merging modes, old and new code
+ * write concurrently and nothing is migrated, so a field name must keep its meaning.
+ */
 function checkMerging(next: ClassShape, history: ReadonlyArray<ClassShape>): void {
   const changes = new Set(history.flatMap((stored) => redefined(stored, next)))
   if (changes.size > 0)
     throw new WrongBuild(
       next.type,
       `that this build would misread: ${[...changes].join(", ")}`,
-      "keep the field as it was, and add a field with a new name",
+      "leave the existing field unchanged, and add a field with a new name",
     )
   const last = history.at(-1) ?? next
   const known = new Set(history.flatMap(({ fields }) => fields.map(({ path }) => path)))
@@ -99,12 +111,15 @@ function checkMerging(next: ClassShape, history: ReadonlyArray<ClassShape>): voi
   if (removed !== undefined && added !== undefined)
     throw new WrongBuild(
       next.type,
-      `that this build would misread: \`${removed}\` is gone, and the new \`${added}\` would not have its data`,
-      "keep the field beside the new one and read both, or remove it in a later deployment",
+      `that this build would misread: \`${removed}\` was removed, and the new field \`${added}\` would not inherit its data`,
+      "keep the old field alongside the new one and read both, or remove it in a later deployment",
     )
 }
 
-/** Paths that `other` lacks, except inside a field that is not an object there. */
+/**
+ * Returns the field paths in `shape` that are missing from `other`. Ignores nested paths whose parent is not
+ * an object in `other`.
+ */
 function onlyIn(shape: ClassShape, other: ClassShape): ReadonlyArray<string> {
   const types = new Map(other.fields.map(({ path, type }) => [path, type]))
   return shape.fields
@@ -119,11 +134,14 @@ function redefined(stored: ClassShape, next: ClassShape): ReadonlyArray<string> 
     const after = fields.get(before.path)
     if (before.type === undefined || after?.type === undefined) return []
     if (before.type !== after.type) return `\`${before.path}\` changes from ${before.type} to ${after.type}`
-    return before.default === after.default ? [] : `\`${before.path}\` has another default`
+    return before.default === after.default ? [] : `\`${before.path}\` has a different default value`
   })
 }
 
-/** A larger object is a lookup table: its keys are data, and would bloat every status report. */
+/**
+ * An object with more properties is treated as a lookup table: its keys are data, and would bloat every
+ * status report.
+ */
 const PROPERTIES_MAX = 64
 
 function plainFields(path: string, value: unknown): ReadonlyArray<FieldShape> {
@@ -135,7 +153,7 @@ function plainFields(path: string, value: unknown): ReadonlyArray<FieldShape> {
   return [{ path, type }, ...properties.flatMap(([name, inner]) => plainFields(`${path}.${name}`, inner))]
 }
 
-/** Undefined in modes whose rows are plain fields. */
+/** Returns the mode's representation of mergeable actor state. Undefined in modes that store plain fields. */
 export function mergingStateOf({ mode }: ActorDefinition): ReplicationMode["state"] {
-  return (mode as Partial<ReplicationMode>).state // only replication modes have one
+  return (mode as Partial<ReplicationMode>).state // only replication modes have `state`
 }

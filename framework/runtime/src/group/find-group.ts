@@ -11,15 +11,22 @@ import {
 import { decodeGroup, encodeGroup, type KnownGroup } from "./known-group.ts"
 import { groupSubject, voteSubject, votesSubject } from "../transport/subjects.ts"
 
-// The log says what a group is. Where it is away, whoever can do without it goes by what a replica last knew.
+// The log's metadata is the authoritative description of a group. While the log is unavailable, modes that do
+// not need it fall back to a replica's cached copy.
 
-/** The log is away where it does not answer within so long, milliseconds: for a replica that starts, and for a caller, whom a replica may answer as well. */
+/**
+ * How long a starting replica waits for the log before it uses its cached copy. A caller waits only
+ * `CALLER_TIMEOUT_MS`, and then also asks the replicas.
+ */
 const REPLICA_MS_MAX = 1000
 const CALLER_MS_MAX = 250
-/** Between two questions to the replicas nearby. */
+/** Interval between lookup requests to the replicas. */
 const AGAIN_MS = 250
 
-/** For a caller: as the log says, or a replica nearby. Rejects as `describeGroup` does. */
+/**
+ * Looks up a group for a client: from the log's metadata or, if the log is slow or unavailable, from any
+ * reachable replica. Rejects with the errors of `describeGroup`.
+ */
 export async function findGroup(connection: Connection, group: GroupName): Promise<GroupDescriptor> {
   const stated = checkServesLogs(connection).then(() => describeGroup(connection, group))
   const found = await unlessAway(stated, CALLER_MS_MAX)
@@ -29,7 +36,10 @@ export async function findGroup(connection: Connection, group: GroupName): Promi
   return told ?? (await Promise.race([nearby.answer, stated]))
 }
 
-/** For a replica that can do without the log: as `stated` there, or as it was known last. */
+/**
+ * Looks up a group for a replica that can run without the log. Returns and caches the result of `stated`, or
+ * falls back to the cached copy if the log is unavailable.
+ */
 export async function rememberGroup(
   known: KnownGroup,
   stated: Promise<GroupDescriptor>,
@@ -40,7 +50,10 @@ export async function rememberGroup(
   return found
 }
 
-/** Undefined where the log does not answer soon. What it refuses is refused: it is right, whatever anybody remembers. */
+/**
+ * Resolves with undefined if the log is unavailable or takes longer than `ms`. Other errors propagate,
+ * because a rejection by the log overrides any cached copy.
+ */
 function unlessAway(stated: Promise<GroupDescriptor>, ms: number): Promise<GroupDescriptor | undefined> {
   const soon = stated.catch((cause: unknown) => {
     if (!(cause instanceof LogUnavailable)) throw cause
@@ -49,7 +62,10 @@ function unlessAway(stated: Promise<GroupDescriptor>, ms: number): Promise<Group
   return Promise.race([soon, sleep(ms, undefined, { ref: false })])
 }
 
-/** Asks the replicas that can be reached what the group is, until one answers. */
+/**
+ * Requests the group descriptor from all reachable replicas, repeatedly, until disposed. `answer` is the
+ * first valid reply.
+ */
 class Nearby implements Disposable {
   readonly answer: Promise<GroupDescriptor>
   readonly #stops: ReadonlyArray<() => void>
@@ -62,7 +78,7 @@ class Nearby implements Disposable {
       try {
         resolve(decodeGroup(bytes))
       } catch {
-        // another one may know better
+        // Ignore a malformed reply. Another replica may send a valid one.
       }
     })
     const ask = (): void => connection.publish(groupSubject(group), Buffer.from(client))
@@ -76,7 +92,7 @@ class Nearby implements Disposable {
   }
 }
 
-/** A replica answers callers who ask what the group is, as long as it is connected. */
+/** Replies to clients' requests for the group descriptor until the connection closes. */
 export function tellGroup(
   connection: Connection,
   known: { readonly group: GroupDescriptor },
@@ -85,7 +101,7 @@ export function tellGroup(
   const { group } = known.group
   connection.subscribe(groupSubject(group), (_, bytes) => {
     const client = Buffer.from(bytes).toString()
-    if (!/^c[0-9a-f]{24}$/.test(client)) return // anybody may write here
+    if (!/^c[0-9a-f]{24}$/.test(client)) return // untrusted input
     connection.publish(voteSubject(group, replica, ClientId(client)), Buffer.from(encodeGroup(known.group)))
   })
 }

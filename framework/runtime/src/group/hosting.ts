@@ -9,31 +9,37 @@ import type { Mode } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import type { Caution, Reads, ReplicationMode } from "@lockstep/replication"
 
-/** The class's mode, if this group can keep its promise. Throws DefinitionError. */
+/**
+ * Returns the class's replication mode. Throws DefinitionError if the mode is unsupported or needs more
+ * replicas than the group has.
+ */
 export function hostable(actorClass: ActorClass, group: GroupDescriptor): ReplicationMode {
   const { mode } = define(actorClass)
   if (!isReplicationMode(mode))
     throw new DefinitionError({
       actorClass: actorClass.name,
-      problem: `its mode ${JSON.stringify(mode.kind)} is not one that this version can run`,
-      remedy: "Make the mode with stateMachine({ … }) or primaryBackup({ … })",
+      problem: `this version of Lockstep does not support the mode ${JSON.stringify(mode.kind)}`,
+      remedy: "Create the mode with stateMachine(), primaryBackup(), multiMaster() or leaderless()",
     })
   if (mode.replicas > sizeOf(group))
     throw new DefinitionError({
       actorClass: actorClass.name,
-      problem: `its mode needs ${mode.replicas} replicas, and the group ${group.group} has ${sizeOf(group)}`,
+      problem: `its mode needs ${mode.replicas} replicas, but group ${group.group} has only ${sizeOf(group)}`,
       remedy: "Use a larger group, or a mode that tolerates fewer faults",
     })
   return mode
 }
 
-/** Whether replicas that host this class read a log: without one they work also while it is away. */
+/** Whether the class's mode uses the log. If not, its replicas keep working while the log is unavailable. */
 export function usesLog(actorClass: ActorClass): boolean {
   const { mode } = define(actorClass)
   return !isReplicationMode(mode) || mode.uses.includes("log")
 }
 
-/** What replicas that host all these classes ask of each other: one that may lie about one class may lie about all. Throws DefinitionError. */
+/**
+ * Returns the largest quorum sizes that any of the classes requires, because a replica that is faulty for one
+ * class may be faulty for all. Throws DefinitionError.
+ */
 export function cautionOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): Caution {
   const modes = actors.map((actorClass) => hostable(actorClass, group))
   return {
@@ -43,9 +49,9 @@ export function cautionOf(actors: ReadonlyArray<ActorClass>, group: GroupDescrip
 }
 
 /**
- * The replicas of a group run one protocol: all its classes are of one kind, with one kind of checkpoints, and those that are executed in one place are decided by
- * one rule.
- * Throws DefinitionError for a class that cannot be in a group with the first.
+ * Throws DefinitionError if `actorClass` cannot share a group with `first`. A group runs one protocol, so its
+ * classes need the same kind of mode. State machine classes also need the same kind of checkpoints, and
+ * classes of other modes need identical rules.
  */
 export function checkTogether(actorClass: ActorClass, first: ActorClass): void {
   const [mode, other] = [define(actorClass).mode, define(first).mode]
@@ -53,24 +59,27 @@ export function checkTogether(actorClass: ActorClass, first: ActorClass): void {
   if (difference === undefined) return
   throw new DefinitionError({
     actorClass: actorClass.name,
-    problem: `its mode is ${difference[0]}, and that of ${first.name}, a class of the same group, is ${difference[1]}`,
-    remedy: "Give the classes of a group one mode, or host one of them in another group",
+    problem: `its mode is ${difference[0]}, but ${first.name} in the same group uses ${difference[1]}`,
+    remedy: "Use the same mode for all classes of a group, or host one of them in another group",
   })
 }
 
-/** The error for a caller's class whose kind of mode is not the group's. */
+/** Builds the error for a call to a class whose kind of mode differs from the group's. */
 export function modeNotHosted(
   { type, mode }: ActorDefinition,
   hosted: { readonly group: string; readonly kind: string },
 ): DefinitionError {
   return new DefinitionError({
     actorClass: type,
-    problem: `its mode is ${mode.kind}, and the group ${hosted.group} hosts only ${hosted.kind} classes. Nothing was executed`,
+    problem: `its mode is ${mode.kind}, but group ${hosted.group} hosts only ${hosted.kind} classes. Nothing was executed`,
     remedy: "Use the group's version of the class, or connect to the group that hosts this one",
   })
 }
 
-/** What the modes and schemas of these classes warn of: each thing once, with the classes that it is about. */
+/**
+ * Collects the warnings about the classes' modes and argument schemas. Each mode warning appears once, with
+ * the classes that it applies to.
+ */
 export function warningsOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): ReadonlyArray<string> {
   const ofModes = [...Map.groupBy(actors, (actorClass) => hostable(actorClass, group).warning)].flatMap(
     ([warning, classes]) =>
@@ -79,7 +88,7 @@ export function warningsOf(actors: ReadonlyArray<ActorClass>, group: GroupDescri
   return [...ofModes, ...actors.flatMap((actorClass) => schemaWarnings(define(actorClass)))]
 }
 
-/** Whether queries of a class can be told to miss something. Throws TypeError. */
+/** Throws TypeError if the `reads` option is invalid or the class's mode does not support it. */
 export function checkReads(
   reads: Reads,
   { name }: ActorClass,
@@ -88,25 +97,31 @@ export function checkReads(
   const consistency = typeof reads === "object" ? "bounded" : reads
   if (typeof reads === "object" && !(Number.isFinite(reads.maxStalenessMs) && reads.maxStalenessMs >= 0))
     throw new TypeError(
-      `reads of ${name}: maxStalenessMs is ${reads.maxStalenessMs}, and must be a number of milliseconds from 0`,
+      `Invalid \`reads\` option for ${name}: maxStalenessMs must be a finite, non-negative number; got ${reads.maxStalenessMs}.`,
     )
   if (traits.reads.includes(consistency)) return
   const why = lacks?.[consistency] === undefined ? "" : ` ${lacks[consistency]}.`
   throw new TypeError(
-    `reads of ${name} cannot be ${consistency}: its mode is ${kind}, in which they are ${traits.reads.join(" or ")}.${why} Leave out \`reads\``,
+    `${name} does not support ${consistency} reads: its ${kind} mode offers only ${traits.reads.join(" or ")} reads.${why} Omit the \`reads\` option.`,
   )
 }
 
-/** Whether the group offers the reads that the caller's copy of the class does. Throws TypeError. */
+/**
+ * Throws TypeError if the group's version of the class does not support the `reads` option, even though the
+ * caller's version does.
+ */
 export function checkHostedReads(reads: Reads, { name }: ActorClass, hosted: ReadonlyArray<string>): void {
   const consistency = typeof reads === "object" ? "bounded" : reads
   if (!hosted.includes(consistency))
     throw new TypeError(
-      `reads of ${name} cannot be ${consistency}: in the group's mode they are ${hosted.join(" or ")}. Use the group's version of the class`,
+      `${name} does not support ${consistency} reads in this group, whose mode offers only ${hosted.join(" or ")} reads. Use the same version of the class as the group.`,
     )
 }
 
-/** Whether calls of a class can be told how many replicas to read. Throws TypeError, and RangeError for a number that cannot be met. */
+/**
+ * Validates the `r` option. Throws TypeError if the mode has no read quorum, or RangeError if `r` is out of
+ * range.
+ */
 export function checkReadQuorum(
   r: number,
   reads: Reads | undefined,
@@ -114,20 +129,20 @@ export function checkReadQuorum(
   mode: ReplicationMode,
 ): void {
   if (mode.checkReadQuorum === undefined)
-    throw new TypeError(`calls of ${name} have no read quorum: its mode is ${mode.kind}. Leave out \`r\``)
+    throw new TypeError(`${name} uses ${mode.kind} mode, which has no read quorum. Omit the \`r\` option.`)
   mode.checkReadQuorum(r, reads)
 }
 
-/** Whether a caller of this class can learn that all replicas have its writes. Throws TypeError. */
+/** Throws TypeError if the class's mode does not support `client.converged()`. */
 export function checkConverged(actorClass: ActorClass, group: GroupDescriptor): void {
   const { kind, lacks } = hostable(actorClass, group)
   if (lacks?.converged !== undefined)
     throw new TypeError(
-      `converged() cannot be answered for ${actorClass.name}: its mode is ${kind}. ${lacks.converged}`,
+      `converged() is not supported for ${actorClass.name}, which uses ${kind} mode. ${lacks.converged}`,
     )
 }
 
-/** What a query sees where its caller does not say. */
+/** Returns the read consistency of a query whose caller does not set `reads`. */
 export function defaultReads(mode: ReplicationMode): Reads {
   return mode.defaultReads ?? (mode.traits.reads.includes("linearizable") ? "linearizable" : "eventual")
 }
@@ -135,7 +150,8 @@ export function defaultReads(mode: ReplicationMode): Reads {
 function differenceOf(mode: Mode, other: Mode): readonly [string, string] | undefined {
   if (mode.kind !== other.kind) return [mode.kind, other.kind]
   if (!isReplicationMode(mode) || !isReplicationMode(other)) return undefined
-  // replicas that all execute can say of each command what that command's class needs
+  // State machine replicas apply each class's own quorum per command, so only the kind of checkpoints must
+  // match.
   const tell = mode.traits.executes === "all" ? checkpointsOf : ruleOf
   const [mine, theirs] = [tell(mode), tell(other)]
   return mine === theirs ? undefined : [mine, theirs]
@@ -150,7 +166,10 @@ function ruleOf({ kind, rules }: ReplicationMode): string {
   return `${kind} with ${stated.toSorted().join(", ")}`
 }
 
-/** As many as it was made with, or as vote now: one that is short of a voter for a while is not refused for it. */
+/**
+ * Returns the larger of the group's initial size and its current number of voters, so a group that is
+ * temporarily short of a voter is not rejected.
+ */
 function sizeOf(group: GroupDescriptor): number {
   return Math.max(group.replicas.length, Math.min(...group.rosters.map(({ voters }) => voters.length)))
 }

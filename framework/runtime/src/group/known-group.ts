@@ -5,8 +5,8 @@ import type { GroupDescriptor } from "@lockstep/nats"
 import { replaceNow } from "../storage/synced.ts"
 
 /**
- * What a replica last knew of its group, in a file of its folder. Where the log holds none of its data, the replica can begin with that while the
- * log is away.
+ * A copy of the group descriptor in a replica's `dataDir`. Lets a replica whose mode stores no data in the
+ * log start while the log is unavailable.
  */
 export class KnownGroup {
   readonly #file: string
@@ -15,12 +15,14 @@ export class KnownGroup {
     this.#file = join(directory, `${of.group}-${of.replica}.group`)
   }
 
-  /** Undefined where it was never known. Throws Malformed. */
+  /**
+   * Returns the cached descriptor, or undefined if there is none. Throws Malformed if the file is corrupt.
+   */
   read(): GroupDescriptor | undefined {
     return existsSync(this.#file) ? decodeGroup(readFileSync(this.#file)) : undefined
   }
 
-  /** On return it is on the disk. */
+  /** Replaces the cached descriptor. The write is durable on return. */
   write(group: GroupDescriptor): void {
     const text = encodeGroup(group)
     if (existsSync(this.#file) && readFileSync(this.#file, "utf8") === text) return
@@ -29,21 +31,21 @@ export class KnownGroup {
   }
 }
 
-/** For the disk, and for callers who ask a replica. */
+/** Encodes a group descriptor as JSON, for the cache file and for replies to clients. */
 export function encodeGroup(group: GroupDescriptor): string {
   return `${JSON.stringify(group, undefined, 2)}\n`
 }
 
-/** Throws Malformed. */
+/** Parses and validates a group descriptor. Throws Malformed if it is invalid. */
 export function decodeGroup(bytes: Uint8Array): GroupDescriptor {
   const text = Buffer.from(bytes).toString()
   try {
-    const given = JSON.parse(text) as GroupDescriptor // each part of it is checked here
+    const given = JSON.parse(text) as GroupDescriptor // each field is validated below
     const [replicas, rosters] = [given.replicas.map(ReplicaId), given.rosters.map(rosterOf)]
     const logIds = given.logIds.map(String)
     const partitions = count(given.partitions)
     if (rosters.length !== partitions || logIds.length !== partitions)
-      throw new RangeError("a partition has one log, and one roster")
+      throw new RangeError("expected one log id and one roster per partition")
     return Object.freeze({
       group: GroupName(given.group),
       replicas,
@@ -54,10 +56,11 @@ export function decodeGroup(bytes: Uint8Array): GroupDescriptor {
       ...(given.semantics !== undefined && { semantics: count(given.semantics) }),
       entryBytesMax: count(given.entryBytesMax),
       checkpointEveryBatches: count(given.checkpointEveryBatches),
-      checkpointEveryBytes: count(given.checkpointEveryBytes ?? Number.POSITIVE_INFINITY), // JSON has no infinity
+      // JSON encodes Infinity as null
+      checkpointEveryBytes: count(given.checkpointEveryBytes ?? Number.POSITIVE_INFINITY),
     })
   } catch {
-    throw new Malformed(`this does not say what a group is: ${text.slice(0, 200)}`)
+    throw new Malformed(`invalid group descriptor: ${text.slice(0, 200)}`)
   }
 }
 
@@ -72,5 +75,5 @@ function rosterOf({ epoch, voters, standbys, previous }: Roster): Roster {
 
 function count(value: number): number {
   if (typeof value === "number" && value >= 1) return value
-  throw new RangeError(`${String(value)} counts nothing`)
+  throw new RangeError(`expected a number of at least 1; got ${String(value)}`)
 }

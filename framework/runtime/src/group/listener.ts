@@ -1,6 +1,6 @@
 /**
- * Tells a listener of the user's. What it throws is an uncaught exception of the process, as from any event listener; it
- * does not get in the way of the replica or the client that told it.
+ * Calls a user-supplied listener. If the listener throws, the error is rethrown asynchronously as an uncaught
+ * exception, so it cannot disrupt the calling replica or client.
  */
 export function tell<Event>(listener: ((event: Event) => void) | undefined, event: Event): void {
   try {

@@ -9,10 +9,13 @@ type Replica = Pick<StartedReplica, "connection" | "group" | "replica" | "defini
 type History = ReadonlyArray<ClassShape>
 
 const FORMAT = 1
-/** How long a starting replica waits for a peer that is connected but does not answer. */
+/** How long a starting replica waits for a peer that is connected but does not reply. */
 const PEER_TIMEOUT_MS = 1000
 
-/** The shapes that a replica's classes have had, oldest first. A replica without the file asks its peers. */
+/**
+ * The past shapes of a replica's classes, oldest first, stored in its `dataDir`. A replica without that file
+ * fetches the history from its peers.
+ */
 export class ShapeHistory {
   readonly #replica: Replica
   readonly #shapes: History
@@ -32,11 +35,12 @@ export class ShapeHistory {
   }
 
   /**
-   * Adds the running classes, stores the history and serves it to peers, once the partitions are open.
-   * A class without history is first compared with its stored actors, which may throw WrongBuild.
+   * Adds the current classes to the history, persists it and starts serving it to peers. Call it once the
+   * partitions are open. A class without history is first checked against its stored actors, which may throw
+   * WrongBuild.
    */
   commit(partitions: ReadonlyArray<ReplicaStatus>): void {
-    if (partitions.some(({ lostLog }) => lostLog !== undefined)) return // its folder must stay as it is
+    if (partitions.some(({ lostLog }) => lostLog !== undefined)) return // leave the dataDir untouched
     const { connection, group, replica, definitions } = this.#replica
     for (const [type, definition] of definitions)
       if (!this.#shapes.some((shape) => shape.type === type))
@@ -84,7 +88,8 @@ async function askPeers(asking: Replica): Promise<ReadonlyArray<History>> {
     if (pending.delete(senderOf(subject))) histories.push(decode(bytes, asking) ?? [])
     if (pending.size === 0) resolve()
   })
-  // given a reply subject, the server answers at once, with an empty message, for a peer that is not running
+  // With a reply subject, the server immediately sends an empty "no responders" message for a peer that is
+  // not running.
   for (const peer of pending)
     connection.nats.publish(requestSubject(group.group, peer, replica), undefined, {
       reply: replySubject(group.group, replica, peer),
@@ -96,7 +101,9 @@ async function askPeers(asking: Replica): Promise<ReadonlyArray<History>> {
   return histories
 }
 
-/** Undefined for a history that is damaged, or belongs to an earlier group of the same name. */
+/**
+ * Parses a shape history. Returns undefined if it is corrupt or belongs to an earlier group of the same name.
+ */
 function decode(bytes: Uint8Array, { group }: Replica): History | undefined {
   try {
     const { format, logId, shapes }: Record<string, unknown> = JSON.parse(Buffer.from(bytes).toString())
@@ -106,7 +113,10 @@ function decode(bytes: Uint8Array, { group }: Replica): History | undefined {
   }
 }
 
-/** Where replicas vote, a faulty one must not be able to keep another from starting. */
+/**
+ * Whether to accept shape histories from peers. False in modes that vote: a faulty replica must not be able
+ * to prevent another from starting.
+ */
 function trustsPeers({ definitions }: Replica): boolean {
   return [...definitions.values()].every(({ mode }) => mode.traits.decides !== "votes")
 }

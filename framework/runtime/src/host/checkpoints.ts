@@ -16,15 +16,21 @@ import type { Place } from "../telemetry/place.ts"
 import type { ReplicaTimes } from "../telemetry/metrics/replica-times.ts"
 import { Transfers } from "../transport/transfers.ts"
 
-/** What a protocol begins with. */
+/** The protocol options that carry a restored checkpoint. */
 type Beginning = Pick<ReplicaOptions, "restore" | "shardOf">
 
-/** The checkpoints of one replica: what it keeps of its own, where it has a folder, and what it fetches of its peers'. */
+/**
+ * Manages one replica's checkpoints: persists its own if it has a `dataDir`, and fetches and installs those
+ * of its peers.
+ */
 export class Checkpoints {
   readonly #keeper: Keeper | undefined
-  /** The keeper, where what it keeps is enough to begin with. */
+  /**
+   * The persister, if it stores full checkpoints. Undefined if it stores erasure-coded shards, which cannot
+   * be restored alone.
+   */
   readonly #copies: Keeper | undefined
-  /** Where a checkpoint of peers is gathered otherwise. */
+  /** Collects a fetched checkpoint in memory if there is no `#fullCopyPersister`. */
   readonly #stage = new Stage()
   readonly #transfers: Transfers
 
@@ -52,17 +58,20 @@ export class Checkpoints {
     )
   }
 
-  /** What its files take on the disk, where there are any. */
+  /** Size of the checkpoint files in bytes. Undefined without a `dataDir`. */
   get bytes(): number | undefined {
     return this.#keeper?.bytes
   }
 
-  /** What any protocol may use of them, also one that begins anew. */
+  /** Returns the storage options for any new protocol instance, whether or not it restores a checkpoint. */
   begin(): Pick<ReplicaOptions, "shelf" | "staged" | "probation"> {
     return { ...this.#copies?.begin(), ...this.#keeper?.trial() }
   }
 
-  /** What `make` makes of the newest one that is kept, if there is one and it is whole. */
+  /**
+   * Calls `make` with the newest persisted checkpoint and returns its result. Returns undefined if there is
+   * no intact checkpoint.
+   */
   restore<Protocol>(make: (beginning: Beginning) => Protocol): Protocol | undefined {
     return this.#keeper?.restore((kept) =>
       make(this.#copies === undefined ? { shardOf: kept.header } : { restore: kept }),
@@ -73,12 +82,15 @@ export class Checkpoints {
     this.#keeper?.keep(changes)
   }
 
-  /** Enough replicas hold the one at this position: older ones may go. */
+  /**
+   * Allows checkpoints older than `below` to be deleted, because enough replicas hold the one at that
+   * position.
+   */
   release(below: number): void {
     this.#keeper?.release(below)
   }
 
-  /** Of a peer, which answers from its disk. */
+  /** Requests part of a checkpoint from a peer, which serves it from disk. */
   ask(...request: Parameters<Transfers["ask"]>): void {
     this.#transfers.ask(...request)
   }
@@ -89,8 +101,10 @@ export class Checkpoints {
   }
 
   /**
-   * Puts a peer's checkpoint, all of which is staged, in place of what is kept, and yields what `make` makes of it: nothing where the disk rots as fast as it is
-   * written. Where something of it is missing after all, the replica goes on as after a restart, and fetches that.
+   * Replaces the local checkpoint with a staged one from a peer, and returns the protocol that `make` builds
+   * from it as `begun`. `begun` is undefined if the data reads back corrupt. If a bucket turns out to be
+   * missing, `isWhole` is false: the replica resumes from its old checkpoint, as after a restart, and fetches
+   * the bucket.
    */
   install<Protocol>(
     checkpoint: StagedCheckpoint,
@@ -106,17 +120,20 @@ export class Checkpoints {
     return { isWhole, begun: this.#copies.restore(make) }
   }
 
-  /** The replica is on probation from here on, or has passed it: that outlives its process. */
+  /** Records on disk that probation has started or ended, so the state survives a restart. */
   putOn(probation: Probation): void {
     this.#keeper?.putOn(probation)
   }
 
-  /** Copies what is kept into a file of its own, and forgets it. Yields the file, where there is one. */
+  /**
+   * Copies the stored checkpoints to a separate file and clears the store. Returns that file's path, if one
+   * was written.
+   */
   putAside(seq: number): string | undefined {
     return this.#keeper?.putAside(seq)
   }
 
-  /** Hears and asks no peer any more. */
+  /** Stops serving and fetching checkpoints. */
   leave(): void {
     this.#transfers.close()
   }

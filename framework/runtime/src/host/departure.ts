@@ -1,15 +1,18 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { Leave, type ReplicaStatus } from "@lockstep/replication"
 
-/** So often a replica that is to end looks whether it may, milliseconds. */
+/** Interval at which a draining replica checks whether it can stop. */
 const LOOK_AGAIN_MS = 5
 
-/** Tells the others that this replica is to end, until they go on without it, where they can. */
+/**
+ * Repeatedly announces that this replica is shutting down. Resolves when its peers have taken over, or cannot
+ * do so.
+ */
 export async function departure(replicaHost: {
-  /** Nothing of it where nobody counts on it. */
+  /** Returns the replica's status, or an empty object if no peer needs to be waited for. */
   readonly status: () => Pick<ReplicaStatus, "term" | "mayLeave">
   readonly leave: () => void
-  /** How long commands that it executes may take yet, milliseconds. */
+  /** Time allowed for running commands to finish. */
   readonly drainMs: number
 }): Promise<void> {
   const leave = new Leave(performance.now(), replicaHost.drainMs)

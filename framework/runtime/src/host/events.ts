@@ -2,7 +2,7 @@ import type { Partition } from "@lockstep/core"
 import type { HaltReport, OverwrittenValue, ReplicaEvent, ReplicaRole } from "@lockstep/replication"
 import { type PrimaryEvent, type TermBegunEvent, withFormerNames } from "./former-names.ts"
 
-/** Something that an operator should read. */
+/** An operational event from a running replica, delivered to the `onEvent` option of `host()`. */
 export type HostEvent =
   | {
       readonly event: "attached"
@@ -16,16 +16,22 @@ export type HostEvent =
       readonly seq: number
       readonly executed: number
     }
-  /** The log cannot be reached; the replica waits for it. */
+  /** The log is unreachable. The replica keeps trying to reconnect. */
   | { readonly event: "log-away"; readonly partition: number; readonly detail: string }
-  /** The log takes nothing from this replica, as it will take nothing from callers: `detail` is the servers' reason. Told once until it takes something again. */
+  /**
+   * The log rejects this replica's appends, and will reject callers' too. `detail` is the server's reason.
+   * Emitted once until an append succeeds.
+   */
   | { readonly event: "log-refuses"; readonly partition: number; readonly detail: string }
   | ({ readonly event: "halted"; readonly partition: number } & HaltReport)
-  /** It begins at a checkpoint of its own, instead of at the first entry. */
+  /** The replica started from its own checkpoint instead of replaying the log from the first entry. */
   | { readonly event: "restored"; readonly partition: number; readonly seq: number; readonly actors: number }
-  /** The log began after what it had executed: it has fetched a checkpoint of its peers, and begins with that. */
+  /**
+   * The log was truncated past this replica's position, so the replica fetched and installed a checkpoint
+   * from its peers.
+   */
   | { readonly event: "installed"; readonly partition: number; readonly seq: number; readonly actors: number }
-  /** The group has another roster from here on: from now on this replica votes, stands by, or is not named. */
+  /** A new roster took effect. `role` says whether this replica is now a voter, a standby or unlisted. */
   | {
       readonly event: "membership"
       readonly partition: number
@@ -34,7 +40,7 @@ export type HostEvent =
       readonly voters: ReadonlyArray<string>
       readonly standbys: ReadonlyArray<string>
     }
-  /** Another build executes everything after this entry: `differences` says in words what is new in it. */
+  /** A different build executes all entries after position `since`. `differences` describes what changed. */
   | {
       readonly event: "build"
       readonly partition: number
@@ -42,34 +48,52 @@ export type HostEvent =
       readonly since: number
       readonly differences: ReadonlyArray<string>
     }
-  /** The log says that another build executes what follows: this one executes nothing, and says why. */
+  /**
+   * The replica has paused execution, for example because the log requires a different build. `detail` gives
+   * the reason.
+   */
   | { readonly event: "waits"; readonly partition: number; readonly detail: string }
-  /** Who is the primary, and what that means, is another from here on. */
+  /** A new term began, possibly with a different primary. */
   | ({ readonly event: "reign"; readonly partition: number } & TermBegunEvent)
-  /** What the primary alone says of its term. */
+  /** Events about the current term that only the primary emits. */
   | ({ readonly partition: number } & PrimaryEvent)
-  /** The disk refuses what is to be written to the journal. It is tried again and again, and nothing is acknowledged meanwhile. */
+  /** A journal write failed. The replica keeps retrying, and acknowledges nothing in the meantime. */
   | { readonly event: "journal-failed"; readonly partition: number; readonly error: string }
-  /** The end of the journal, so many bytes behind this position, was torn or rotten, and is gone. After a power failure that is nothing unusual. */
+  /**
+   * The journal had `bytes` torn or corrupt bytes after `position`, which were discarded. This is normal
+   * after a power failure.
+   */
   | {
       readonly event: "journal-cut"
       readonly partition: number
       readonly position: number
       readonly bytes: number
     }
-  /** Its disk is new or damaged: it is not ready until it has recovered. `detail` names the override. */
+  /**
+   * The replica's disk is new or damaged, and the replica is not ready until it has recovered from its peers.
+   * `detail` explains how to override that.
+   */
   | { readonly event: "disk-lost"; readonly partition: number; readonly detail: string }
-  /** It has recovered from its peers; with `acceptsDataLoss`, perhaps not from all that it needed. */
+  /**
+   * The replica recovered from its peers. If `acceptsDataLoss` is true, it may have skipped peers that held
+   * acknowledged writes.
+   */
   | { readonly event: "recovered"; readonly partition: number; readonly acceptsDataLoss: boolean }
   | { readonly event: "truncation-failed"; readonly partition: number; readonly error: string }
-  /** Three quarters of the log's room are used, and nobody truncates it, or nothing may go yet; `"log-full"`: calls are refused, or will be in a moment. */
+  /**
+   * `"log-filling"`: the log is 75% full, because nothing truncates it or no entries can be removed yet.
+   * `"log-full"`: calls are being rejected, or soon will be.
+   */
   | {
       readonly event: "log-filling" | "log-full"
       readonly partition: number
       readonly bytes: number
       readonly bytesMax: number
     }
-  /** This server's copy of the log lacks entries. As the leader it gives replicas a log with holes. */
+  /**
+   * One NATS server's copy of the log is missing entries. If that server is the stream leader, replicas see
+   * gaps in the log.
+   */
   | {
       readonly event: "log-damaged"
       readonly partition: number
@@ -77,24 +101,35 @@ export type HostEvent =
       readonly missing: number
       readonly isLeader: boolean
     }
-  /** The log, as its server shows it, is not what it was: it attaches through another server, where there is one. */
+  /**
+   * The log on the current NATS server contradicts what this replica read earlier. The replica reattaches
+   * through another server if there is one.
+   */
   | ({ readonly event: "log-suspect"; readonly partition: number } & HaltReport)
   /**
-   * f+1 others contradict it, or go on where it cannot, or its disk is damaged: it forgets what it knows (`evidence` is a copy), and
-   * begins anew, on probation.
+   * The replica discards its state and rejoins on probation, because f+1 peers contradict it, they make
+   * progress that it cannot, or its disk is damaged. `evidence` is the path of a copy of the discarded state.
    */
   | ({ readonly event: "rejoining"; readonly partition: number; readonly evidence?: string } & HaltReport)
-  /** f+1 others attest what it computes, on probation: it votes again. */
+  /** Probation ended: f+1 peers attested the same state as this replica, so it votes again. */
   | { readonly event: "trusted"; readonly partition: number }
-  /** Its checkpoint is of another log than the one that is there now: it is in this file, and the replica begins without it. */
+  /**
+   * The replica's checkpoint belongs to a different log. It was moved to `file`, and the replica starts
+   * without it.
+   */
   | { readonly event: "put-aside"; readonly partition: number; readonly file: string }
-  /** Its checkpoint is damaged, and forgotten: it begins at the first entry. */
+  /**
+   * The replica's checkpoint was corrupt and has been deleted. The replica starts from the first log entry.
+   */
   | { readonly event: "checkpoint-damaged"; readonly partition: number; readonly error: string }
-  /** A checkpoint could not be kept; it is tried again with the next one. */
+  /**
+   * A checkpoint could not be written, or could not be read for a peer. A failed write is retried with the
+   * next checkpoint.
+   */
   | { readonly event: "checkpoint-failed"; readonly partition: number; readonly error: string }
-  /** Two replicas have assigned to one field without having seen each other's value: this one's is gone. */
+  /** Two replicas assigned to the same field concurrently, and this replica's value was overwritten. */
   | ({ readonly event: "overwritten"; readonly partition: number } & OverwrittenValue)
-  /** The clock of a replica is ahead of this one's by more than its classes allow. */
+  /** The clock of `replica` is ahead of this replica's by more than the mode allows. */
   | {
       readonly event: "clock-ahead"
       readonly partition: number
@@ -102,17 +137,23 @@ export type HostEvent =
       readonly aheadMs: number
     }
   | { readonly event: "actor-threw"; readonly target: string; readonly seq: number; readonly error: string }
-  /** The servers refuse what this replica says, or wants to hear: its user is that of another replica, or lacks a permission, or a message exceeds `max_payload`. */
+  /**
+   * NATS rejected a publish or subscription. Either this replica uses another replica's NATS user, a
+   * permission is missing, or a message exceeds `max_payload`.
+   */
   | { readonly event: "forbidden"; readonly detail: string }
-  /** The group was there, with a setting that is another than `create` says, and that stays. */
+  /**
+   * The group already exists with a setting that differs from the `create` option. The existing setting stays
+   * in effect.
+   */
   | { readonly event: "group-differs"; readonly detail: string }
-  /** The mode of the classes promises less than whoever chose it may have meant. Told once, at the start. */
+  /** The mode or schemas of a class guarantee less than its author may expect. Emitted once, at start. */
   | { readonly event: "mode-warning"; readonly detail: string }
   /** The build digest does not cover some code, such as an import that cannot be resolved. Emitted at start. */
   | { readonly event: "build-warning"; readonly detail: string }
   | { readonly event: "failed"; readonly partition: number; readonly error: string }
 
-/** What a protocol tells operators, as a host tells it. */
+/** Converts a protocol's event into the public {@link HostEvent}. */
 export function eventOf(event: ReplicaEvent, partition: Partition): HostEvent {
   switch (event.event) {
     case "term":
@@ -132,12 +173,13 @@ export function eventOf(event: ReplicaEvent, partition: Partition): HostEvent {
   }
 }
 
-/** Causes of causes that are told. */
+/** Maximum depth of the `cause` chain to include in an error's text. */
 const CAUSES_MAX = 5
 
 /**
- * With its causes: "fetch failed" alone says nothing. (Not all that it holds: that may be large, or secret.) What an actor threw may be anything, also
- * something that cannot be shown.
+ * Formats an error with its causes, because a message like "fetch failed" is useless alone. Omits other
+ * properties, which may be large or secret. Accepts any thrown value, even one that cannot be converted to a
+ * string.
  */
 function textOf(error: unknown, causes = CAUSES_MAX): string {
   try {
@@ -147,6 +189,6 @@ function textOf(error: unknown, causes = CAUSES_MAX): string {
       ? text
       : `${text}\n[cause]: ${textOf(error.cause, causes - 1)}`
   } catch {
-    return "a value that has no text"
+    return "(the thrown value cannot be converted to a string)"
   }
 }

@@ -14,17 +14,17 @@ import type { Place } from "../telemetry/place.ts"
 import type { TimeAhead } from "../dev/time-ahead.ts"
 import { Truncation } from "../admin/truncation.ts"
 
-/** Whom the log is read for. */
+/** Callbacks into the replica that reads the log. */
 interface Reader {
-  /** Where its protocol wants to read on. */
+  /** Returns the position from which the protocol wants to continue reading. */
   readonly from: () => number
   readonly onInput: (input: ReplicaInput) => void
-  /** From here on entries come, if there are any. */
+  /** Called once the consumer is attached and entries can arrive. */
   readonly onAttached: () => void
   readonly onEvent: (event: HostEvent) => void
 }
 
-/** The log of one partition, as one replica reads it, writes to it, and truncates it. */
+/** One replica's access to a partition's log: reads entries, appends attestations and truncates. */
 export class FollowedLog {
   readonly #connection: Connection
   readonly #place: Place
@@ -34,7 +34,7 @@ export class FollowedLog {
   readonly #attestations: Appender
   #tail: Tail
   #isAway = false
-  /** It takes nothing of what this replica attests. */
+  /** True while the log rejects this replica's attestations. */
   #isRefused = false
   #isClosed = false
 
@@ -43,9 +43,9 @@ export class FollowedLog {
     place: Place,
     options: {
       readonly truncateMarginEntries: number | undefined
-      /** Of a signed group. */
+      /** Signs appended entries. Undefined unless the group is signed. */
       readonly signer: Signer | undefined
-      /** Of a group that is developed. */
+      /** Clock offsets for `advance()`. Set only by `develop()`. */
       readonly ahead: TimeAhead | undefined
     },
     reader: Reader,
@@ -56,18 +56,18 @@ export class FollowedLog {
     this.#ahead = options.ahead
     const { partition } = place
     this.#truncation = new Truncation(connection, place, options.truncateMarginEntries, (error) => {
-      // where it ends, the next life does it
+      // Ignore failures during shutdown. The replica truncates again after it restarts.
       if (!this.#isClosed) reader.onEvent({ event: "truncation-failed", partition, error })
     })
     this.#attestations = openAppender(
       connection,
       { group: place.group, partition, writer: { replica: place.replica }, signer: options.signer },
-      (_, result) => this.#attested(result), // the protocol says it again when the log does not show it
+      (_, result) => this.#attested(result), // the protocol resends a lost attestation
     )
     this.#tail = this.#openTail()
   }
 
-  /** Nobody can be told anything through it now. */
+  /** True while the log is unreachable, so nothing can be announced through it. */
   get isAway(): boolean {
     return this.#isAway
   }
@@ -76,7 +76,7 @@ export class FollowedLog {
     return this.#tail.isReading
   }
 
-  /** Entries that are still to come, as its server said last. */
+  /** Number of entries not yet delivered, as last reported by the server. */
   get pending(): number {
     return this.#tail.pending
   }
@@ -85,18 +85,24 @@ export class FollowedLog {
     this.#attestations.append(bytes, 0)
   }
 
-  /** In an operator's name. The protocol says it again when the log does not show it. */
+  /**
+   * Appends an entry that abandons the previous build, acting as the operator. The protocol resends it if it
+   * does not appear in the log.
+   */
   waive(bytes: Uint8Array): void {
     const { group, partition } = this.#place
     void append(this.#connection, { group, partition, writer: OPERATOR }, bytes)
   }
 
-  /** No replica needs it below this position. */
+  /** Allows the log to be truncated below this position, which no replica needs. */
   truncatable(below: number): void {
     void this.#truncation.behind(below)
   }
 
-  /** Through another server, where there is one, if this one's log is complained of. */
+  /**
+   * Reattaches to the log. With a `complaint` about the current server's copy, switches to another server if
+   * there is one.
+   */
   reattach(complaint?: HaltReport): void {
     if (complaint !== undefined) {
       this.#reader.onEvent({ event: "log-suspect", partition: this.#place.partition, ...complaint })
@@ -105,14 +111,13 @@ export class FollowedLog {
     this.#tail.reattach()
   }
 
-  /** Through another server, where there is one, and also where it was not read any more. */
+  /** Opens a new reader, through another server if there is one. Also works after `stopReading()`. */
   beginAnew(): void {
     this.#suspect()
     this.#tail.close()
     this.#tail = this.#openTail(this.#tail.suspects)
   }
 
-  /** Reads no more of it. */
   leave(): void {
     this.#tail.close()
   }
@@ -128,7 +133,10 @@ export class FollowedLog {
     this.#tail.suspect()
   }
 
-  /** Replicas are the first to know that a log takes nothing, where nobody calls. */
+  /**
+   * Emits `log-refuses` when the log starts rejecting attestations. In an idle group, this is the first sign
+   * that the log rejects appends.
+   */
   #attested(result: AppendResult): void {
     if (result._tag === "Refused" && !this.#isRefused)
       this.#reader.onEvent({

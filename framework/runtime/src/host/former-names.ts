@@ -1,28 +1,29 @@
 import type { PrimaryNotice, ReplicaStatus, TermBegun, TermReport, TermStatus } from "@lockstep/replication"
 
-// A term was a reign once, counted by an epoch, and its primary was a master. Programs that read events and the status by those names go on.
+// Deprecated aliases in events and status, for programs that read them: `reign` and `epoch` for the term, and
+// `master` for the primary.
 
-/** @deprecated Say {@link TermReport}. */
+/** @deprecated Use {@link TermReport}. */
 export interface ReignReport extends TermReport {
-  /** @deprecated Say `term`. */
+  /** @deprecated Use `term`. */
   readonly epoch: number
-  /** @deprecated Say `primary`. */
+  /** @deprecated Use `primary`. */
   readonly master: TermReport["primary"]
 }
 
-/** A replica's status, by the names of today and those of before. */
+/** A replica's status for one partition, including deprecated field aliases. */
 export interface HostStatus extends ReplicaStatus {
-  /** @deprecated Say `term`. */
+  /** @deprecated Use `term`. */
   readonly reign?: TermStatus & ReignReport & FormerIsPrimary
 }
 
-/** {@link TermBegun}, likewise. */
+/** {@link TermBegun} with its deprecated field aliases. */
 export type TermBegunEvent = TermBegun & ReignReport & FormerIsPrimary
-/** {@link PrimaryNotice}, likewise. */
+/** {@link PrimaryNotice} with `epoch`, the deprecated alias of `term`. */
 export type PrimaryEvent = PrimaryNotice & Pick<ReignReport, "epoch">
 
 interface FormerIsPrimary {
-  /** @deprecated Say `isPrimary`. */
+  /** @deprecated Use `isPrimary`. */
   readonly isMaster: boolean
 }
 

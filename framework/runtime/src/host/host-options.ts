@@ -2,70 +2,86 @@ import type { ActorClass, Determinism } from "@lockstep/actor"
 import type { Acceptance, ConnectionOptions, Environment, LogSettings } from "@lockstep/nats"
 import type { HostEvent } from "./events.ts"
 
-/** Which replica of which group runs, and what it hosts. */
+/** Options for `host()`, which runs one replica. */
 export interface HostOptions extends Omit<ConnectionOptions, "name"> {
-  /** The classes that the group hosts. All replicas of a group are given the same. */
+  /** The actor classes that the group hosts. Pass the same classes to every replica. */
   readonly actors: ReadonlyArray<ActorClass>
-  /** Which replica this is: one of the group's names, or a new one where it is a standby. */
+  /** Name of this replica. Must be known to the group, unless `standby` is set. */
   readonly replica: string
-  /** Default: `"main"`. */
+  /** Name of the replica group. Default: `"main"`. */
   readonly group?: string
   /**
-   * The group need not know this replica yet: until an operator names it (`changeMembership`), it follows the log without a vote.
-   * It says that the name is no mistake, and nothing else: a replica that has a vote uses it. Default: false.
+   * Allows a replica name that the group does not know yet. The replica follows the log without voting until
+   * an operator adds it with `changeMembership()`. This only disables the name check: a replica that is a
+   * voter still votes. Default: false.
    */
   readonly standby?: boolean
-  /** Makes the group, if there is none, with these replicas. Where it is left out, the group must exist. */
+  /** Creates the group with these settings if it does not exist. If omitted, the group must already exist. */
   readonly create?: {
     readonly replicas: ReadonlyArray<string>
     readonly partitions?: number
     readonly checkpointEveryBatches?: number
     readonly log?: Partial<LogSettings>
   }
-  /** Default: `"production"` where NODE_ENV says so, `"development"` elsewhere. Production refuses unsafe settings. */
+  /**
+   * Selects the safety checks: `"production"` rejects unsafe settings. Default: `"production"` if NODE_ENV is
+   * `production`, otherwise `"development"`.
+   */
   readonly environment?: Environment
   /**
-   * A folder for this replica's checkpoints, and its journal where its classes have a primary, of its own. With it, a replica that starts again
-   * begins at its last checkpoint; without it, at the first entry of the log, or with what its peers hold.
+   * Directory for this replica's checkpoints and, if its mode has one, its journal. Give each replica its
+   * own. A restarted replica resumes from its last checkpoint there. Without `dataDir`, it replays the log
+   * from the start or copies its peers' state.
    */
   readonly dataDir?: string
   /**
-   * Bytes of actors in memory, about, for each partition: ones that were not needed for longest are left on the disk until a command
-   * needs them. Default: an eighth of what the heap or the container has room for, shared by the partitions, and at most 256 MiB. Without `dataDir` all actors are in memory.
+   * Approximate memory limit for actors, in bytes per partition. Least recently used actors are evicted, and
+   * loaded from disk when a command needs them. Default: an eighth of the heap or container limit, divided
+   * among the partitions, and at most 256 MiB. Without `dataDir`, all actors stay in memory.
    */
   readonly actorBytesMax?: number
   /**
-   * This replica truncates the log behind checkpoints that f+1 replicas hold on their disks, but for so many entries: ones
-   * that are a little behind need not fetch a checkpoint. Needs the permission to purge. Default: it does so where half of the log's room is used, if it may.
+   * Makes this replica truncate the log up to each checkpoint that f+1 replicas have persisted, retaining
+   * this many earlier entries so that slightly lagging replicas need not fetch a checkpoint. Needs permission
+   * to purge the stream. Default: truncates, if permitted, once the log is half full.
    */
   readonly truncateMarginEntries?: number
-  /** Unsafe settings that are knowingly accepted. */
+  /** Unsafe settings to allow despite the safety checks. */
   readonly accept?: ReadonlyArray<Acceptance>
   /**
-   * Ids of logs that are lost for good, as `waits` names them: the replica begins with the log that is there now, although it holds what those had. That is put aside in
-   * its folder. Without it, a replica that misses its log waits, and executes nothing.
+   * Ids of permanently lost logs, as shown in the `waits` status. The replica sets aside its data from those
+   * logs within `dataDir`, and starts on the current log. Without this option, a replica whose log is gone
+   * waits and executes nothing.
    */
   readonly forgetLogs?: ReadonlyArray<string>
   /**
-   * With `multiMaster` and `leaderless`: ids of disk losses, as `waits` names them. The replica recovers from
-   * the peers that answer, and gives up acknowledged writes that only its disk and the absent peers held.
-   * A later loss has another id.
+   * For `multiMaster` and `leaderless`: ids of disk losses to accept, as shown in the `waits` status. The
+   * replica recovers from the reachable peers only, giving up acknowledged writes that only its disk and the
+   * absent peers held. Each loss has a new id, so this never covers a later one.
    */
   readonly acceptDataLoss?: ReadonlyArray<string>
   /**
-   * Default: `"checked"` in development, where every command runs twice, on copies: it takes the longer the larger the actor is. `"guarded"` in
-   * production. All replicas use one.
+   * How commands are checked for nondeterminism. Must be the same on all replicas. Default: `"guarded"` in
+   * production and `"checked"` in development. `"checked"` runs every command twice on copies of the actor,
+   * so it is slower for large actors.
    */
   readonly determinism?: Determinism
   /**
-   * What this build is called, in place of a digest of its code. All replicas of one build say the same, and another build says another name. Needed where
-   * each machine bundles the code itself, and where a class reads a configuration while it is loaded.
+   * A name that identifies this build instead of a digest of its code. Use the same name on all replicas of a
+   * build, and a new name for each new build. Required if each machine bundles the code itself, or if a class
+   * reads configuration at load time.
    */
   readonly build?: string
-  /** The default of `drain`'s `deadlineMs`, which operators can read. Default: 10 000. */
+  /**
+   * Default `deadlineMs` for `drain()`, in milliseconds. Also shown in the replica's status report. Default:
+   * 10,000.
+   */
   readonly drainMs?: number
-  /** Spans of commands name the actor's key. Default: false, because a key may be personal data. */
+  /** If true, command spans include the actor's key. Default: false, because keys may be personal data. */
   readonly traceKeys?: boolean
-  /** What it throws is an uncaught exception of the process, and does not stop the replica. */
+  /**
+   * Receives the replica's operational events. An error thrown here becomes an uncaught exception of the
+   * process, and does not interrupt the replica.
+   */
   readonly onEvent?: (event: HostEvent) => void
 }

@@ -42,50 +42,74 @@ import { ReplicaMetrics } from "../telemetry/metrics/replica-metrics.ts"
 export interface Host extends AsyncDisposable {
   readonly group: GroupDescriptor
   readonly replica: ReplicaId
-  /** What it executes with: the code of its classes, and the engine. */
+  /** The build that this replica runs: the code of its classes and the JavaScript engine. */
   readonly build: Build
-  /** By partition. */
+  /** The replica's status, indexed by partition. */
   readonly status: ReadonlyArray<HostStatus>
-  /** What the nats-servers say of the logs, by partition: nothing before they were asked first, some seconds after the start. */
+  /**
+   * Size and health of each partition's log, as reported by the NATS servers. Empty until the first poll, a
+   * few seconds after start.
+   */
   readonly logs: ReadonlyArray<LogStatus>
-  /** It follows the log: no partition has halted. */
+  /** True unless a partition has halted or failed. */
   readonly live: boolean
-  /** It has executed all that was in the log when it started. */
+  /** True once the replica has executed all entries that were in the log when it started. */
   readonly caughtUp: boolean
-  /** What it tells operators of itself, fit for JSON. */
+  /** Returns the replica's status report for operators. The report is JSON-serialisable. */
   report(): ReplicaReport
   /**
-   * Asks that another replica become the primary: of one partition, or of all. Does nothing where this replica is not the primary itself. What comes of
-   * it is in `status`, and an event.
+   * Asks this replica to hand the primary role to `to`, for one partition or for all. Does nothing if this
+   * replica is not the primary. Returns immediately: watch `status` or the events for the result.
    */
   handOver(request: { readonly to: string; readonly partition?: number }): void
   /**
-   * Stops following the log, sends what is decided, and disconnects. Where it is the primary, it ends what it executes, and hands over first.
-   * `deadlineMs`: how long asynchronous commands may take yet, milliseconds; one that takes longer is cut off. Default: 10 000, as long as callers
-   * wait by default.
+   * Shuts down gracefully: stops following the log, sends pending replies and disconnects. A primary first
+   * finishes its running commands and hands over. Asynchronous commands that take longer than `deadlineMs`
+   * milliseconds are cut off. Default: 10,000, the same as a call's default timeout.
    */
   drain(options?: { readonly deadlineMs?: number }): Promise<void>
 }
 
 const PURGE = "$JS.API.STREAM.PURGE."
-/** Where the servers are asked what they say of themselves. */
+/** NATS subject for querying the servers' settings. */
 const SETTINGS_SUBJECT = "lockstep.settings"
 
-/** Where a group is made without settings: R1 and one gigabyte, for a developer's machine. */
+/**
+ * Default log settings for a group created by `host()`: a single copy of up to 1 GiB, suitable for
+ * development.
+ */
 export const DEVELOPMENT_LOG: LogSettings = { copies: 1, maxBytes: 1024 ** 3, maxEntryBytes: 1024 * 1024 }
 
 /**
- * Runs one replica: follows the log of every partition, executes, and votes.
+ * Runs one replica of a group in this process, for all partitions, until `drain()` is called.
  *
- * Rejects with DefinitionError, LogUnavailable, ServerTooOld, UnknownGroup, GroupMismatch or UnsafeSetting, with
- * WrongBuild where its checkpoint is of classes or versions that it does not have, and with TypeError for options that no
- * group could fulfil.
+ * Rejects with DefinitionError, LogUnavailable, ServerTooOld, UnknownGroup, GroupMismatch or UnsafeSetting.
+ * Rejects with WrongBuild if its checkpoint contains classes or versions that are not in `actors`, and with
+ * TypeError for invalid options.
+ *
+ * @example
+ * ```ts
+ * import { host } from "lockstep"
+ *
+ * declare class Counter {}
+ *
+ * const replica = await host({
+ *   servers: "nats://127.0.0.1:4222",
+ *   actors: [Counter],
+ *   replica: "r0",
+ *   dataDir: "/var/lib/lockstep/r0",
+ * })
+ * process.once("SIGTERM", () => void replica.drain())
+ * ```
  */
 export function host(options: HostOptions): Promise<Host> {
   return hostAt(options)
 }
 
-/** As {@link host}; all replicas of a process may live in another time than their log. */
+/**
+ * Like {@link host}, but shifts the log's timestamps by `ahead`. `develop()` uses this to implement
+ * `advance()`.
+ */
 export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<Host> {
   admitTelemetry()
   const definitions = defineAll(options.actors)
@@ -94,7 +118,7 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
   if (options.truncateMarginEntries !== undefined) checkMarginEntries(options.truncateMarginEntries)
   for (const actorClass of options.actors) checkTogether(actorClass, options.actors[0] ?? actorClass)
   const hosted: Array<HostedPartition> = []
-  // it concerns all partitions: the first one counts it, once there is one
+  // Events that concern the whole replica are counted under the first partition, once it exists.
   const onEvent = (event: HostEvent): void => tell(hosted[0]?.onEvent ?? options.onEvent, event)
   const connection = await openReplicaConnection(options, replica, onEvent)
   let watch: LogWatch | undefined
@@ -115,7 +139,7 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     const contract = contractOf(options.actors.map((one) => [define(one), hostable(one, group)]))
     const environment = options.environment ?? currentEnvironment()
     const determinism = options.determinism ?? (environment === "production" ? "guarded" : "checked")
-    const { describeBuild } = await import("../build/build.ts") // it takes time that callers need not
+    const { describeBuild } = await import("../build/build.ts") // slow to load, and clients never need it
     const onWarning = (detail: string): void => onEvent({ event: "build-warning", detail })
     const build = describeBuild(definitions, { determinism, name: options.build, onWarning })
     const all = { connection, group, replica, definitions, options, determinism, build, environment, ahead }
@@ -140,7 +164,10 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
   }
 }
 
-/** By partition. They share one loss id, so that one override covers a replaced disk. */
+/**
+ * Opens a disk marker for each partition. They share one loss id, so a single `acceptDataLoss` entry covers a
+ * replaced disk.
+ */
 function openDiskMarkers({
   connection,
   group: descriptor,
@@ -148,7 +175,7 @@ function openDiskMarkers({
   options: { actors, dataDir, acceptDataLoss: acceptedLosses = [] },
 }: Pick<StartedReplica, "connection" | "group" | "replica" | "options">): Promise<ReadonlyArray<DiskMarker>> {
   const { group, logIds, replicas: founders } = descriptor
-  // Where actors move with the roster, the move itself fills a newcomer.
+  // A new replica must copy its peers' state, unless the mode's rebalancing delivers its actors.
   const mustCopy =
     !founders.includes(replica) && actors.some((one) => hostable(one, descriptor).moves === undefined)
   const disk = {
@@ -166,7 +193,7 @@ function openDiskMarkers({
   )
 }
 
-/** Replicas that read no log are told its rosters, and tell callers what the group is. */
+/** For modes that read no log: polls for roster changes, and serves the group descriptor to clients. */
 function watchRosters(
   {
     connection,
@@ -235,7 +262,7 @@ function openReplicaConnection(
   return openConnection(
     { ...options, name: `lockstep-replica-${replica}`, prefersFirstServer: !needsLog(options) },
     (detail, subject) => {
-      // what it does only where it may is nothing that it lacks
+      // Do not report missing permissions for optional features.
       const isOptional =
         (truncateMarginEntries === undefined && subject.startsWith(PURGE)) ||
         subject.startsWith("status.") ||
@@ -246,16 +273,16 @@ function openReplicaConnection(
   )
 }
 
-/** All classes of a group are of one kind. */
+/** Whether the group's mode uses the log. All classes of a group have the same kind of mode. */
 function needsLog({ actors }: HostOptions): boolean {
   return actors.some(usesLog)
 }
 
-/** The replica of one partition, and who watches it. */
+/** The replica host of one partition, with its metrics and event listener. */
 interface HostedPartition {
   readonly replicaHost: ReplicaHost
   readonly metrics: ReplicaMetrics
-  /** Tells everybody. */
+  /** Sends an event to metrics, telemetry and the user's listener. */
   readonly onEvent: (event: HostEvent) => void
 }
 
@@ -278,33 +305,40 @@ function hostPartition(
   return { replicaHost, metrics, onEvent }
 }
 
-/** Whether this process is one that customers depend on. */
+/** Returns `"production"` if NODE_ENV is `production`, otherwise `"development"`. */
 export function currentEnvironment(): Environment {
   return process.env["NODE_ENV"] === "production" ? "production" : "development"
 }
 
-/** What can be known to be wrong before anything is sent. */
+/** Validates the options that can be checked before connecting. Throws TypeError. */
 function checkNames({ actors, create, standby }: HostOptions, replica: ReplicaId): void {
-  if (actors.length === 0) throw new TypeError("a host needs at least one actor class in `actors`")
+  if (actors.length === 0) throw new TypeError("`actors` must contain at least one actor class.")
   if (create === undefined) return
   const names = replicaIds(create.replicas)
   if (!names.includes(replica) && standby !== true)
     throw new TypeError(
-      `replica ${replica} is none of the replicas in \`create\`, which are ${names.join(", ")}`,
+      `Replica ${replica} is not in \`create.replicas\` (${names.join(", ")}). Use one of these names, or set \`standby: true\`.`,
     )
 }
 
-/** Throws GroupMismatch for a name that the group was not made with, and that no operator has added: it may be misspelt. */
+/**
+ * Throws GroupMismatch if the name is neither an initial replica nor in a current roster, since it may be a
+ * typo.
+ */
 function checkKnown({ group, replicas, rosters }: GroupDescriptor, replica: ReplicaId): void {
   const known = new Set([
     ...replicas,
     ...rosters.flatMap(({ voters, standbys, previous = [] }) => [...voters, ...standbys, ...previous]),
   ])
-  const remedy = "use one of them, or say that it is a new one, which an operator will name (`standby`)"
+  const remedy =
+    "use one of these names, or set `standby: true` for a new replica that an operator will add later"
   if (!known.has(replica)) throw new GroupMismatch(group, "replicas", [...known].join(), replica, remedy)
 }
 
-/** Makes the group, or finds it made; where the log is away, and can be done without, as it was known last. */
+/**
+ * Creates or looks up the group. If the log is unavailable and the mode can run without it, returns the
+ * cached descriptor.
+ */
 function joinGroup(
   connection: Connection,
   options: HostOptions,
@@ -315,7 +349,10 @@ function joinGroup(
   return known === undefined ? stated : rememberGroup(known, stated)
 }
 
-/** Of a replica that has a folder, and can do without the log. */
+/**
+ * Returns the on-disk cache of the group descriptor. Undefined if the mode needs the log or there is no
+ * `dataDir`.
+ */
 function knownGroup(options: HostOptions): KnownGroup | undefined {
   if (needsLog(options) || options.dataDir === undefined) return undefined
   const of = { group: GroupName(options.group ?? "main"), replica: ReplicaId(options.replica) }

@@ -1,35 +1,44 @@
 import { type Connection, type GroupDescriptor, type LogCopy, readCopies } from "@lockstep/nats"
 import type { HostEvent } from "./events.ts"
 
-/** What the servers say of one log. */
+/** Size and health of one partition's log, as reported by the NATS servers. */
 export interface LogStatus {
   readonly bytes: number
-  /** Infinity where it has no bound. */
+  /** The log's capacity in bytes. Infinity if unlimited. */
   readonly bytesMax: number
-  /** There is no room for more, or next to none: calls are refused. */
+  /** True if the log is at least 95% full, so calls are being rejected or soon will be. */
   readonly isFull: boolean
-  /** Every server that was heard, and how many entries its copy lacks, at least; and those whose copy lacks any. */
+  /**
+   * The copy on each server that replied, with a lower bound on its missing entries. `damaged` lists the
+   * copies that are missing any.
+   */
   readonly copies: ReadonlyArray<CopyStatus>
   readonly damaged: ReadonlyArray<CopyStatus>
 }
 
 export type CopyStatus = Pick<LogCopy, "server" | "missing" | "isLeader">
 
-/** How often the servers are asked, milliseconds; and the first time. */
+/** Interval between polls of the NATS servers. */
 const WATCH_MS = 30_000
 const FIRST_MS = 3000
-/** Parts of a log's room. Replicas that may truncate begin at half of it. */
+/**
+ * Fraction of the log's capacity that triggers `log-filling`. Replicas with permission to purge start
+ * truncating at 0.5.
+ */
 const FILLING = 0.75
 const FULL = 0.95
 
-/** Looks from time to time at what the servers say of the logs of a group: nothing else tells that one fills up, or that a copy has lost entries which nobody has read since. */
+/**
+ * Polls the NATS servers for the state of a group's logs. Nothing else detects that a log is filling up, or
+ * that a copy has lost entries that no replica has read since.
+ */
 export class LogWatch {
   readonly #connection: Connection
   readonly #group: GroupDescriptor
   readonly #onEvent: (event: HostEvent & { readonly partition: number }) => void
   #timer: NodeJS.Timeout | undefined
   #logs: ReadonlyArray<LogStatus> = []
-  /** What was said of each log, so that it is said once. */
+  /** Conditions that have been reported, so each emits only one event. */
   readonly #told = new Set<string>()
   #isClosed = false
 
@@ -44,7 +53,7 @@ export class LogWatch {
     this.#again(FIRST_MS)
   }
 
-  /** By partition; nothing before the first look. */
+  /** The status of each partition's log. Empty before the first poll. */
   get logs(): ReadonlyArray<LogStatus> {
     return this.#logs
   }
@@ -62,11 +71,11 @@ export class LogWatch {
     try {
       const copies = await readCopies(this.#connection, this.#group)
       if (this.#isClosed) return
-      // what cannot be read at this moment is as it was
+      // Keep the previous status of a log that cannot be read now.
       this.#logs = copies.map((found, index) => statusOf(found) ?? this.#logs[index] ?? UNKNOWN)
       for (const [partition, log] of this.#logs.entries()) this.#tell(partition, log)
     } catch {
-      // the log is away, and whoever follows it says so
+      // The log is unavailable. `FollowedLog` reports that.
     }
     if (!this.#isClosed) this.#again(WATCH_MS)
   }

@@ -1,22 +1,27 @@
-/** So long others have their turn before something that takes long is gone on with, milliseconds, at least. */
+/** Minimum pause between two slices of background work. */
 const REST_MS = 1
-/** How much of the time something that takes long has, at most; and how long it goes on for, at most. */
+/**
+ * Maximum fraction of the thread's time that background work may use. `SLICE_MS_MAX` limits a single slice.
+ */
 const SHARE = 1 / 2
 const TURN_MS_MAX = 5
 
-/** Goes on with what takes long once whatever waits has had its turn. */
+/** Schedules the next slice of background work after pending events have been handled. */
 export function later(goOn: () => void): void {
   setTimeout(goOn, REST_MS)
 }
 
 /**
- * The turns of something that takes long, in a thread that has other things to do: a share of the time, so that it neither holds up a replica that is
- * idle nor starves where one is busy.
+ * Splits long-running background work into time slices. A slice's length is proportional to the time since
+ * the previous one, so the work neither delays an idle replica nor starves on a busy one.
  */
 export class Pace {
   #endedMs = performance.now()
 
-  /** Does one part after the other until the turn is over, or `part` says that it was the last. Yields whether it was. */
+  /**
+   * Calls `part` repeatedly until the slice is used up or `part` returns true. Returns whether the work is
+   * finished.
+   */
   turn(part: () => boolean): boolean {
     const startMs = performance.now()
     const untilMs = startMs + Math.min(TURN_MS_MAX, ((startMs - this.#endedMs) * SHARE) / (1 - SHARE))

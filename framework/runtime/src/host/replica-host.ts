@@ -25,8 +25,8 @@ import type { ReplicaTimes } from "../telemetry/metrics/replica-times.ts"
 import { Replications } from "../telemetry/traces/replications.ts"
 
 /**
- * The shell around one replica protocol: it tells the protocol what comes, one thing after the other, and has its outputs carried out by the parts that the
- * mode uses.
+ * I/O shell around one partition's replica protocol. Feeds inputs to the protocol one at a time, and
+ * dispatches its outputs to the log, journal, checkpoints and network.
  */
 export class ReplicaHost {
   #protocol: ReplicaProtocol
@@ -36,13 +36,16 @@ export class ReplicaHost {
   readonly #connection: Connection
   readonly #place: Place
   readonly #onEvent: (event: HostEvent) => void
-  /** Where anybody measures. */
+  /** Timing metrics. Undefined if metrics are disabled. */
   readonly #times: ReplicaTimes | undefined
   readonly #stops: ReadonlyArray<() => void>
-  /** What came while the protocol was at work, and for which protocol, where it is the business of one only. */
+  /**
+   * Inputs that arrived during a step. An input with `by` is meant for that protocol instance, and is dropped
+   * if the instance has been replaced.
+   */
   readonly #inputs: Array<{ readonly input: ReplicaInput; readonly by: ReplicaProtocol | undefined }> = []
   readonly #disk: DiskMarker | undefined
-  /** Why the journal cannot be written at present. */
+  /** The error that is currently blocking journal writes, if any. */
   #journalError: string | undefined
   #isAtWork = false
   #caughtUp = false
@@ -57,7 +60,7 @@ export class ReplicaHost {
     this.#times = times
     this.#disk = started.disk
     const [actorClass] = options.actors
-    invariant(actorClass !== undefined, "a host has at least one actor class")
+    invariant(actorClass !== undefined, "a host must have at least one actor class")
     const mode = hostable(actorClass, group)
     const replications = new Replications(place, mode.traits)
     const onEvent = (this.#onEvent = (event) => {
@@ -92,10 +95,13 @@ export class ReplicaHost {
       this.#step({ _tag: "Peer", from, bytes }),
     )
     this.#stops = this.#listen(mode, observer, verifierOf(identity))
-    this.#tellCaughtUp() // where there is no log to read first
+    this.#tellCaughtUp() // without a log, it may be caught up already
   }
 
-  /** To the time, and to callers and operators. Returns what ends that, and all else that is heard. */
+  /**
+   * Starts the tick timer and subscribes to client and operator messages. Returns the functions that stop all
+   * inputs.
+   */
   #listen(
     { traits, tickMs }: ReplicationMode,
     observer: Executions,
@@ -113,7 +119,8 @@ export class ReplicaHost {
       () => this.#parts.checkpoints?.leave(),
       () => this.#peers.close(),
       connection.subscribe(asked, (_, bytes) => {
-        // where all execute, it is for a vote once more: whoever still needs it asks again
+        // In a state machine, a request only asks for a vote to be resent. Drop it under congestion: the
+        // client retries.
         if (traits.executes !== "all" || !connection.isCongested)
           this.#step({
             _tag: "Message",
@@ -129,21 +136,21 @@ export class ReplicaHost {
   get status(): ReplicaStatus {
     const { status } = this.#protocol
     if (this.#journalError !== undefined) {
-      const waits = `its disk refuses writes (${this.#journalError}). Make room or repair it: the replica resumes by itself`
+      const waits = `journal writes are failing (${this.#journalError}). Free up space or repair the disk; the replica resumes automatically`
       return { ...status, caughtUp: false, waits }
     }
     if (this.#disk?.isLost === true && !status.caughtUp)
       return { ...status, waits: `${(status.waits ?? LOST).replace(/\.$/, "")}. ${this.#disk.advice}` }
-    // one that hears nothing of the log cannot know whether it has caught up
+    // A replica that is not reading the log cannot know whether it is caught up.
     return status.caughtUp && this.#log?.isReading === false ? { ...status, caughtUp: false } : status
   }
 
-  /** Entries of the log that are still to come, as its server said last. */
+  /** Number of log entries not yet delivered, as last reported by the server. */
   get pending(): number {
     return this.#log?.pending ?? 0
   }
 
-  /** Bytes of the files that hold its checkpoints, where it keeps any. */
+  /** Size of the checkpoint files in bytes. Undefined if the replica persists no checkpoints. */
   get keptBytes(): number | undefined {
     return this.#parts.checkpoints?.bytes
   }
@@ -152,17 +159,19 @@ export class ReplicaHost {
     return !this.#failed && this.#protocol.status.halted === undefined
   }
 
-  /** An operator asks the primary, if this is it, to make another replica the primary. */
+  /**
+   * Hands the primary role to `to` at an operator's request. Does nothing unless this replica is the primary.
+   */
   handOver(to: ReplicaId): void {
     this.#step({ _tag: "HandOver", to })
   }
 
-  /** What stands beside the log, for a replica that does not read that. */
+  /** Passes a roster from the stream metadata to a protocol that does not read the log. */
   follow(roster: Roster): void {
     this.#step({ _tag: "Roster", roster })
   }
 
-  /** Others go on without it first, where they can. Resolves when all that it wrote is on the disk. */
+  /** Lets the peers take over if possible, then shuts down. Resolves when all writes are durable. */
   close(drainMs: number): Promise<void> {
     return (this.#closing ??= this.#close(drainMs))
   }
@@ -170,7 +179,7 @@ export class ReplicaHost {
   async #close(drainMs: number): Promise<void> {
     await departure({
       drainMs,
-      // where the log is away, nobody can be told
+      // While the log is unavailable, the departure cannot be announced.
       status: () => (this.#failed || this.#log?.isAway === true ? {} : this.status),
       leave: () => this.#step({ _tag: "Leave" }),
     })
@@ -180,7 +189,10 @@ export class ReplicaHost {
     this.#log?.close()
   }
 
-  /** One input after the other: what comes of an output before all outputs are carried out waits for them. */
+  /**
+   * Processes inputs in order, without re-entrancy. An input caused by an output waits until all outputs of
+   * the current step are dispatched.
+   */
   #step(input: ReplicaInput, by?: ReplicaProtocol): void {
     this.#inputs.push({ input, by })
     if (this.#isAtWork) return
@@ -193,7 +205,10 @@ export class ReplicaHost {
     }
   }
 
-  /** A broken invariant stops this partition: a replica that does not know what it did must not vote. */
+  /**
+   * Runs one protocol step. Any exception stops this partition, because a replica in an unknown state must
+   * not vote.
+   */
   #take(input: ReplicaInput): void {
     if (this.#failed) return
     try {
@@ -214,7 +229,7 @@ export class ReplicaHost {
     this.#tellCaughtUp()
   }
 
-  /** Once in the life of a protocol. */
+  /** Emits `caught-up` once after start, and once after each rejoin. */
   #tellCaughtUp(): void {
     if (this.#caughtUp || !this.status.caughtUp) return
     this.#caughtUp = true
@@ -262,7 +277,7 @@ export class ReplicaHost {
       case "Waive":
         return used(this.#log).waive(output.bytes)
       case "Truncatable":
-        // with a journal, checkpoints are at its positions, and not at the log's
+        // With a journal, checkpoints use journal positions, so a log position cannot release them.
         if (this.#parts.journal === undefined) this.#parts.checkpoints?.release(output.below)
         return used(this.#log).truncatable(output.below)
       case "Reattach":
@@ -281,11 +296,12 @@ export class ReplicaHost {
     }
   }
 
-  /** Begins anew with a checkpoint of the others. */
+  /** Replaces the protocol with one that starts from a checkpoint fetched from peers. */
   #install({ checkpoint, takesOverAt }: ReplicaOutput & { readonly _tag: "Install" }): void {
     const { probation } = this.#protocol.status
     const trial = probation === undefined ? {} : { probation }
-    // first: what is in it does not follow upon the new checkpoint, and whoever needs one can do without it
+    // Reset the journal first: its records do not continue from the new checkpoint, and a replica that needs
+    // a checkpoint can do without them.
     this.#parts.journal?.reset()
     const { isWhole, begun } = used(this.#parts.checkpoints).install(checkpoint, (restore) =>
       this.#parts.make({ restore, ...trial, ...(takesOverAt !== undefined && { takesOverAt }) }),
@@ -296,9 +312,10 @@ export class ReplicaHost {
     this.#log?.reattach()
   }
 
-  /** What is known here is put aside as evidence, and forgotten. */
+  /** Sets the local state aside as evidence, and restarts the protocol from an empty state, on probation. */
   #rejoin(report: HaltReport): void {
-    // first: one that ends before it is done must not begin with nothing, and a vote
+    // Write the markers first. After a crash midway, the replica must not restart as a voter with an empty
+    // state.
     this.#disk?.lose()
     this.#parts.checkpoints?.putOn("open")
     this.#parts.journal?.reset()
@@ -306,7 +323,8 @@ export class ReplicaHost {
     const { partition } = this.#place
     this.#onEvent({ event: "rejoining", partition, ...report, ...(evidence && { evidence }) })
     this.#parts.knownLogs?.disproved()
-    // without a log to read them in again, it would go back to the roster that its process began with
+    // Without a log to replay, keep the current roster. Otherwise the replica would revert to the roster from
+    // process start.
     const { roster } = this.#protocol.status
     this.#protocol = this.#parts.make({ probation: "open", ...(this.#log === undefined && { roster }) })
     this.#caughtUp = false
@@ -322,10 +340,10 @@ export class ReplicaHost {
   }
 }
 
-const LOST = "its disk is new or damaged, and may lack acknowledged writes"
+const LOST = "the replica's disk is new or damaged, and may be missing acknowledged writes"
 
-/** The part that an output is for. */
+/** Asserts that the component needed for a protocol output was opened. */
 function used<Part>(part: Part | undefined): Part {
-  invariant(part !== undefined, "a mode says in `uses` what its replicas work with")
+  invariant(part !== undefined, "the protocol needs a component that its mode does not list in `uses`")
   return part
 }

@@ -23,7 +23,7 @@ import type { Replications } from "../telemetry/traces/replications.ts"
 import { Rounds } from "../telemetry/traces/rounds.ts"
 import type { TimeAhead } from "../dev/time-ahead.ts"
 
-/** One replica of one partition, as it is started. */
+/** Everything needed to start one partition of a replica. */
 export interface StartedReplica {
   readonly connection: Connection
   readonly group: GroupDescriptor
@@ -34,30 +34,33 @@ export interface StartedReplica {
   readonly determinism: Determinism
   readonly build: Build
   readonly environment: Environment
-  /** Of a group that is developed. */
+  /** Clock offsets for `advance()`. Set only by `develop()`. */
   readonly ahead: TimeAhead | undefined
-  /** For a replica that reads no log. */
+  /** Tracks disk loss. Set only in modes that have a journal and read no log. */
   readonly disk: DiskMarker | undefined
-  /** Where anybody measures. */
+  /** Timing metrics. Undefined if metrics are disabled. */
   readonly times: ReplicaTimes | undefined
 }
 
-/** How it is replicated, and who watches. */
+/** The replication mode, and the tracing observers for execution and replication. */
 interface Surroundings {
   readonly mode: ReplicationMode
   readonly observer: Executions
   readonly replications: Replications
 }
 
-/** What a replica works with on its machine, as far as its mode uses it; and the protocols that begin with that, one after the other. */
+/**
+ * Opens the local components that a replica's mode uses (journal, checkpoints, executor), and creates
+ * protocol instances on top of them.
+ */
 export class ReplicaParts {
   readonly checkpoints: Checkpoints | undefined
   readonly journal: Journaling | undefined
-  /** Where one replica executes, and the others are given what it came to. */
+  /** Runs commands in modes in which one replica executes and the others receive the resulting state. */
   readonly executor: Executor | undefined
-  /** Which logs it has executed, where it has a folder to remember them in. */
+  /** Records which logs this replica has executed. Undefined without a `dataDir`. */
   readonly knownLogs: KnownLogs | undefined
-  /** In place of any other protocol, where its log is gone. */
+  /** An inert protocol that replaces the real one if the replica's log is gone. */
   readonly #orphaned: OrphanedReplica | undefined
   readonly #started: StartedReplica
   readonly #surroundings: Surroundings
@@ -85,9 +88,9 @@ export class ReplicaParts {
       const found = { lostLog: lost.logId, applied: lost.seq, why: missing(lost, place) }
       this.#orphaned = new OrphanedReplica(place, found)
     }
-    // where it may not begin, its folder stays as it is
+    // A replica whose log is gone must leave its `dataDir` untouched.
     const dataDir = lost === undefined ? options.dataDir : undefined
-    // first: its folder may be another process's
+    // Open the journal first: its lock detects another process that uses the same `dataDir`.
     if (uses.has("journal"))
       this.journal = openJournal(
         { ...place, dataDir },
@@ -117,17 +120,17 @@ export class ReplicaParts {
       const kept = { ...place, dataDir, storage: mode.storage, times }
       this.checkpoints = new Checkpoints(started.connection, kept, listener)
     } catch (cause) {
-      void this.journal?.close() // it may be started again in this process
+      void this.journal?.close() // release the lock for a retry in this process
       throw cause
     }
   }
 
-  /** It does nothing before an operator has decided. */
+  /** True if the replica's log is gone. The replica then does nothing until an operator intervenes. */
   get isOrphaned(): boolean {
     return this.#orphaned !== undefined
   }
 
-  /** The first protocol of this process. `isRestored`: it begins with a checkpoint. */
+  /** Creates the protocol at process start. `isRestored` is true if it starts from a checkpoint. */
   begin(): { readonly protocol: ReplicaProtocol; readonly isRestored: boolean } {
     try {
       const restored = this.checkpoints?.restore((beginning) => this.make(beginning))
@@ -139,7 +142,7 @@ export class ReplicaParts {
     }
   }
 
-  /** Another protocol, in place of the one before. */
+  /** Creates a protocol instance, which replaces any previous one. */
   make(beginning: Partial<ReplicaOptions>): ReplicaProtocol {
     const { group, definitions, options, determinism, build, environment, times, disk } = this.#started
     const { mode, observer, replications } = this.#surroundings
@@ -171,7 +174,7 @@ export class ReplicaParts {
     })
   }
 
-  /** Resolves when all that was written is on the disk. */
+  /** Closes the journal and checkpoints. Resolves when all writes are durable. */
   async close(): Promise<void> {
     this.#surroundings.replications.end()
     await this.journal?.close()
@@ -184,11 +187,11 @@ export class ReplicaParts {
     return isNamed ? "named" : "anonymous"
   }
 
-  /** Which replica it is, and of which log. */
+  /** The replica's identity, its initial roster and the id of its log. */
   get #place(): Pick<ReplicaOptions, "group" | "partition" | "replica" | "roster" | "logId"> {
     const { group, partition, replica } = this.#started
     const first = genesisRoster(group.replicas)
-    // who reads no log learns of later rosters here alone
+    // A replica that reads no log cannot replay roster changes, so it starts with the latest roster.
     const roster = this.#surroundings.mode.uses.includes("log") ? first : (group.rosters[partition] ?? first)
     const logId = group.logIds[partition] ?? ""
     return { group: group.group, partition, replica, roster, logId }

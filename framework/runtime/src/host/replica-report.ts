@@ -11,13 +11,13 @@ import { Parcels } from "../transport/parcels.ts"
 import { type ClassShape, shapeOf } from "../group/class-shape.ts"
 import { Rate } from "../telemetry/rate.ts"
 
-/** What a replica says of itself, on `/status` and to a survey. */
+/** A replica's status report, served on `/status` and sent in reply to an operator's survey. */
 export interface ReplicaReport {
   readonly replica: string
   readonly group: string
   readonly build: string
   readonly engine: string | undefined
-  /** Of its classes, the one that needs most equal answers. */
+  /** The mode with the largest quorum among the replica's classes. */
   readonly mode: {
     readonly kind: string
     readonly decides: string
@@ -26,19 +26,19 @@ export interface ReplicaReport {
   }
   readonly live: boolean
   readonly caughtUp: boolean
-  /** Its machine's time, milliseconds since 1970. */
+  /** The replica's wall clock, in milliseconds since the Unix epoch. */
   readonly clockMs: number
-  /** Of the file system of its folder, where it has one. */
+  /** Free and total space of the file system that holds `dataDir`. Undefined without a `dataDir`. */
   readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | undefined
   readonly drainMs: number
   readonly partitions: ReadonlyArray<PartitionReport>
-  /** The fields of its classes. Replicas of earlier releases do not report them. */
+  /** The versions and fields of the replica's classes. Absent in reports from earlier releases. */
   readonly shapes?: ReadonlyArray<ClassShape>
-  /** Absent in earlier releases, whose multi-master replicas ignore a new roster. */
+  /** Always true. Absent in earlier releases, whose multi-master replicas ignore roster changes. */
   readonly followsRosters?: true
 }
 
-/** What it says of one partition. */
+/** The part of a {@link ReplicaReport} that describes one partition. */
 export type PartitionReport = Readonly<ReturnType<typeof partitionOf>>
 
 interface Reporter {
@@ -52,12 +52,15 @@ interface Reporter {
   report(): ReplicaReport
 }
 
-/** Operators ask all replicas how they are. The message is a word, which answers repeat as `survey`. */
+/**
+ * Subject on which operators request status reports from all replicas. The payload is a request id, which
+ * each reply echoes as `survey`.
+ */
 export function surveySubject(group: string): string {
   return `status.${group}`
 }
 
-/** A replica's answer. Permissions let each replica publish on its own only. */
+/** Subject for one replica's status reports. NATS permissions let each replica publish only on its own. */
 export function reportSubject(group: string, replica: string): string {
   return `status.${group}.${replica}`
 }
@@ -66,7 +69,7 @@ const ANSWERS_PER_SECOND = 100
 const WORD_BYTES_MAX = 64
 const REPORT_BYTES_MAX = 4 * 1024 * 1024
 
-/** As long as it is connected. */
+/** Replies to operators' status surveys, with a rate limit, until the connection closes. */
 export function answerSurveys(connection: Connection, host: Reporter): void {
   const { group } = host.group
   const rate = new Rate(ANSWERS_PER_SECOND)
@@ -78,7 +81,10 @@ export function answerSurveys(connection: Connection, host: Reporter): void {
   })
 }
 
-/** Subscribes to the group's reports, and reassembles long ones. Returns the function that unsubscribes. */
+/**
+ * Subscribes to the status reports of a group's replicas, reassembling fragmented ones. Returns a function
+ * that unsubscribes.
+ */
 export function subscribeToReports(
   connection: Connection,
   group: string,
@@ -117,7 +123,7 @@ function diskOf(folder: string): ReplicaReport["disk"] {
     const { bavail, blocks, bsize } = statfsSync(folder)
     return { freeBytes: bavail * bsize, totalBytes: blocks * bsize }
   } catch {
-    return undefined // whoever writes there tells why
+    return undefined // the journal or checkpoints report disk errors
   }
 }
 
@@ -125,7 +131,7 @@ function partitionOf(status: HostStatus, partition: number, log: LogStatus | und
   const { build, term, reign } = status
   return {
     partition,
-    // of the nats-servers: how full it is, and whose copy has lost entries
+    // From the NATS servers: how full the log is, and which copies have lost entries.
     log,
     applied: status.applied,
     chain: status.chain,
@@ -138,17 +144,17 @@ function partitionOf(status: HostStatus, partition: number, log: LogStatus | und
     durable: status.durable,
     epoch: status.roster.epoch,
     role: status.role,
-    // with a primary, one that has begun anew serves like any other, and nobody ends its probation
+    // In primary-backup mode, a rejoined replica serves normally and its probation flag is never cleared.
     onProbation: status.onProbation && term === undefined,
     schema: status.schema.number,
     waits: status.waits,
     lostLog: status.lostLog,
-    // which build executes, where the log states one
+    // The active build, if the log records one.
     build: build && { ...build, stated: build.stated.slice(0, 8), own: build.own?.slice(0, 8) },
     repeated: status.repeated,
     malformed: status.malformed,
     quorums: status.quorums?.(),
-    // by how much each backup is behind: a Map is nothing in JSON
+    // Each backup's lag, converted because a Map does not serialise to JSON.
     term: term && { ...term, lag: Object.fromEntries(term.lag) },
     reign: reign && { ...reign, lag: Object.fromEntries(reign.lag) },
   }

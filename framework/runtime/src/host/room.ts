@@ -1,18 +1,24 @@
 import { getHeapStatistics } from "node:v8"
 
-/** However large the machine is: what is on the disk is read back quickly. */
+/** Upper bound on the default, even on large machines: evicted actors load quickly from disk. */
 const ACTOR_BYTES_MAX = 256 * 1024 * 1024
-/** An actor takes up to a few times its bytes as objects. What changes, and is put into a checkpoint, needs as much again, and so does everything else. */
+/**
+ * Fraction of memory for encoded actors. As objects they take a few times their encoded size. Checkpointing
+ * needs as much again, and so does the rest of the process.
+ */
 const SHARE = 1 / 8
 
-/** What this process may take: of objects, and altogether, where a container says so. */
+/** The memory limits of this process: its V8 heap and its container. */
 export interface Room {
   readonly heapBytes: number
-  /** 0, or more than any machine has, where there is no limit. */
+  /** The container's memory limit. If there is none, this is 0 or an impossibly large number. */
   readonly containerBytes: number
 }
 
-/** Bytes of actors that a partition may leave in memory, where nobody says otherwise: all replicas are equal, so that too many of them would end them all together. */
+/**
+ * Returns the default memory budget for actors, in bytes per partition. A bound is essential: all replicas
+ * hold the same actors, so they would run out of memory together.
+ */
 export function actorBytesFor(partitions: number, room: Room = roomHere()): number {
   const { heapBytes, containerBytes } = room
   const bytes = containerBytes > 0 ? Math.min(heapBytes, containerBytes) : heapBytes

@@ -2,22 +2,21 @@ import { Partition, type Roster } from "@lockstep/core"
 import { type Connection, type GroupDescriptor, readRoster } from "@lockstep/nats"
 import type { KnownGroup } from "../group/known-group.ts"
 
-/** Between two looks, milliseconds. */
 const WATCH_MS = 1000
 
-/** Who learns of rosters. */
+/** The cache and the callback that receive polled rosters. */
 interface Followers {
   readonly known: KnownGroup | undefined
   readonly onRoster: (partition: Partition, roster: Roster) => void
 }
 
-/** For a replica that reads no log: looks from time to time at the copies of the rosters, which stand beside the logs. */
+/** Polls the rosters in the logs' stream metadata, for a replica that does not read the log. */
 export class RosterWatch {
   readonly #connection: Connection
   readonly #followers: Followers
   readonly #timer = setTimeout(() => void this.#look(), WATCH_MS).unref()
   #group: GroupDescriptor
-  /** As it is on the disk. */
+  /** The descriptor last written to disk. */
   #kept: GroupDescriptor
   #isClosed = false
 
@@ -27,7 +26,7 @@ export class RosterWatch {
     this.#followers = followers
   }
 
-  /** With the latest rosters that were seen. */
+  /** The group descriptor, with the latest rosters seen. */
   get group(): GroupDescriptor {
     return this.#group
   }
@@ -38,7 +37,7 @@ export class RosterWatch {
   }
 
   async #look(): Promise<void> {
-    // a log that is away says nothing, and peers may tell meanwhile
+    // Ignore failures while the log is unavailable. Peers may deliver the roster in the meantime.
     await Promise.allSettled(this.#group.rosters.map((known, index) => this.#read(Partition(index), known)))
     if (this.#isClosed) return
     this.#timer.refresh()
@@ -46,7 +45,7 @@ export class RosterWatch {
       if (this.#kept !== this.#group) this.#followers.known?.write(this.#group)
       this.#kept = this.#group
     } catch {
-      // it is tried again; the journal tells of a disk that refuses
+      // The next poll retries the write. The journal reports disk failures.
     }
   }
 

@@ -1,15 +1,17 @@
 import { readdirSync, renameSync } from "node:fs"
 import { join } from "node:path"
 
-/** A file, and the id of the log that it belongs to, where that can be read. */
+/** A file and the id of the log that it belongs to. `logId` is undefined if it is unreadable. */
 export interface Owned {
   readonly file: string
   readonly logId: string | undefined
 }
 
 /**
- * Puts aside what is of another log, and back what was put aside of this one: a replica may be started with the address of other servers, once. It stays there until
- * an operator removes it. `isOurs` says whether a name is that of such a file. Yields whether anything was moved.
+ * Sets aside the files that belong to other logs, and restores files of `logId` that were set aside earlier.
+ * This preserves data if a replica is started against the wrong servers. Set-aside files remain until an
+ * operator deletes them. `isOurs` selects the file names that may be restored. Returns whether any file was
+ * moved.
  */
 export function exchange(
   directory: string,

@@ -2,20 +2,28 @@ import { existsSync, renameSync, rmSync, statSync } from "node:fs"
 import type { DatabaseSync } from "node:sqlite"
 import { sqlite } from "./sqlite.ts"
 
-/** Shards are larger than rows: a page that holds less than four of them would leave much of itself empty. */
+/**
+ * Selects the SQLite page size. Erasure-coded shards use `"large"`, because a page that fits fewer than four
+ * rows wastes much of its space.
+ */
 export type RowSize = "small" | "large"
 
-/** The database of a store, which is made if it is not there. One that is there is looked at when it is read, not before. */
+/**
+ * Opens a checkpoint database, creating it if necessary. An existing file is not validated until it is read.
+ */
 export function openDatabase(file: string, rows: RowSize): DatabaseSync {
   if (!existsSync(file) || statSync(file).size === 0) make(file, rows)
   return new (sqlite().DatabaseSync)(file)
 }
 
-/** Under another name until it is whole: a process that ends meanwhile leaves nothing that looks damaged. */
+/**
+ * Creates the database under a temporary name and then renames it, so a crash leaves no file that looks
+ * corrupt.
+ */
 function make(file: string, rows: RowSize): void {
   const unfinished = `${file}.new`
   rmSync(unfinished, { force: true })
-  // what is left of another file of this name would be taken for this one's
+  // Remove leftover WAL files, which SQLite would apply to the new database.
   for (const name of [unfinished, file])
     for (const ending of ["-wal", "-shm"]) rmSync(`${name}${ending}`, { force: true })
   const database = new (sqlite().DatabaseSync)(unfinished)

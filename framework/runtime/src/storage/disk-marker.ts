@@ -6,27 +6,33 @@ import { hasJournal } from "./journal.ts"
 import { syncNow } from "./synced.ts"
 import type { Place } from "../telemetry/place.ts"
 
-/** `empty`: nothing is missing, and no journal was written yet. */
+/** State of a replica's disk. `empty` means that no data is missing and no journal has been written yet. */
 type State = "empty" | "intact" | `lost-${string}`
 
 interface Disk extends Place {
   readonly logId: string
   readonly dataDir: string | undefined
-  /** It needs the state of its peers even at its first start. */
+  /** True if the replica must copy its peers' state even on its first start. */
   readonly mustCopy: boolean
-  /** Names the losses that this process finds. It is random, so no earlier override covers them. */
+  /**
+   * Id for any disk loss that this process detects. Random, so an earlier `acceptDataLoss` setting cannot
+   * match it.
+   */
   readonly lossId: string
   readonly acceptedLosses: ReadonlyArray<string>
 }
 
 /**
- * Records whether a replica that reads no log still holds all that it has acknowledged (decision 19).
- * The state is the name of an empty file: a rename is atomic, and needs no room for data.
+ * Records whether a replica that reads no log still holds everything it has acknowledged (decision 19). The
+ * state is encoded in the name of an empty file, because a rename is atomic and works on a full disk.
  */
 export class DiskMarker {
   readonly #disk: Disk
   readonly #prefix: string
-  /** Any other text than `empty` and `intact` means lost. Undefined while there is no marker. */
+  /**
+   * Any value other than `empty` or `intact` means that data was lost. Undefined while there is no marker
+   * file.
+   */
   #state: string | undefined
   #isFirstStart = false
   #hasJournal = false
@@ -36,23 +42,27 @@ export class DiskMarker {
     this.#disk = disk
     this.#prefix = `${group}-${partition}-${replica}.disk.${logId}.`
     const files = dataDir !== undefined && existsSync(dataDir) ? readdirSync(dataDir) : []
-    // Of several, as after a copy over an existing folder, `lost` sorts last.
+    // If there are several markers, as after copying over an existing directory, `lost` sorts last and wins.
     const marker = files.toSorted().findLast((file) => file.startsWith(this.#prefix))
     this.#state = marker?.slice(this.#prefix.length)
   }
 
-  /** Needs the log only if there is neither a marker nor a journal. Rejects with LogUnavailable. */
+  /**
+   * Reads or creates the marker. Needs the log only if there is neither a marker nor a journal, and may then
+   * reject with LogUnavailable.
+   */
   static async open(connection: Connection, disk: Disk): Promise<DiskMarker> {
     const marker = new DiskMarker(disk)
     if (marker.#state === undefined && disk.dataDir !== undefined && hasJournal(disk.dataDir, disk))
-      marker.#set("intact") // an earlier release wrote this folder
+      marker.#set("intact") // written by a release without markers
     if (marker.#state === undefined) {
       marker.#isFirstStart = (await recordStart(connection, disk, disk.replica)) && !disk.mustCopy
       marker.#set(marker.#isFirstStart ? "empty" : `lost-${disk.lossId}`)
     } else {
-      // An earlier release recorded no start. If the log is away, the next start tries again.
+      // Record the start in case an earlier release did not. If the log is unavailable, the next start
+      // retries.
       recordStart(connection, disk, disk.replica).catch(() => undefined)
-      if (marker.isLost) marker.lose() // gives an id to an operator's plain `lost`
+      if (marker.isLost) marker.lose() // adds an id to a hand-written `lost` marker
     }
     return marker
   }
@@ -65,19 +75,23 @@ export class DiskMarker {
     return this.#disk.acceptedLosses.some((id) => this.#state === `lost-${id}`)
   }
 
-  /** For operators, while it is lost. */
+  /** Recovery instructions for operators, shown while the disk is marked as lost. */
   get advice(): string {
-    const cost = "That gives up acknowledged writes that only this disk and the absent peers held"
-    if (this.acceptsDataLoss) return `Data loss is accepted: it does not wait for absent peers. ${cost}`
+    const cost = "This gives up acknowledged writes that only this disk and the absent peers held"
+    if (this.acceptsDataLoss)
+      return `Data loss was accepted, so the replica does not wait for absent peers. ${cost}`
     const id = this.#state?.slice("lost-".length)
     const override =
       this.#disk.dataDir === undefined
-        ? "a dataDir, and then with the acceptDataLoss id that it names"
+        ? "a dataDir, and then with the acceptDataLoss id that it reports"
         : `acceptDataLoss: ["${id}"] (LOCKSTEP_ACCEPT_DATA_LOSS=${id})`
-    return `Start the peers that it recovers from. If they are gone for good, restart it with ${override}. ${cost}`
+    return `Start the peers that this replica recovers from. If they are permanently gone, restart the replica with ${override}. ${cost}`
   }
 
-  /** Compares the marker with the files that a protocol begins with, and returns that protocol's options. */
+  /**
+   * Checks the marker against the journal and checkpoint on disk, and marks the disk as lost if data is
+   * missing. Returns the options for a new protocol instance.
+   */
   begin(found: {
     readonly journalFirst: number | undefined
     readonly hasCheckpoint: boolean
@@ -90,13 +104,16 @@ export class DiskMarker {
     return { disk: this.#isFirstStart ? "first-start" : "intact" }
   }
 
-  /** Call it before a write is acknowledged: from then on, a missing journal is a loss. */
+  /**
+   * Records that a journal exists, so a missing journal later counts as data loss. Call it before
+   * acknowledging a write.
+   */
   journaled(): void {
     this.#hasJournal = true
     if (this.#state === "empty") this.#set("intact")
   }
 
-  /** Call it before damaged data is discarded. */
+  /** Marks the disk as lost. Call it before discarding damaged data. */
   lose(): void {
     if (this.#state?.startsWith("lost-") !== true) this.#set(`lost-${this.#disk.lossId}`)
   }

@@ -17,34 +17,44 @@ import { exchange } from "./aside.ts"
 import { decodeHeader, encodeFrames, encodeHeader, framesOf, isTorn } from "./segment.ts"
 import { openSynced, syncNow, writeSynced } from "./synced.ts"
 
-/** The journal is from a position on these records and nothing else. */
+/** A write that replaces everything in the journal from position `from` onwards with `records`. */
 export interface JournalWrite {
-  /** Numbers the writes. */
+  /** Sequence number of this write, passed to `onJournaled`. */
   readonly write: number
   readonly from: number
   readonly records: ReadonlyArray<Uint8Array>
 }
 
-/** Who is told of what becomes of a journal. */
+/** Callbacks for a journal's progress and failures. */
 export interface JournalListener {
-  /** All writes up to this one are on the disk. Never called while a write is handed over. */
+  /**
+   * Called when all writes up to and including `write` are durable. Never called synchronously from
+   * `Journal.write()`.
+   */
   onJournaled(write: number): void
-  /** The disk refuses a write, which is tried again and again. Told once, until one succeeds. */
+  /**
+   * Called when a disk operation fails. A failed write is retried indefinitely, and reported only once until
+   * a write succeeds.
+   */
   onFailed(error: string): void
-  /** When it was opened, it was whole up to this position only: the rest, so many bytes, was torn or rotten, and is gone. */
+  /** Called on open if `bytes` torn or corrupt bytes after `position` were discarded. */
   onCut(cut: { readonly position: number; readonly bytes: number }): void
-  /** It is about to cut off more than an unfinished write: acknowledged records may be among that. */
+  /**
+   * Called before the journal discards more than an unfinished write, which may include acknowledged records.
+   */
   onDamaged?(): void
-  /** Writes are held up by this error; undefined once they succeed again. */
+  /** Called with the error that blocks writes, and with undefined once writes succeed again. */
   onBlocked?(error: string | undefined): void
 }
 
-/** What a replica host needs of its journal. */
+/** The journal interface that a replica host uses. Implemented on disk and in memory. */
 export type Journaling = Pick<Journal, "first" | "records" | "write" | "trim" | "reset" | "close">
 
 /**
- * The journal of one replica's partition, in files of its folder: records by position, appended, replaced from a position on, and removed at the
- * beginning. While one write is on its way to the disk, all that come meanwhile are gathered, and share the next. Whoever writes bounds what waits.
+ * The write-ahead journal of one replica's partition, stored in segment files. Records are addressed by
+ * position, and can be appended, overwritten from a position onwards, or trimmed from the start. Writes that
+ * arrive during a flush share the next flush (group commit). The caller must bound the number of queued
+ * writes.
  */
 export class Journal {
   readonly #directory: string
@@ -52,22 +62,22 @@ export class Journal {
   readonly #logId: string
   readonly #segmentBytesMax: number
   readonly #listener: JournalListener
-  /** In their order, without gaps. The last one is written to. */
+  /** Segments in order, without gaps. Appends go to the last one. */
   #segments: Array<Segment>
   #handle: FileHandle | undefined
   #queue: Array<JournalWrite> = []
   #trimBelow = 0
-  /** Counts resets: what was handed over before one is nobody's business after it. */
+  /** Number of resets requested. A write queued before a reset is not reported after it. */
   #resets = 0
   #resetsDone = 0
-  /** What was there when it was opened can be read until it is written to. */
+  /** True until the first write or trim. `records()` is valid only until then. */
   #untouched = true
   #running: Promise<void> | undefined
   #failing = false
   #closing = false
   #closed = false
 
-  /** Opens the journal of a partition under `directory`, which is made if it is not there. */
+  /** Opens a partition's journal in `directory`, creating the directory if necessary. */
   constructor(
     directory: string,
     of: {
@@ -75,7 +85,7 @@ export class Journal {
       readonly replica: ReplicaId
       readonly partition: Partition
       readonly logId: string
-      /** A file is not written to any more when it has so many bytes. Default: 16 MiB. */
+      /** Size in bytes at which a new segment file is started. Default: 16 MiB. */
       readonly segmentBytesMax?: number
     },
     listener: JournalListener,
@@ -89,24 +99,24 @@ export class Journal {
     this.#segments = this.#open()
   }
 
-  /** The position at which {@link records} begin; undefined if there is no file. */
+  /** Position of the first of the {@link records}. Undefined if there is no segment file. */
   get first(): number | undefined {
     return this.#resets > 0 ? undefined : this.#segments[0]?.first
   }
 
-  /** What was there when it was opened, in order. To be read before anything is written. */
+  /** Iterates in order over the records that existed on open. Must be called before any write. */
   *records(): Generator<Buffer, void> {
     if (this.#resets > 0) return
-    invariant(this.#untouched, "a journal is read before it is written to")
+    invariant(this.#untouched, "the journal must be read before it is written to")
     for (const { file } of this.#segments) {
       const bytes = readFileSync(file)
       const header = decodeHeader(bytes)
-      if (header === undefined) return // rotten since it was opened
+      if (header === undefined) return // corrupted since it was opened
       for (const { record } of framesOf(bytes, header)) yield record
     }
   }
 
-  /** The journal is to be, from a position on, these records and nothing else. */
+  /** Queues a write that replaces all records from `write.from` onwards. */
   write(write: JournalWrite): void {
     if (this.#closed) return
     this.#untouched = false
@@ -114,7 +124,7 @@ export class Journal {
     this.#wake()
   }
 
-  /** What is below this position is not needed: files that hold nothing else go. */
+  /** Schedules deletion of the segments that contain only records before position `below`. */
   trim(below: number): void {
     if (this.#closed) return
     this.#untouched = false
@@ -123,8 +133,8 @@ export class Journal {
   }
 
   /**
-   * Empties it. On return it is empty for whoever opens it next; writes that are not on the disk yet are dropped, and nothing is told of them. Throws
-   * where the disk refuses it.
+   * Empties the journal. The reset is durable on return. Pending writes are dropped without notification.
+   * Throws on a disk error.
    */
   reset(): void {
     closeSync(openSync(this.#marker, "w"))
@@ -135,7 +145,7 @@ export class Journal {
     this.#wake()
   }
 
-  /** Resolves when all that was handed over is on the disk, or the disk refuses it. */
+  /** Closes the journal. Resolves when all queued writes are durable, or a write has failed. */
   async close(): Promise<void> {
     this.#closing = true
     await this.#running
@@ -147,7 +157,7 @@ export class Journal {
     return this.#segments.at(-1)?.end ?? 0
   }
 
-  /** While this file is there, the others are of no use. */
+  /** Path of the reset marker. While that file exists, all segment files are invalid. */
   get #marker(): string {
     return join(this.#directory, `${this.#name}.journal-reset`)
   }
@@ -156,13 +166,16 @@ export class Journal {
     return join(this.#directory, `${this.#name}.${first}.journal`)
   }
 
-  /** The first position of a file of this name; undefined where it is none of this journal's. */
+  /**
+   * Parses the first position from a segment's file name. Returns undefined if the file is not a segment of
+   * this journal.
+   */
   #firstOf(name: string): number | undefined {
     const [, digits] = /^\.(\d{1,15})\.journal$/.exec(name.slice(this.#name.length)) ?? []
     return digits !== undefined && name.startsWith(this.#name) ? Number(digits) : undefined
   }
 
-  /** All files that there are, by their first positions. */
+  /** Lists the segment files, sorted by first position. */
   #files(): Array<{ readonly first: number; readonly file: string }> {
     return readdirSync(this.#directory)
       .flatMap((name) => this.#firstOf(name) ?? [])
@@ -170,7 +183,7 @@ export class Journal {
       .map((first) => ({ first, file: this.#file(first) }))
   }
 
-  /** What is of other logs does not stand here. */
+  /** Sets aside segments of other logs, and restores any segments of this log that were set aside. */
   #exchange(): void {
     const files = this.#files().map(({ file }) => ({
       file,
@@ -180,7 +193,7 @@ export class Journal {
     if (exchange(this.#directory, files, this.#logId, isOurs)) syncNow(this.#directory)
   }
 
-  /** Reads as far as it is whole, and cuts off the rest. */
+  /** Loads the segments up to the first torn or corrupt record, and discards the rest. */
   #open(): Array<Segment> {
     if (existsSync(this.#marker)) {
       for (const { file } of this.#files()) rmSync(file, { force: true })
@@ -223,9 +236,9 @@ export class Journal {
     this.#running ??= this.#run()
   }
 
-  /** One thing after the other, until nothing is left to do. */
+  /** Performs pending resets, trims and writes, one at a time, until none remain. */
   async #run(): Promise<void> {
-    await Promise.resolve() // what is handed over in one turn goes together
+    await Promise.resolve() // lets writes from the same tick share a flush
     for (;;) {
       if (this.#resetsDone < this.#resets) await this.#persist(() => this.#empty(this.#resets))
       else if (this.#trimBelow > 0) await this.#shorten()
@@ -233,14 +246,14 @@ export class Journal {
       else break
       if (this.#closing && this.#failing) break
     }
-    // in the turn in which it saw that nothing is left: what comes after it wakes it again
+    // Cleared in the same tick as the last check, so any later work starts a new run.
     this.#running = undefined
   }
 
-  /** All writes that follow one upon another, with one sync. */
+  /** Writes the contiguous queued writes with a single sync. */
   async #flush(): Promise<void> {
     const [first] = this.#queue
-    invariant(first !== undefined, "there is something to write")
+    invariant(first !== undefined, "the write queue must not be empty during a flush")
     const resets = this.#resets
     const { from } = first
     const records: Array<Uint8Array> = []
@@ -259,7 +272,7 @@ export class Journal {
       if (resets === this.#resets) this.#listener.onJournaled(last.write)
   }
 
-  /** Tries until it succeeds, or nobody wants it any more. Yields whether it did. */
+  /** Retries `attempt` until it succeeds, or the journal is closed or reset. Returns whether it succeeded. */
   async #persist(attempt: () => Promise<void>): Promise<boolean> {
     const resets = this.#resets
     for (;;) {
@@ -277,7 +290,7 @@ export class Journal {
           this.#listener.onFailed(error)
           this.#listener.onBlocked?.(error)
         }
-        // the disk may be full of what is not needed any more
+        // The disk may be full, and a pending trim can free space.
         if (this.#trimBelow > 0) await this.#shorten()
         if (!this.#closing) await sleep(RETRY_MS)
         if (this.#closing || resets !== this.#resets) return false
@@ -285,7 +298,10 @@ export class Journal {
     }
   }
 
-  /** May be done again, from wherever it failed: what is written where counts from the sync on. */
+  /**
+   * Writes and syncs records. Safe to retry after any failure, because segment metadata is updated only after
+   * the sync.
+   */
   async #put(from: number, records: ReadonlyArray<Uint8Array>): Promise<void> {
     if (from !== this.#end) await this.#cut(from)
     if (records.length === 0) return
@@ -312,7 +328,10 @@ export class Journal {
     }
   }
 
-  /** Removes what stands from this position on. Where nothing stands right before it, the rest is of no use either. */
+  /**
+   * Removes all records from position `from` onwards. If `from` is past the end, removes everything, because
+   * the journal cannot have gaps.
+   */
   async #cut(from: number): Promise<void> {
     const begin = from > this.#end ? 0 : from
     await this.#letGo()
@@ -328,7 +347,8 @@ export class Journal {
       const header = decodeHeader(bytes)
       const frames = header === undefined ? [] : [...framesOf(bytes, header)]
       const before = frames.find(({ position }) => position === begin - 1)
-      if (before === undefined) throw new Error(`${last.file} has rotted, and cannot be cut at ${begin}`)
+      if (before === undefined)
+        throw new Error(`cannot truncate the journal at position ${begin}: ${last.file} is corrupt`)
       this.#handle = await openSynced(last.file)
       await this.#handle.truncate(before.end)
       await this.#handle.sync()
@@ -339,7 +359,7 @@ export class Journal {
     await this.#syncDirectory()
   }
 
-  /** Removes files at the beginning, one after the other, so that what is left never has a gap. */
+  /** Deletes trimmed segments one at a time, oldest first, so a crash never leaves a gap. */
   async #shorten(): Promise<void> {
     const below = this.#trimBelow
     this.#trimBelow = 0
@@ -352,7 +372,7 @@ export class Journal {
         this.#segments.shift()
       }
     } catch (cause) {
-      // they go with the next ones
+      // The next trim deletes the remaining segments.
       this.#listener.onFailed(cause instanceof Error ? cause.message : String(cause))
     }
   }
@@ -369,7 +389,7 @@ export class Journal {
   async #letGo(): Promise<void> {
     const handle = this.#handle
     this.#handle = undefined
-    // a file that cannot be closed is not written to again, either
+    // A close error is harmless, because this handle is never used again.
     await handle?.close().catch(() => undefined)
   }
 
@@ -383,7 +403,7 @@ export class Journal {
   }
 }
 
-/** Whether a folder holds a journal of this replica and log. Changes nothing. */
+/** Whether `directory` contains a journal for this replica and log. Does not modify any file. */
 export function hasJournal(directory: string, of: ConstructorParameters<typeof Journal>[1]): boolean {
   if (!existsSync(directory)) return false
   return readdirSync(directory)
@@ -393,18 +413,18 @@ export function hasJournal(directory: string, of: ConstructorParameters<typeof J
     .some((name) => decodeHeader(readFileSync(join(directory, name)))?.logId === of.logId)
 }
 
-/** One file, as far as it is known to be on the disk. */
+/** The durable part of one journal file. */
 interface Segment {
   readonly file: string
   readonly first: number
-  /** The position after its last record. */
+  /** The position after the segment's last record. */
   end: number
   bytes: number
-  /** The checksum of its last record. */
+  /** The chained checksum of the segment's last record. */
   chain: number
 }
 
 const SEGMENT_BYTES_MAX = 16 * 1024 * 1024
-/** What one sync covers, about: so that the first of those who wait is told soon. */
+/** Approximate maximum bytes per sync, so the oldest queued write is acknowledged promptly. */
 const FLUSH_BYTES_MAX = 8 * 1024 * 1024
 const RETRY_MS = 100

@@ -26,29 +26,35 @@ import { CheckpointStore } from "./store.ts"
 import type { ReplicaTimes } from "../telemetry/metrics/replica-times.ts"
 import { Trial } from "./trial.ts"
 
-/** A checkpoint is kept for so long after a peer has asked for it last, milliseconds. */
+/** How long a checkpoint is retained after a peer last requested it. */
 const PINNED_MS = 30_000
 
-/** Told of a checkpoint that is on the disk, and of the oldest one that a peer has read there lately. */
+/**
+ * Called when the checkpoint at `seq` is durable. `fetched` is the position of the oldest checkpoint that a
+ * peer has read recently.
+ */
 type KeptListener = (seq: number, fetched: number | undefined) => void
 
-/** Keeps one partition's checkpoints on disk, begins with the newest of them, and reads them out to peers. */
+/**
+ * Persists one partition's checkpoints in the background, restores the newest one at start, and serves
+ * checkpoints to peers.
+ */
 export class Keeper {
   readonly #store: CheckpointStore
   readonly #trial: Trial
   readonly #partition: Partition
   readonly #onEvent: (event: HostEvent) => void
   readonly #onKept: KeptListener
-  /** Where anybody measures. */
+  /** Timing metrics. Undefined if metrics are disabled. */
   readonly #times: ReplicaTimes | undefined
-  /** What is to be written next: a write that failed is made up for by it. */
+  /** Changes to write next, including those of a failed write. */
   #waiting: CheckpointChanges | undefined
   #writing: Writing | undefined
   readonly #pace = new Pace()
   #isScheduled = false
-  /** Checkpoints that peers are reading, by peer. */
+  /** Checkpoints that peers are reading and that must be retained, by peer. */
   readonly #pinned = new Map<string, { readonly seq: number; readonly untilMs: number }>()
-  /** Nobody begins to ask for checkpoints below it. */
+  /** No peer will start fetching a checkpoint below this position. */
   #floor = 0
   #closed = false
 
@@ -73,24 +79,34 @@ export class Keeper {
     this.#onKept = onKept
   }
 
-  /** What a protocol may use of the disk: rows of actors that are not in memory, and buckets that it need not fetch, as they are when it asks. */
+  /**
+   * Returns the protocol's view of the disk: a reader for evicted actors, and the digests of buckets that
+   * need not be fetched. The digests are read lazily, on each iteration.
+   */
   begin(): { readonly shelf: Shelf; readonly staged: Iterable<Digest> } {
     const store = this.#store
     return { shelf: store, staged: { [Symbol.iterator]: () => store.held().values() } }
   }
 
-  /** Whether this replica was wrong before: that outlives its process, and its store. */
+  /**
+   * Returns `probation: "open"` if the replica is on probation. That state survives a restart and the loss of
+   * the checkpoint store.
+   */
   trial(): { readonly probation?: Probation } {
     return this.#trial.isOpen ? { probation: "open" } : {}
   }
 
-  /** The replica is on probation from here on, or has passed it. */
+  /** Records on disk that probation has started or ended. */
   putOn(probation: Probation): void {
     if (probation === "open") this.#trial.begin()
     else this.#trial.end()
   }
 
-  /** What `make` makes of the newest checkpoint, if there is one and it is whole. Throws where it cannot be read just now, and what `make` throws. */
+  /**
+   * Calls `make` with the newest checkpoint and returns its result. Returns undefined if there is no
+   * checkpoint, or if it is corrupt, in which case the store is recreated. Throws on a transient read error,
+   * and propagates other errors from `make`.
+   */
   restore<Protocol>(make: (checkpoint: Checkpoint) => Protocol | undefined): Protocol | undefined {
     try {
       const checkpoint = this.#store.load()
@@ -103,7 +119,7 @@ export class Keeper {
       if (!isDamaged) {
         if (!isSqlite(cause)) throw cause
         throw new Error(
-          `this replica's checkpoint cannot be read just now (${cause.message}): look whether the disk of its dataDir is full, or somebody has the file open, and start it again. Nothing was changed`,
+          `Cannot read this replica's checkpoint (${cause.message}). Nothing was changed. Check whether the disk that holds dataDir is full or another process has the file open, then restart the replica.`,
           { cause },
         )
       }
@@ -113,38 +129,47 @@ export class Keeper {
     }
   }
 
-  /** Keeps the changes soon, after the votes that are due now, and while others are given. */
+  /** Queues the changes for writing in the background, in time slices that do not hold up votes. */
   keep(changes: CheckpointChanges): void {
     this.#waiting = together(this.#waiting, changes)
     this.#goOnSoon()
   }
 
-  /** f+1 replicas hold the checkpoint at this position: older ones go with the next that is kept. */
+  /**
+   * Allows checkpoints older than `below` to be deleted with the next write, because f+1 replicas hold the
+   * one at that position.
+   */
   release(below: number): void {
     this.#floor = below
   }
 
-  /** Keeps a bucket of a peer's checkpoint aside. */
+  /** Stores one bucket of a checkpoint that is being fetched from a peer. */
   stage(bucket: StagedBucket): void {
-    while (this.#writing !== undefined) this.#write() // one thing after the other
+    while (this.#writing !== undefined) this.#write() // finish the open transaction first
     this.#store.stage(bucket)
   }
 
-  /** Whether all of a checkpoint is here yet: one of its own that was being written when this one was begun may have changed a bucket. */
+  /**
+   * Whether all buckets of a staged checkpoint are stored locally. A local checkpoint that was being written
+   * when the fetch started may have overwritten one. Drops pending changes.
+   */
   holds({ buckets }: StagedCheckpoint): boolean {
     this.#dropChanges()
     const held = this.#store.held()
     return [...buckets.values()].every((digest) => held.has(digest))
   }
 
-  /** Puts a checkpoint that it holds in place of what is kept. Throws where the disk refuses it. */
+  /** Replaces the stored checkpoints with a fully staged one. Throws on a disk error. */
   install(checkpoint: StagedCheckpoint): void {
     this.#dropChanges()
     this.#store.install(checkpoint)
     this.#times?.kept()
   }
 
-  /** Copies what is kept into a file of its own, and forgets it. Yields the file; nothing where the disk refuses a copy. */
+  /**
+   * Copies the store to a separate file and clears it. Returns that file's path, or undefined if the copy
+   * failed.
+   */
   putAside(seq: number): string | undefined {
     this.#dropChanges()
     try {
@@ -158,12 +183,12 @@ export class Keeper {
     }
   }
 
-  /** What its files take on the disk. */
+  /** Size of the checkpoint files in bytes. */
   get bytes(): number {
     return this.#store.fileBytes()
   }
 
-  /** What a peer asks for. */
+  /** Generates the replies to a peer's checkpoint request, and pins that checkpoint. */
   *read(peer: string, request: TransferRequest): Generator<TransferAnswer> {
     if (!this.#mayRead(peer)) return
     try {
@@ -174,7 +199,7 @@ export class Keeper {
       }
     } catch (cause) {
       if (!isSqlite(cause)) throw cause
-      const error = `it could not be read out to ${peer}: ${cause.message}`
+      const error = `cannot read the checkpoint that ${peer} requested: ${cause.message}`
       this.#onEvent({ event: "checkpoint-failed", partition: this.#partition, error })
     }
   }
@@ -194,7 +219,7 @@ export class Keeper {
     })
   }
 
-  /** Writes some of what is to be written. */
+  /** Writes pending changes for one time slice. */
   #write(): void {
     const writing = (this.#writing ??= this.#beginWriting())
     if (writing === undefined) return
@@ -217,25 +242,28 @@ export class Keeper {
     const changes = this.#waiting
     if (changes === undefined) return undefined
     this.#waiting = undefined
-    // before its first entry a replica keeps with which build it begins: that is no checkpoint to who measures them
+    // The checkpoint at position 0 only records the initial build, so it is excluded from metrics.
     const written = changes.seq === 0 ? undefined : this.#times?.writing(changes)
     return { changes, parts: this.#store.writing(changes, this.#needed()), written }
   }
 
-  /** What is not on the disk yet is of no use any more. */
+  /** Discards pending changes and rolls back any write in progress. */
   #dropChanges(): void {
     this.#waiting = undefined
     this.#writing?.parts.return()
     this.#writing = undefined
   }
 
-  /** The roster need not name it yet. But for each of them a checkpoint is kept while it reads, so there may be as many at a time as in a roster. */
+  /**
+   * Whether `peer` may fetch a checkpoint. It need not be in the roster yet. Each reader pins a checkpoint,
+   * so readers are limited to the maximum roster size.
+   */
   #mayRead(peer: string): boolean {
-    if (this.#pinned.size >= ROSTER_NAMES_MAX) this.#oldestPinned() // forgets who has ended
+    if (this.#pinned.size >= ROSTER_NAMES_MAX) this.#oldestPinned() // evicts expired pins
     return this.#pinned.has(peer) || this.#pinned.size < ROSTER_NAMES_MAX
   }
 
-  /** The oldest position whose checkpoint somebody may still want. */
+  /** Returns the oldest position whose checkpoint a peer may still request. */
   #needed(): number {
     return Math.min(this.#floor, this.#oldestPinned() ?? this.#floor)
   }
@@ -250,23 +278,26 @@ export class Keeper {
   }
 }
 
-/** What is written a part at a time. */
+/** A checkpoint write in progress. */
 interface Writing {
   readonly changes: CheckpointChanges
   readonly parts: Generator<void, void>
-  /** Whom to tell once it is there, where anybody measures. */
+  /** Records the write in the metrics when it completes. Undefined if it is not measured. */
   readonly written: (() => void) | undefined
 }
 
-/** The database itself is damaged, or its disk is full. */
+/** Whether the error comes from SQLite, for example for a corrupt database or a full disk. */
 function isSqlite(cause: unknown): cause is Error & { readonly errcode: number } {
   return cause instanceof Error && "code" in cause && cause.code === "ERR_SQLITE_ERROR"
 }
 
-/** The disk refuses a file. */
+/** Whether the error comes from a file system call. */
 function isOfFiles(cause: unknown): boolean {
   return cause instanceof Error && "syscall" in cause
 }
 
-/** SQLite's codes for what stands in the file: an error, corrupt, no database, unreadable sectors, a short file. One of a full disk, or a lock, says nothing of it. */
+/**
+ * SQLite result codes that indicate a damaged file: generic error, corrupt, not a database, unreadable
+ * sectors and short read. Excludes full-disk and lock errors, which imply nothing about the contents.
+ */
 const DAMAGED: ReadonlySet<number> = new Set([1, 11, 26, 266, 267, 522, 523, 779, 8458])

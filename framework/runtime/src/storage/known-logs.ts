@@ -6,22 +6,23 @@ import { decodeHeader } from "./segment.ts"
 import { sqlite } from "./sqlite.ts"
 import { replaceNow } from "./synced.ts"
 
-/** How far a replica has executed a log, at least. */
+/** A lower bound on how far a replica has executed a log, with the hash chain at that position. */
 export interface Executed {
   readonly seq: number
   readonly chain?: Digest
 }
 
-/** What a replica has of a log that is not there. */
+/** A log that this replica has executed, but that the servers do not have. */
 export interface LostLog extends Executed {
   readonly logId: string
-  /** Its newest checkpoint on the disk, where there is one. */
+  /** Position of the replica's newest checkpoint of that log, if any. */
   readonly checkpoint: number | undefined
 }
 
 /**
- * Which logs a replica has executed, in a file of its folder: it outlives the process, and says more than the checkpoints, because a replica may have executed much and
- * kept none yet. So a log that was lost, or has lost entries, is still missed after a restart.
+ * Records in `dataDir` which logs a replica has executed, and how far. This lets a restarted replica detect
+ * that its log was lost or has lost entries. Checkpoints are not enough, because a replica can execute many
+ * entries before its first one.
  */
 export class KnownLogs {
   readonly #directory: string
@@ -43,7 +44,7 @@ export class KnownLogs {
     this.#logId = of.logId
   }
 
-  /** What a protocol is to find in the log again. */
+  /** Returns the position and hash chain that a new protocol instance must find again in the log. */
   begin(): Pick<ReplicaOptions, "before"> {
     const { seq, chain } = this.#current ?? {}
     return seq === undefined || chain === undefined ? {} : { before: { seq, chain } }
@@ -53,7 +54,10 @@ export class KnownLogs {
     return this.#read()[this.#logId]
   }
 
-  /** The log that this replica would forget if it began with the one that is there now. Nothing where it has executed that one, too. */
+  /**
+   * Returns the previous log whose data would be abandoned by starting on the current one. Returns undefined
+   * if the replica has executed the current log before, or if the previous log is in `forgotten`.
+   */
   lost(forgotten: ReadonlyArray<string>): LostLog | undefined {
     const logs = this.#read()
     if (logs[this.#logId] !== undefined) return undefined
@@ -63,18 +67,24 @@ export class KnownLogs {
     return { logId, ...executed, checkpoint: kept?.logId === logId ? kept.seq : undefined }
   }
 
-  /** As soon as something of the log was executed, it is missed where it is not there. */
+  /**
+   * Records the current log as soon as the replica has executed something from it, so its loss can be
+   * detected.
+   */
   note(replicaHost: { readonly status: ReplicaStatus }): void {
     if (this.#current === undefined) this.left(replicaHost.status)
   }
 
-  /** It ends here, or halts: the log must show this position, and everything before, as it was. */
+  /**
+   * Records the position reached at shutdown or halt. After a restart, the log must match up to that
+   * position.
+   */
   left({ applied: seq, chain, actors, sessions, executed }: ReplicaStatus): void {
-    // one that has not read as far again knows less than the life before
+    // Never lower the position: a replica that is still replaying knows less than its previous incarnation.
     if (actors + sessions + executed > 0 && seq > (this.#current?.seq ?? 0)) this.#write({ seq, chain })
   }
 
-  /** Others have proven this replica wrong: what it executed counts for nothing. */
+  /** Resets the recorded position after peers have proven this replica's state wrong. */
   disproved(): void {
     if (this.#current !== undefined) this.#write({ seq: 0 })
   }
@@ -85,23 +95,26 @@ export class KnownLogs {
 
   #read(): Readonly<Record<string, Executed>> {
     return (this.#logs ??= existsSync(this.#file)
-      ? (JSON.parse(readFileSync(this.#file, "utf8")) as Record<string, Executed>) // by `write`, below
+      ? (JSON.parse(readFileSync(this.#file, "utf8")) as Record<string, Executed>) // written by `#write`
       : this.#ofEarlierRelease())
   }
 
-  /** On return it is on the disk. */
+  /** Stores the position for the current log. The write is durable on return. */
   #write(executed: Executed): void {
     const { [this.#logId]: _, ...others } = this.#read()
-    this.#logs = { ...others, [this.#logId]: executed } // the last one is the one that was followed last
+    this.#logs = { ...others, [this.#logId]: executed } // the most recent log comes last
     replaceNow(this.#file, `${JSON.stringify(this.#logs, undefined, 2)}\n`)
   }
 
-  /** A folder that no release with this file has written to yet: its checkpoint, and its journal, say whose they are. */
+  /**
+   * Infers the executed logs from the checkpoint and journal, for a `dataDir` from a release that did not
+   * write this file.
+   */
   #ofEarlierRelease(): Record<string, Executed> {
     const logs: Record<string, Executed> = {}
     if (!existsSync(this.#directory)) return logs
     for (const name of readdirSync(this.#directory)) {
-      // what was put aside of a log is put back where that log is there again
+      // Files of the current log that were set aside will be restored, so that log counts as executed.
       const [, aside] = name.startsWith(`${this.#name}.`) ? (/\.of-(.+)$/.exec(name) ?? []) : []
       if (aside === this.#logId) logs[aside] = { seq: 0 }
       else if (/^\.\d{1,15}\.journal$/.test(name.slice(this.#name.length)) && name.startsWith(this.#name)) {
@@ -114,7 +127,10 @@ export class KnownLogs {
     return logs
   }
 
-  /** The newest checkpoint, where it can be read: what is wrong with it is told by whoever needs it. */
+  /**
+   * Returns the log id and position of the newest checkpoint, or undefined if it is unreadable.
+   * `CheckpointPersister` reports read errors.
+   */
   #checkpoint(): { readonly logId: string; readonly seq: number } | undefined {
     const file = join(this.#directory, `${this.#name}.sqlite`)
     if (!existsSync(file)) return undefined
@@ -122,7 +138,7 @@ export class KnownLogs {
       const database = new (sqlite().DatabaseSync)(file, { readOnly: true })
       try {
         const newest = "SELECT seq, log AS logId FROM checkpoint ORDER BY seq DESC LIMIT 1"
-        return database.prepare(newest).get() as { logId: string; seq: number } | undefined // by the schema
+        return database.prepare(newest).get() as { logId: string; seq: number } | undefined // matches the SQL schema
       } finally {
         database.close()
       }
@@ -132,7 +148,9 @@ export class KnownLogs {
   }
 }
 
-/** For the operator: what is missing, what this replica has, and what to do. */
+/**
+ * Builds the operator message for a lost log: what is missing, what this replica holds, and how to recover.
+ */
 export function missing(
   lost: LostLog,
   log: { readonly group: GroupName; readonly partition: Partition },
@@ -140,7 +158,7 @@ export function missing(
   const { logId, seq, checkpoint } = lost
   const has =
     checkpoint === undefined || checkpoint === 0
-      ? `this replica has executed ${seq} entries of it, and kept no checkpoint`
-      : `this replica holds a checkpoint at its entry ${checkpoint}`
-  return `the log of ${log.group}/${log.partition} is another one than ${logId}, and ${has}. To begin with the new log would forget that, so nothing is executed. Where \`servers\` (LOCKSTEP_SERVERS) names the wrong ones, correct it. Where the servers have lost the log, restore it (docs/operating/backup.md). To give it up, start all replicas with forgetLogs: ["${logId}"] (LOCKSTEP_FORGET_LOGS=${logId}): what they hold of it is put aside`
+      ? `this replica has executed ${seq} entries of that log, without a checkpoint`
+      : `this replica holds a checkpoint of that log at entry ${checkpoint}`
+  return `the log of ${log.group}/${log.partition} on the servers is not the expected log ${logId}, and ${has}. Execution is paused to protect that data. If \`servers\` (LOCKSTEP_SERVERS) points to the wrong servers, correct it. If the servers have lost the log, restore it (docs/operating/backup.md). To abandon it, start all replicas with forgetLogs: ["${logId}"] (LOCKSTEP_FORGET_LOGS=${logId}); their old data is then set aside`
 }

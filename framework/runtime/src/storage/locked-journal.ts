@@ -6,7 +6,10 @@ import { sqlite } from "./sqlite.ts"
 import type { Place } from "../telemetry/place.ts"
 import { VolatileJournal } from "./volatile-journal.ts"
 
-/** The journal of a replica: on its disk where it has a folder, and then no other process writes to it. */
+/**
+ * Opens a replica's journal: on disk with an exclusive lock if there is a `dataDir`, otherwise a volatile
+ * one.
+ */
 export function openJournal(
   of: Place & { readonly logId: string; readonly dataDir: string | undefined },
   listener: JournalListener,
@@ -38,7 +41,10 @@ class LockedJournal extends Journal {
 
 const SQLITE_BUSY = 5
 
-/** Nobody else writes to the journal while it is open; it ends with the process. Throws where another one has it. */
+/**
+ * Takes an exclusive file lock through SQLite. The lock is released on close or when the process exits.
+ * Throws if another process holds it.
+ */
 function lockOf(dataDir: string, name: string): DatabaseSync {
   mkdirSync(dataDir, { recursive: true })
   const lock = new (sqlite().DatabaseSync)(join(dataDir, name))
@@ -49,7 +55,7 @@ function lockOf(dataDir: string, name: string): DatabaseSync {
     lock.close()
     if (!(cause instanceof Error && "errcode" in cause && cause.errcode === SQLITE_BUSY)) throw cause
     throw new Error(
-      `another process runs this replica on ${dataDir}, perhaps one that is about to end: start it again once that has ended, and give each replica a dataDir of its own`,
+      `Another process is running this replica in ${dataDir}. If it is shutting down, retry after it has exited. Give each replica its own dataDir.`,
       { cause },
     )
   }

@@ -1,25 +1,26 @@
 import zlib from "node:zlib"
 
-const { crc32 } = zlib // not imported by its name: that is a syntax error on old Nodes, which are to be told that they are old
+const { crc32 } = zlib // a named import would fail on old Node versions before the version check runs
 
-// One file of a journal: a header, then frames, each with one record. The checksum of a frame is chained to the one before it, over the
-// ends of files too: so what was left behind a record by an earlier, longer journal is never taken for its successor.
+// Format of a journal segment file: a header, then one frame per record. Each frame's checksum is chained to
+// the previous one, even across files. So stale bytes from an earlier, longer journal are never mistaken for
+// the next record.
 
-/** What a file of a journal begins with. */
+/** The header of a journal segment file. */
 export interface SegmentHeader {
   readonly logId: string
-  /** The position of its first record. */
+  /** Position of the segment's first record. */
   readonly first: number
-  /** The checksum of the record before that. */
+  /** Checksum of the record that precedes this segment. */
   readonly chain: number
 }
 
-/** A record, as it stands in a file. */
+/** A record as stored in a segment file, with its position and chained checksum. */
 export interface Frame {
   readonly position: number
   readonly record: Buffer
   readonly chain: number
-  /** Where the next one begins. */
+  /** Byte offset of the next frame. */
   readonly end: number
 }
 
@@ -35,7 +36,7 @@ export function encodeHeader({ logId, first, chain }: SegmentHeader): Buffer {
   return bytes
 }
 
-/** Undefined where it is torn or rotten. */
+/** Parses a segment header. Returns undefined if it is torn or corrupt. */
 export function decodeHeader(bytes: Buffer): (SegmentHeader & { readonly end: number }) | undefined {
   if (bytes.length < HEADER_BYTES || bytes.toString("latin1", 0, 4) !== MAGIC) return undefined
   const end = HEADER_BYTES + bytes.readUInt16LE(18)
@@ -48,7 +49,9 @@ export function decodeHeader(bytes: Buffer): (SegmentHeader & { readonly end: nu
   }
 }
 
-/** The frames of these records, from this position on, and the checksum of the last. */
+/**
+ * Encodes records as frames, starting at position `from`. Returns the bytes and the last frame's checksum.
+ */
 export function encodeFrames(
   records: ReadonlyArray<Uint8Array>,
   from: number,
@@ -69,7 +72,7 @@ export function encodeFrames(
   return { bytes, chain: last }
 }
 
-/** The records behind a header, as far as they are whole. */
+/** Iterates over a segment's frames, stopping at the first torn or corrupt one. */
 export function* framesOf(
   bytes: Buffer,
   header: SegmentHeader & { readonly end: number },
@@ -87,14 +90,14 @@ export function* framesOf(
 }
 
 /**
- * Whether the bytes after a file's last whole frame are an unfinished write, which was never acknowledged.
- * Anything else may be a damaged record. `next` is the position and preceding checksum of the frame due there.
+ * Whether the bytes after a file's last intact frame are an unfinished write, which was never acknowledged.
+ * Anything else may be a damaged record. `next` gives the expected position and the preceding checksum.
  */
 export function isTorn(rest: Buffer, next: Pick<Frame, "position" | "chain">): boolean {
   if (rest.length < FRAME_BYTES || rest.every((byte) => byte === 0)) return true
   if (rest.readUIntLE(8, POSITION_BYTES) !== next.position) return false
   if (FRAME_BYTES + rest.readUInt32LE(4) <= rest.length) return false
-  // If only the length is damaged, another frame follows, or the rest is one whole record.
+  // Rule out a corrupt length field. In that case another frame follows, or the rest is one intact record.
   const successor = Buffer.alloc(POSITION_BYTES)
   successor.writeUIntLE(next.position + 1, 0, POSITION_BYTES)
   const { chain } = encodeFrames([rest.subarray(FRAME_BYTES)], next.position, next.chain)
@@ -103,7 +106,10 @@ export function isTorn(rest: Buffer, next: Pick<Frame, "position" | "chain">): b
 
 const MAGIC = "LSJ1"
 const POSITION_BYTES = 6
-/** Magic, checksum, first position, chain, length of the log's id. */
+/**
+ * Fixed part of a segment header: magic, checksum, first position, previous checksum and length of the log
+ * id.
+ */
 const HEADER_BYTES = 20
-/** Checksum, length, position. */
+/** Size of a frame header: checksum, record length and position. */
 const FRAME_BYTES = 14

@@ -1,4 +1,4 @@
-/** Node's SQLite, loaded when a replica first needs it: whoever only calls does without. */
+/** Loads `node:sqlite` on first use, so processes that only run clients never load it. */
 export function sqlite(): typeof import("node:sqlite") {
   return process.getBuiltinModule("node:sqlite")
 }

@@ -1,6 +1,6 @@
 import type { DatabaseSync, StatementSync } from "node:sqlite"
 
-/** What is prepared once, because it runs often. */
+/** The checkpoint store's frequently used SQL statements, prepared once. */
 export class Statements {
   readonly newest: StatementSync
   readonly oldest: StatementSync
@@ -49,13 +49,16 @@ export class Statements {
   }
 }
 
-/** Leaves the newest version of each row, and nothing of one that is gone. */
+/** SQL that keeps only the newest version of each row, and removes deleted rows entirely. */
 export const OLD_VERSIONS = `
   DELETE FROM row WHERE EXISTS (
     SELECT 1 FROM row AS newer WHERE newer.bucket = row.bucket AND newer.id = row.id AND newer.seq > row.seq);
   DELETE FROM row WHERE bytes IS NULL`
 
-/** An id as its bytes: Node before 24.16 cuts a text that it reads at the first zero, and ids have some. */
+/**
+ * SQL expression that selects a row's id as bytes. Ids contain NUL characters, and Node before 24.16
+ * truncates text columns at the first one.
+ */
 export const NAME = "CAST(id AS BLOB) AS name"
 
 export function idOf(name: Uint8Array): string {

@@ -23,9 +23,10 @@ import { idOf, NAME, OLD_VERSIONS, Statements } from "./statements.ts"
 import { syncNow } from "./synced.ts"
 
 /**
- * The last checkpoints of one replica's partition, on disk (SQLite, synchronous = FULL): the newest one, and older ones back to the
- * last that is surely agreed on, as versions of rows. A checkpoint is there whole or not at all. That its rows are what they were is
- * not the file's promise: a checkpoint carries a digest of itself, and is checked when a replica begins with it.
+ * Stores the recent checkpoints of one replica's partition in SQLite (`synchronous = FULL`), as versioned
+ * rows. It holds the newest checkpoint, and older ones back to the last that is known to be agreed. Each
+ * checkpoint is written atomically. The store does not verify row contents: a checkpoint carries its own
+ * digest, which is checked on restore.
  */
 export class CheckpointStore implements Shelf, Library {
   readonly #file: string
@@ -33,12 +34,15 @@ export class CheckpointStore implements Shelf, Library {
   #prepared: Statements | undefined
   readonly #logId: string
   readonly #rows: RowSize
-  /** Where that is which was of another log, when the last `load` found it here. */
+  /** Path to which the last `load()` moved a database that belonged to another log, if any. */
   aside: string | undefined
-  /** What each checkpoint since the oldest changed, in the order of the file, so that old versions are found when it goes. */
+  /**
+   * The rows that each checkpoint after the oldest one changed, in file order. Pruning uses this to find
+   * obsolete row versions.
+   */
   #changed = new Map<number, ReadonlyArray<Change>>()
 
-  /** Opens the store of a partition under `directory`, which is made if it is not there. */
+  /** Opens a partition's store in `directory`, creating the directory if necessary. */
   constructor(
     directory: string,
     of: {
@@ -56,7 +60,10 @@ export class CheckpointStore implements Shelf, Library {
     this.#database = openDatabase(this.#file, rows)
   }
 
-  /** The newest checkpoint: of this log, not of another that was made in its place. Its rows are read as they are needed. */
+  /**
+   * Returns the newest checkpoint of the current log, with lazily read rows. A database that belongs to
+   * another log is set aside first.
+   */
   load(): Checkpoint | undefined {
     const found = this.#newest()
     const isOther =
@@ -69,22 +76,23 @@ export class CheckpointStore implements Shelf, Library {
   }
 
   #newest(): HeaderRow | undefined {
-    return this.#statements.newest.get() as HeaderRow | undefined // by the schema
+    return this.#statements.newest.get() as HeaderRow | undefined // matches the SQL schema
   }
 
-  /** Where that is which belongs to this log, while the replica follows another one. */
+  /** Returns the path of the set-aside database for `log`, used while the replica follows a different log. */
   #asideOf(log: string): string {
     return `${this.#file}.of-${log}`
   }
 
   /**
-   * What is of another log is put aside, and what was put aside of this one is put back: the replica may have been started with the address of other
-   * servers, once. What is put aside stays until an operator removes it. Yields where it is.
+   * Sets aside the database of another log, and restores this log's database if it was set aside earlier.
+   * This preserves data if a replica is started against the wrong servers. Returns the path of the set-aside
+   * file, which remains until an operator deletes it.
    */
   #exchange(found: HeaderRow | undefined): string | undefined {
     this.#database.close()
     const wanted = this.#asideOf(this.#logId)
-    // before its first entry there is nothing to keep of a log, and least of all in the place of what there is of another
+    // A checkpoint at position 0 holds no data. Delete it, so it cannot overwrite a set-aside file that does.
     const aside = found === undefined || found.seq === 0 ? undefined : this.#asideOf(found.log)
     if (aside === undefined) rmSync(this.#file)
     else renameSync(this.#file, aside)
@@ -93,41 +101,41 @@ export class CheckpointStore implements Shelf, Library {
     return aside
   }
 
-  /** Another file is there. */
+  /** Reopens the database after its file was replaced. */
   #open(): void {
     this.#database = openDatabase(this.#file, this.#rows)
     this.#prepared = undefined
     this.#changed.clear()
   }
 
-  /** The rows of the newest checkpoint. */
+  /** Iterates over the rows of the newest checkpoint. */
   *rows(): Generator<readonly [string, Uint8Array]> {
-    // versions of one row stand one behind the other, the newest first
+    // The versions of a row are adjacent, newest first.
     let last: string | undefined
     for (const row of this.#database
       .prepare(`SELECT ${NAME}, bytes FROM row ORDER BY bucket, id, seq DESC`)
       .iterate()) {
-      const { name, bytes } = row as unknown as VersionRow // by the schema
+      const { name, bytes } = row as unknown as VersionRow // matches the SQL schema
       const id = idOf(name)
       if (id !== last && bytes !== null) yield [id, bytes]
       last = id
     }
   }
 
-  /** A row of the newest checkpoint. */
+  /** Reads one row of the newest checkpoint. */
   read(id: string): Uint8Array | undefined {
-    const row = this.#statements.row.get(placeOf(id), id) as VersionRow | undefined // by the schema
+    const row = this.#statements.row.get(placeOf(id), id) as VersionRow | undefined // matches the SQL schema
     return row?.bytes ?? undefined
   }
 
   manifest(
     seq: number,
   ): { readonly header: Uint8Array; readonly buckets: ReadonlyArray<Digest> } | undefined {
-    const kept = this.#statements.checkpoint.get(seq) as HeaderRow | undefined // by the schema
+    const kept = this.#statements.checkpoint.get(seq) as HeaderRow | undefined // matches the SQL schema
     if (kept === undefined) return undefined
     const buckets = Array.from({ length: BUCKETS }, () => EMPTY_BUCKET)
     for (const row of this.#statements.buckets.iterate(seq)) {
-      const { bucket, digest } = row as { readonly bucket: number; readonly digest: Digest } // by the schema
+      const { bucket, digest } = row as { readonly bucket: number; readonly digest: Digest } // matches the SQL schema
       buckets[bucket] = digest
     }
     return { header: kept.header, buckets }
@@ -136,7 +144,7 @@ export class CheckpointStore implements Shelf, Library {
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array> {
     const rows = new Map<string, Uint8Array>()
     for (const row of this.#statements.bucketRows.iterate(index, seq)) {
-      const { name, bytes } = row as unknown as VersionRow // by the schema
+      const { name, bytes } = row as unknown as VersionRow // matches the SQL schema
       const id = idOf(name)
       if (bytes === null) rows.delete(id)
       else rows.set(id, bytes)
@@ -144,14 +152,15 @@ export class CheckpointStore implements Shelf, Library {
     return rows
   }
 
-  /** As `writing`, all at once. */
+  /** Writes a checkpoint synchronously by running {@link writing} to completion. */
   write(changes: CheckpointChanges, floor = 0): void {
     for (const _ of this.writing(changes, floor));
   }
 
   /**
-   * When it is done it is on the disk. Throws where it cannot be, and then nothing of it is; nor where nobody goes on with it. It is done a part at a
-   * time, and until the last one nothing else may be written: reading is allowed. Checkpoints before the last one that is not above `floor` go.
+   * Writes a checkpoint in one transaction, yielding between steps. The checkpoint is durable when the
+   * generator finishes. If it throws or is closed early, nothing is written. Until then, reads are allowed
+   * but other writes are not. Also deletes checkpoints older than the last one at or below `floor`.
    */
   *writing(changes: CheckpointChanges, floor = 0): Generator<void, void> {
     const { seq, header, rows, buckets } = changes
@@ -177,25 +186,28 @@ export class CheckpointStore implements Shelf, Library {
     for (const old of this.#changed.keys()) if (old <= oldest) this.#changed.delete(old)
   }
 
-  /** Keeps a bucket of a peer's checkpoint aside. (Where it is lost or damaged after all, the checkpoint's digest shows it.) */
+  /**
+   * Stores one bucket of a peer's checkpoint without a full sync. The checkpoint's digest detects a lost or
+   * corrupt bucket.
+   */
   stage({ digest, rows }: StagedBucket): void {
     this.#transaction(() => {
       for (const [id, bytes] of rows) this.#statements.stage.run(digest, id, bytes)
     }, "later")
   }
 
-  /** The digests of buckets that are kept aside. */
+  /** Returns the digests of the staged buckets. */
   staged(): ReadonlyArray<Digest> {
     const rows = this.#database.prepare("SELECT DISTINCT digest FROM staged").all()
-    return rows.map((row) => row["digest"] as Digest) // by the schema
+    return rows.map((row) => row["digest"] as Digest) // matches the SQL schema
   }
 
-  /** The digests of all buckets that are here: those that are kept aside, and those of the newest checkpoint. */
+  /** Returns the digests of all locally available buckets: staged ones and those of the newest checkpoint. */
   held(): ReadonlySet<Digest> {
     return new Set([...this.staged(), ...this.#newestBuckets])
   }
 
-  /** Puts a checkpoint, all of whose buckets are here, in place of all that is there. */
+  /** Replaces the store's contents with a checkpoint. All its buckets must be available locally. */
   install({ seq, header, buckets }: StagedCheckpoint): void {
     const newest = this.#newestBuckets
     const staying = [...buckets].flatMap(([index, digest]) => (newest[index] === digest ? index : []))
@@ -215,8 +227,9 @@ export class CheckpointStore implements Shelf, Library {
   }
 
   /**
-   * Copies all of it beside the store, under a name with this ending. Yields the file, which may have been there before: whatever has that name is whole, and
-   * on the disk. Throws where the disk refuses it, and leaves nothing of it then.
+   * Copies the database to a sibling file with the suffix `ending`, and returns its path. An existing file of
+   * that name is reused, because copies are atomic and durable. Throws on a disk error, leaving no partial
+   * file.
    */
   copy(ending: string): string {
     const file = `${this.#file}.${ending}`
@@ -234,31 +247,31 @@ export class CheckpointStore implements Shelf, Library {
     return file
   }
 
-  /** Begins with a new file: the old one cannot be read, or not be trusted. */
+  /** Replaces an unreadable or untrusted database file with an empty one. */
   recreate(): void {
     this.#database.close()
     for (const ending of ["", "-wal", "-shm"]) rmSync(`${this.#file}${ending}`, { force: true })
     this.#open()
   }
 
-  /** Forgets everything. */
+  /** Deletes all checkpoints and staged buckets. */
   wipe(): void {
     const all = "DELETE FROM row; DELETE FROM bucket; DELETE FROM checkpoint; DELETE FROM staged"
     this.#transaction(() => this.#database.exec(all))
     this.#changed.clear()
   }
 
-  /** Bytes of rows, for an operator. */
+  /** Returns the total size of all stored row versions in bytes. */
   sizeBytes(): number {
     const { size } = this.#database
       .prepare("SELECT coalesce(sum(length(bytes)), 0) AS size FROM row")
       .get() as {
       readonly size: number
-    } // one row with one number
+    } // the query returns one number
     return size
   }
 
-  /** Bytes of its files. */
+  /** Returns the size of the database and its WAL file in bytes. */
   fileBytes(): number {
     let bytes = 0
     for (const ending of ["", "-wal"])
@@ -276,22 +289,25 @@ export class CheckpointStore implements Shelf, Library {
 
   /** The digests of the newest checkpoint's buckets, by index. */
   get #newestBuckets(): ReadonlyArray<Digest> {
-    const { seq } = this.#statements.base.get(Number.MAX_SAFE_INTEGER) as { readonly seq: number | null } // one row
+    const { seq } = this.#statements.base.get(Number.MAX_SAFE_INTEGER) as { readonly seq: number | null } // an aggregate row
     return seq === null ? [] : (this.manifest(seq)?.buckets ?? [])
   }
 
   get #oldest(): number {
-    const { seq } = this.#statements.oldest.get() as { readonly seq: number | null } // one row
+    const { seq } = this.#statements.oldest.get() as { readonly seq: number | null } // an aggregate row
     return seq ?? 0
   }
 
-  /** Removes what only checkpoints before the last one at or below `floor` need: themselves first, so that nobody reads what is left of them. */
+  /**
+   * Deletes the checkpoints older than the last one at or below `floor`, then the row versions that only they
+   * need. In that order, no reader sees a partly deleted checkpoint.
+   */
   *#prune(
     floor: number,
     changed: ReadonlyArray<readonly [seq: number, changes: ReadonlyArray<Change>]>,
   ): Generator<void, void> {
     const { base, olderVersions, goneRow, oldDigests, oldCheckpoints } = this.#statements
-    const { seq } = base.get(floor) as { readonly seq: number | null } // one row
+    const { seq } = base.get(floor) as { readonly seq: number | null } // an aggregate row
     const oldest = this.#oldest
     if (seq === null || seq === oldest) return
     oldCheckpoints.run(seq)
@@ -309,7 +325,7 @@ export class CheckpointStore implements Shelf, Library {
     for (const bucket of buckets) oldDigests.run(bucket, bucket, seq)
   }
 
-  /** After a start it is found out again what changed since the oldest checkpoint. */
+  /** Rebuilds `#changed` from the database after a restart. */
   #findChanges(): void {
     const changed = new Map<number, Array<Change>>()
     for (const row of this.#database
@@ -317,7 +333,7 @@ export class CheckpointStore implements Shelf, Library {
         `SELECT bucket, ${NAME}, seq, bytes IS NULL AS gone FROM row WHERE seq > ? ORDER BY bucket, id, seq`,
       )
       .iterate(this.#oldest)) {
-      const { seq, bucket, name, gone } = row as unknown as ChangeRow // by the schema
+      const { seq, bucket, name, gone } = row as unknown as ChangeRow // matches the SQL schema
       const change = { bucket, id: idOf(name), isGone: gone === 1 }
       const changes = changed.get(seq)
       if (changes === undefined) changed.set(seq, [change])
@@ -326,7 +342,7 @@ export class CheckpointStore implements Shelf, Library {
     this.#changed = changed
   }
 
-  /** `"later"`: it is on the disk some time. */
+  /** Runs `work` in a transaction. With `synced: "later"`, the commit does not wait for an fsync. */
   #transaction(work: () => void, synced: "now" | "later" = "now"): void {
     this.#begin(synced)
     try {
@@ -338,17 +354,17 @@ export class CheckpointStore implements Shelf, Library {
   }
 
   #begin(synced: "now" | "later"): void {
-    // a setting of the connection, not of the file
+    // `synchronous` is a setting of the connection, and is not stored in the file.
     this.#database.exec(`PRAGMA synchronous = ${synced === "now" ? "FULL" : "NORMAL"}; BEGIN IMMEDIATE`)
   }
 
-  /** What was not committed is as if it had never been. Where the disk fails, SQLite has rolled back by itself. */
+  /** Rolls back the open transaction, if any. After a disk error, SQLite has already rolled back. */
   #rollBack(): void {
     if (this.#database.isOpen && this.#database.isTransaction) this.#database.exec("ROLLBACK")
   }
 }
 
-/** Rows as they stand in the file, bucket by bucket: so each page of it is touched once, and not once for each of its rows. */
+/** Orders rows by bucket, as in the file, so each page is written once rather than once per row. */
 function* inPlace(rows: CheckpointChanges["rows"]): Generator<void, Iterable<Placed>> {
   const places: Array<Array<Placed> | undefined> = []
   let placed = 0
@@ -362,7 +378,7 @@ function* inPlace(rows: CheckpointChanges["rows"]): Generator<void, Iterable<Pla
 
 type Placed = readonly [bucket: number, id: string, bytes: Uint8Array | undefined]
 
-/** Rows that are written before anything else can be done: about half a millisecond. */
+/** Number of rows to process before yielding. Takes about 0.5 ms. */
 const PART_ROWS = 128
 
 interface HeaderRow {
@@ -371,13 +387,13 @@ interface HeaderRow {
   readonly header: Uint8Array
 }
 
-/** A row as one checkpoint left it; without bytes, it was gone. */
+/** One version of a row. `bytes` is null if the row was deleted. */
 interface VersionRow {
   readonly name: Uint8Array
   readonly bytes: Uint8Array | null
 }
 
-/** A row that a checkpoint left as it was not before. */
+/** A row that a checkpoint added, modified or deleted. */
 interface Change {
   readonly bucket: number
   readonly id: string

@@ -2,15 +2,20 @@ import { closeSync, constants, fsyncSync, openSync, renameSync, writeSync } from
 import { type FileHandle, open } from "node:fs/promises"
 import { dirname } from "node:path"
 
-/** Where a write can sync what it writes, down to the disk: a sync of its own would be another way to a thread and back. */
+/**
+ * Whether `O_DSYNC` makes writes durable on this platform. That saves the thread pool round trip of a
+ * separate sync.
+ */
 const CAN_SYNC = process.platform === "linux"
 
-/** To be written to by {@link writeSynced}. */
+/** Opens a file for use with {@link writeSynced}. */
 export function openSynced(file: string, flags = 0): Promise<FileHandle> {
   return open(file, constants.O_RDWR | flags | (CAN_SYNC ? constants.O_DSYNC : 0))
 }
 
-/** To a file of {@link openSynced}: all of it is on the disk when this is done. */
+/**
+ * Writes `bytes` at offset `at` to a file opened with {@link openSynced}. Resolves when the data is durable.
+ */
 export async function writeSynced(handle: FileHandle, bytes: Buffer, at: number): Promise<void> {
   for (let done = 0; done < bytes.length;) {
     const { bytesWritten } = await handle.write(bytes, done, bytes.length - done, at + done)
@@ -19,7 +24,10 @@ export async function writeSynced(handle: FileHandle, bytes: Buffer, at: number)
   if (!CAN_SYNC) await handle.datasync()
 }
 
-/** A directory is a file too: the names in it are on the disk when it is. Not on Windows, which opens none and keeps names in a journal of its own. */
+/**
+ * Synchronously fsyncs a file or directory. Syncing a directory makes its entries durable. Does nothing on
+ * Windows, which cannot open directories and journals file names itself.
+ */
 export function syncNow(file: string): void {
   if (process.platform === "win32") return
   const descriptor = openSync(file, "r")
@@ -30,7 +38,10 @@ export function syncNow(file: string): void {
   }
 }
 
-/** On return the file holds this text, on the disk. Whoever ends before leaves it as it was. */
+/**
+ * Atomically replaces a file's contents. The new contents are durable on return, and a crash leaves the old
+ * ones intact.
+ */
 export function replaceNow(file: string, text: string): void {
   const unfinished = `${file}.new`
   const descriptor = openSync(unfinished, "w")

@@ -2,7 +2,7 @@ import { closeSync, existsSync, fsyncSync, openSync, rmSync, writeSync } from "n
 import { dirname } from "node:path"
 import { syncNow } from "./synced.ts"
 
-/** A file that is there while its replica is on probation: it was wrong, and its process may end before it is trusted again. */
+/** A marker file that exists while a replica is on probation, so probation survives a restart. */
 export class Trial {
   readonly #file: string
 
@@ -14,7 +14,7 @@ export class Trial {
     return existsSync(this.#file)
   }
 
-  /** On return it is on the disk. */
+  /** Creates the marker file. The file is durable on return. */
   begin(): void {
     const file = openSync(this.#file, "w")
     try {

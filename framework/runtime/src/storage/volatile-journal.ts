@@ -1,6 +1,9 @@
 import type { Journaling, JournalWrite } from "./journal.ts"
 
-/** A journal of a replica without a disk: what is in it is as safe as the replica's memory. */
+/**
+ * The journal of a replica without a `dataDir`. It acknowledges writes without storing them, so the data
+ * exists only in the replica's memory.
+ */
 export class VolatileJournal implements Journaling {
   readonly first = undefined
   readonly #onJournaled: (write: number) => void

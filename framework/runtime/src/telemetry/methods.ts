@@ -3,12 +3,15 @@ import type { Outcome } from "@lockstep/core"
 import type { Attributes } from "@opentelemetry/api"
 import { ATTRIBUTES, SPANS, SYSTEM } from "./names.ts"
 
-/** Codes of errors that are told apart, for each method: actors may make them up as they go. */
+/**
+ * Maximum distinct `error.type` values per method. Bounds metric cardinality, because actors can throw
+ * arbitrary codes.
+ */
 const ERROR_TYPES_MAX = 64
-/** As the semantic conventions call the others. */
+/** The OpenTelemetry semantic conventions' fallback value for `error.type`. */
 const OTHER_ERROR = "_OTHER"
 
-/** What is said of calls, by their method, and by the error that they ended with. */
+/** Caches the metric attributes of calls, by method and error type. */
 export class Methods {
   readonly #about: Attributes
   readonly #methods = new Map<Member, MethodAttributes>()
@@ -32,7 +35,7 @@ export class Methods {
   }
 }
 
-/** What is said of every call of one method, made once. */
+/** Caches the metric attributes of one method, by error type. */
 class MethodAttributes {
   readonly #answered: Attributes
   readonly #failed = new Map<string, Attributes>()

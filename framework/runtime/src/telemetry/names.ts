@@ -1,12 +1,15 @@
-// Every name that the library says to OpenTelemetry. Those of semantic conventions 1.45 first; what begins with `lockstep.` is ours. A test
-// compares this list with the one in the docs.
+// All names that Lockstep reports to OpenTelemetry. Names starting with `lockstep.` are our own; the others
+// follow semantic conventions 1.45. A test checks these lists against the docs.
 
-/** Of the instrumentation itself. */
+/** The OpenTelemetry instrumentation scope of Lockstep's tracer, meter and logger. */
 export const SCOPE = "lockstep"
-/** Of instruments that never measure. */
+/**
+ * The instrumentation scope of dummy instruments, which are created only to reach the SDK's classes and never
+ * record.
+ */
 export const PROBE_SCOPE = "lockstep/probe"
 
-/** Attributes of spans, by what they are for. */
+/** Attribute names for spans, metrics and log records. */
 export const ATTRIBUTES = {
   rpcSystem: "rpc.system.name",
   rpcMethod: "rpc.method",
@@ -16,125 +19,142 @@ export const ATTRIBUTES = {
   messagingOperationType: "messaging.operation.type",
   messagingTemplate: "messaging.destination.template",
   messagingDestination: "messaging.destination.name",
-  /** Which group of replicas. */
+  /** The name of the replica group. */
   group: "lockstep.group",
-  /** With which build: its digest, shortened. */
+  /** The shortened digest of the replica's build. */
   build: "lockstep.build",
-  /** How its class is replicated: the folder of the mode. */
+  /** The replication mode of the actor's class, such as `state-machine`. */
   mode: "lockstep.mode",
   partition: "lockstep.partition",
-  /** Which actor: may be personal data, and is told where that is allowed. */
+  /** The actor's key. May be personal data, so it is recorded only if `traceKeys` is enabled. */
   actorKey: "lockstep.actor.key",
-  /** How many equal votes decide. */
+  /** The number of matching votes or replies required for a quorum. */
   quorumRequired: "lockstep.quorum.required",
-  /** Whom a coordinator asked in one round, itself included; who had answered when that ended; who lacked something, and is given it. */
+  /**
+   * For one leaderless quorum round: the replicas asked (including the coordinator), those that replied
+   * before it ended, and those found stale and repaired.
+   */
   quorumAsked: "lockstep.quorum.asked",
   quorumAnswered: "lockstep.quorum.answered",
   quorumRepaired: "lockstep.quorum.repaired",
-  /** What led to a repair: `read`, `hint` or `anti-entropy`. */
+  /** The mechanism that triggered a repair: `read`, `hint` or `anti-entropy`. */
   repair: "lockstep.repair",
-  /** How many replicas have a vote. */
+  /** The number of voting replicas. */
   replicas: "lockstep.replicas",
-  /** Where it was executed: a position of the log, or of the primary's history. */
+  /** The command's position in the log, or in the primary's history. */
   logSeq: "lockstep.log.seq",
   votesMatch: "lockstep.votes.match",
   votesDissent: "lockstep.votes.dissent",
   votesMissing: "lockstep.votes.missing",
-  /** What one replica's vote was to the decision: `match`, `dissent`, or `late`. */
+  /** How one replica's vote compares with the decision: `match`, `dissent` or `late`. */
   vote: "lockstep.vote",
-  /** Digest of the bytes of the command's outcome: equal on replicas that agree. */
+  /** Digest of the command's encoded outcome. Equal on replicas that agree. */
   outputDigest: "lockstep.output.digest",
-  /** What was decided, and what a replica said instead: digests of the outcomes of a batch. */
+  /** Digests of a batch's outcomes: the decided one, and the one a dissenting replica voted for. */
   outputExpected: "lockstep.output.expected",
   outputActual: "lockstep.output.actual",
-  /** Which replica executed it. */
+  /** The id of the replica. */
   replica: "lockstep.replica",
-  /** From the log's time of the entry to its execution, seconds. */
+  /** Seconds from the entry's log timestamp to its execution. */
   applyLag: "lockstep.apply.lag",
-  /** What a replica does at the moment: one of `REPLICA_STATES`. */
+  /** The replica's current state: one of `REPLICA_STATES`. */
   state: "lockstep.state",
   role: "lockstep.role",
-  /** One of the nats-servers that hold the log, by its name. */
+  /** The name of a NATS server that holds a copy of the log. */
   server: "lockstep.log.server",
   /** The name of a `HostEvent`. */
   event: "lockstep.event",
-  /** Why a replica began anew, or halted: one of those of a `HaltReport`. Why a backup is counted on no more: a `Departure`. */
+  /** Why a replica rejoined or halted (a `HaltReport` reason), or why a backup left the in-sync set. */
   reason: "lockstep.reason",
-  /** What a replica executed once more when it started: after this position, up to that one, so many commands. */
+  /**
+   * The range that a replica replayed at startup (`from` exclusive, `to` inclusive), and the number of
+   * commands in it.
+   */
   replayFrom: "lockstep.replay.from",
   replayTo: "lockstep.replay.to",
   replayCommands: "lockstep.replay.commands",
-  /** Counts primaries. */
+  /** The primary's term number. */
   epoch: "lockstep.epoch",
-  /** How many acknowledged positions may be lost with the primary before, at most. */
+  /** Upper bound on the acknowledged positions lost with the previous primary. */
   lossWindow: "lockstep.loss.window",
-  /** One that follows a primary. */
+  /** The id of a backup replica. */
   backup: "lockstep.backup",
-  /** Another replica of the partition, where all take writes. */
+  /** The id of another replica of the partition, in modes in which every replica accepts writes. */
   peer: "lockstep.peer",
-  /** The class and the field whose value was dropped. */
+  /** The class and field whose value a concurrent write overwrote. */
   field: "lockstep.field",
-  /** Who was the primary before. */
+  /** The id of the previous primary. */
   primaryBefore: "lockstep.master.before",
-  /** How many replicas are in sync, the primary included. */
+  /** The number of in-sync replicas, including the primary. */
   inSync: "lockstep.in_sync",
 } as const
 
-/** Names of spans. */
+/** Names of the OpenTelemetry spans that Lockstep creates. */
 export const SPANS = {
-  /** CLIENT: one call, from the caller's side. */
+  /** CLIENT span: one call, as seen by the caller. */
   call: (type: string, member: string): string => `${type}/${member}`,
-  /** PRODUCER: until the call is handed to the log, or to the primary. */
+  /** PRODUCER span: lasts until the call is sent to the log or the primary. */
   send: (destination: string): string => `send ${destination}`,
-  /** INTERNAL: from the first vote to the decision. */
+  /** INTERNAL span: from the first vote to the decision. */
   vote: (type: string, member: string): string => `vote ${type}/${member}`,
-  /** CONSUMER: one replica has got to the command. */
+  /** CONSUMER span: one replica's processing of the command. */
   process: (destination: string): string => `process ${destination}`,
-  /** INTERNAL, and the root of its trace: a replica has started, and executes once more what it has missed, or forgotten. */
+  /** INTERNAL root span: a starting replica replays the log to catch up. */
   replay: "replay",
-  /** INTERNAL: the command runs. Spans of the actor's own hang below it. */
+  /** INTERNAL span: the command's execution. Spans created by the actor are its children. */
   apply: (type: string, member: string): string => `apply ${type}/${member}`,
-  /** INTERNAL: what a command came to is on its way from the primary to one backup, until that has it on its disk. */
+  /**
+   * INTERNAL span: from the primary sending a command's record to one backup until that backup has persisted
+   * it.
+   */
   replicate: "replicate",
-  /** INTERNAL, and the root of its trace: an assignment of this replica is dropped for a concurrent one of a peer. */
+  /** INTERNAL root span: a peer's concurrent write overwrote a value written on this replica. */
   merge: "merge",
-  /** INTERNAL: a coordinator reads, writes or writes back, until it has a quorum or gives up. */
+  /**
+   * INTERNAL span: a coordinator's read, write or write-back round, until it reaches a quorum or gives up.
+   */
   quorum: (kind: string): string => `quorum ${kind}`,
-  /** INTERNAL, and the root of its trace: nobody is heard of as the primary, until another replica serves as one. */
+  /** INTERNAL root span: from the last sign of the old primary until the new primary serves requests. */
   failover: "failover",
 } as const
 
-/** Names of log records: what happened, and somebody should know of. */
+/** Event names of the OpenTelemetry log records that Lockstep emits. */
 export const EVENTS = {
-  /** WARN, in the trace of the call: a replica said something else than was decided. */
+  /** WARN, in the call's trace: a replica's vote differed from the decision. */
   dissent: "lockstep.vote.dissent",
-  /** ERROR: its checkpoint is not that of f+1 others. It begins anew, on probation. */
+  /** ERROR: the replica's checkpoint differs from that of f+1 others. The replica rejoins on probation. */
   diverged: "lockstep.replica.diverged",
-  /** ERROR: it begins anew, on probation, for another reason. */
+  /** ERROR: the replica rejoins on probation for a reason other than divergence. */
   quarantined: "lockstep.replica.quarantined",
-  /** INFO: it is over its probation. */
+  /** INFO: the replica's probation has ended. */
   trusted: "lockstep.replica.trusted",
-  /** ERROR: it refuses to go on. */
+  /** ERROR: the replica has halted. */
   halted: "lockstep.replica.halted",
-  /** ERROR: the log, as its server shows it, is not what it was. */
+  /** ERROR: a NATS server's copy of the log contradicts what the replica read earlier. */
   logIntegrity: "lockstep.log.integrity",
-  /** WARN: it is the primary, and the one before did not hand over. */
+  /** WARN: the replica became the primary through a failover. */
   failover: "lockstep.failover",
-  /** INFO: it is the primary, because the one before named it. */
+  /** INFO: the replica became the primary through a planned hand-over. */
   handOver: "lockstep.hand_over",
-  /** WARN, or INFO where it was meant to be: the primary counts on this backup no more. */
+  /** WARN, or INFO if intentional: a backup left the in-sync set. */
   outOfSync: "lockstep.backup.out_of_sync",
-  /** INFO: it counts on this one from here on. */
+  /** INFO: a backup joined the in-sync set. */
   inSync: "lockstep.backup.in_sync",
-  /** WARN: fewer replicas hold what is acknowledged than the class asks for. */
+  /** WARN: writes are being acknowledged with fewer backups than the class requires. */
   degraded: "lockstep.replication.degraded",
-  /** INFO: as many as it asks for, again. */
+  /** INFO: writes are again acknowledged with as many backups as the class requires. */
   restored: "lockstep.replication.restored",
-  /** WARN, or ERROR where more replicas are wrong than the group can mask; in the trace of the call: too few votes were equal. */
+  /**
+   * WARN, in the call's trace: too few votes matched. ERROR if more replicas are faulty than the group can
+   * tolerate.
+   */
   noQuorum: "lockstep.no_quorum",
 } as const
 
-/** Where commands are sent: one of these for each partition. */
+/**
+ * Templates of the per-partition NATS subjects that commands are sent to, for
+ * `messaging.destination.template`.
+ */
 export const DESTINATIONS = {
   log: "cmd.{group}.{partition}",
   replica: "ask.{group}.{partition}",

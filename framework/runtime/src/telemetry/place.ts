@@ -2,14 +2,14 @@ import type { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import { ATTRIBUTES, DESTINATIONS } from "./names.ts"
 
-/** One replica in one partition. */
+/** Identifies one replica of one partition of a group. */
 export interface Place {
   readonly group: GroupName
   readonly partition: Partition
   readonly replica: ReplicaId
 }
 
-/** What is said of everything that happens there. */
+/** Returns the group, partition and replica attributes shared by all of a replica's telemetry. */
 export function aboutPlace({ group, partition, replica }: Place): Readonly<Record<string, string | number>> {
   return {
     [ATTRIBUTES.group]: group,
@@ -18,7 +18,10 @@ export function aboutPlace({ group, partition, replica }: Place): Readonly<Recor
   }
 }
 
-/** Where commands of this mode are sent: the subject, and the same with its group and partition left open. */
+/**
+ * Returns the NATS subject that a replication mode sends commands to, and its template with `{group}` and
+ * `{partition}` placeholders.
+ */
 export function destinationOf(
   { traits }: ReplicationMode,
   { group, partition }: Omit<Place, "replica">,

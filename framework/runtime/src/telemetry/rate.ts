@@ -1,4 +1,4 @@
-/** So many of something in a second, and as many at once; more than that is refused. */
+/** A token bucket that allows `perSecond` operations per second, in bursts of up to the same number. */
 export class Rate {
   readonly #perSecond: number
   #left: number
@@ -10,7 +10,7 @@ export class Rate {
     this.#atMs = nowMs
   }
 
-  /** Whether there may be one more. */
+  /** Takes one token. Returns false if the rate limit is exceeded. */
   take(nowMs = performance.now()): boolean {
     const grown = ((nowMs - this.#atMs) / 1000) * this.#perSecond
     this.#left = Math.min(this.#perSecond, this.#left + Math.max(0, grown))

@@ -1,26 +1,29 @@
 import { decode, encode, Malformed, ReplicaId } from "@lockstep/core"
 import type { TermStatus } from "@lockstep/replication"
 
-// As it is sent: replicas and operators of all releases understand it.
+// Field names on the wire. They must not change, so that replicas and operators of all releases interoperate.
 const TERM = "epoch"
 const PRIMARY = "master"
 
-/** What one replica says of who is the primary. */
+/** One replica's view of the current term and primary, sent in reply to a hand-over request. */
 export interface PrimaryView {
-  /** Counts primaries. */
+  /** The term number, which increases with each new primary. */
   readonly term: number
   readonly primary: string | undefined
   readonly inSync: ReadonlyArray<string>
-  /** It is the primary itself, and nobody else can be. */
+  /** True if the sender is the primary and holds the lease, so no other replica can be primary. */
   readonly isSure: boolean
 }
 
-/** An operator asks that this replica become the primary. */
+/** Encodes an operator's request to make `to` the primary. */
 export function encodeHandOver(to: ReplicaId): Buffer {
   return encode({ handOverTo: to })
 }
 
-/** Undefined where it is none: who else may write there is a matter of permissions. */
+/**
+ * Returns the target of a hand-over request, or undefined if the message is malformed. NATS permissions, not
+ * this function, restrict who can send one.
+ */
 export function decodeHandOver(bytes: Uint8Array): ReplicaId | undefined {
   return understood(() => ReplicaId(String(fieldsOf(bytes)["handOverTo"])))
 }
@@ -31,12 +34,12 @@ export function encodeView(replica: ReplicaId, term: TermStatus): Buffer {
   return encode({ [TERM]: term.term, [PRIMARY]: primary ?? "", inSync: [...inSync], isSure })
 }
 
-/** Undefined where it is none. */
+/** Decodes a {@link PrimaryView}. Returns undefined if the message is malformed. */
 export function decodeView(bytes: Uint8Array): PrimaryView | undefined {
   return understood(() => {
     const { [TERM]: term, [PRIMARY]: primary, inSync, isSure } = fieldsOf(bytes)
-    if (!Array.isArray(inSync)) throw new Malformed("no view of who is the primary")
-    const replicas = (inSync as ReadonlyArray<unknown>).map(String) // an array of anything
+    if (!Array.isArray(inSync)) throw new Malformed("invalid primary view: inSync is not an array")
+    const replicas = (inSync as ReadonlyArray<unknown>).map(String) // narrows any[] to unknown
     const known = primary === "" ? undefined : String(primary)
     return { term: Number(term), primary: known, inSync: replicas, isSure: isSure === true }
   })
@@ -44,15 +47,15 @@ export function decodeView(bytes: Uint8Array): PrimaryView | undefined {
 
 function fieldsOf(bytes: Uint8Array): Readonly<Record<string, unknown>> {
   const value = decode(bytes)
-  if (typeof value !== "object" || value === null) throw new Malformed("not a record")
-  return value as Readonly<Record<string, unknown>> // whatever it has, its fields are looked at one by one
+  if (typeof value !== "object" || value === null) throw new Malformed("expected an object")
+  return value as Readonly<Record<string, unknown>> // callers validate each field
 }
 
 function understood<Value>(read: () => Value): Value | undefined {
   try {
     return read()
   } catch (cause) {
-    // a TypeError: a name that is none
+    // A TypeError means an invalid replica name.
     if (cause instanceof Malformed || cause instanceof TypeError) return undefined
     throw cause
   }

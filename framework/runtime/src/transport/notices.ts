@@ -6,7 +6,10 @@ import { handOverSubject, noticeSubject, primarySubject, voteSubject } from "./s
 import type { Executions } from "../telemetry/traces/executions.ts"
 import type { Place } from "../telemetry/place.ts"
 
-/** Clients may ask a replica to tell of commands that were not sampled. It answers where it votes. Returns what ends that. */
+/**
+ * Handles clients' requests for trace data about unsampled commands that had a dissent. Replies on the
+ * client's vote subject. Returns a function that unsubscribes.
+ */
 export function hearNotices(
   connection: Connection,
   { group, partition, replica }: Place,
@@ -17,7 +20,10 @@ export function hearNotices(
   )
 }
 
-/** Operators may ask the primary to hand over. It does, and every replica answers who the primary is. Returns what ends that. */
+/**
+ * Handles operators' hand-over requests. The primary starts the hand-over, and every replica replies with its
+ * view of the current primary. Returns a function that unsubscribes.
+ */
 export function hearHandOvers(
   connection: Connection,
   { group, partition, replica }: Place,

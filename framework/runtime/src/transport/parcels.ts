@@ -1,25 +1,37 @@
-/** Bytes of one part, at most, even if the servers take more. */
+/** Maximum payload of one fragment, even if the servers accept larger messages. */
 export const PART_BYTES_MAX = 512 * 1024
-/** No other message of replicas begins with it. */
+/** First byte of a fragment. No other replica message starts with this byte. */
 const PARCEL = 0x58
-/** That byte, where the part begins, and how many bytes there are of the whole. */
+/** Size of a fragment header: the tag, the fragment's offset and the total message length. */
 const HEADER_BYTES = 9
 
-/** Senders of whom some is there and some is not, at most: anybody may write on a subject where nothing is forbidden. The oldest goes first. */
+/**
+ * Maximum number of partly received messages; the oldest is evicted first. Without NATS permissions, any
+ * client could otherwise exhaust memory.
+ */
 const COMING_MAX = 64
 
-/** What replicas tell each other may be larger than a message: it goes in parts, one behind the other. Where one is lost, all of it is. */
+/**
+ * Splits messages that exceed the NATS payload limit into ordered fragments, and reassembles them. If one
+ * fragment is lost, the whole message is lost.
+ */
 export class Parcels {
   readonly #bytesMax: number
-  /** What has come so far, by where it came from. */
+  /** Fragments received so far, by sender. */
   readonly #coming = new Map<string, { readonly parts: Array<Uint8Array>; bytes: number }>()
 
-  /** Larger ones than this are not put together: whoever may lie may say that there is no end. */
+  /**
+   * Messages larger than `bytesMax` are dropped instead of reassembled, because a faulty sender could send
+   * fragments without end.
+   */
   constructor(bytesMax = Number.POSITIVE_INFINITY) {
     this.#bytesMax = bytesMax
   }
 
-  /** The whole, once all of it is here. */
+  /**
+   * Returns the complete message once its last fragment arrives, otherwise undefined. An unfragmented message
+   * is returned unchanged.
+   */
   unpack(from: string, message: Uint8Array): Uint8Array | undefined {
     if (message[0] !== PARCEL || message.length < HEADER_BYTES) return message
     const header = Buffer.from(message.buffer, message.byteOffset, HEADER_BYTES)
@@ -38,7 +50,10 @@ export class Parcels {
     return undefined
   }
 
-  /** Messages of at most `payloadBytesMax`. What fits into one is left as it is. */
+  /**
+   * Splits `bytes` into messages of at most `payloadBytesMax` bytes. A message that already fits is sent
+   * unchanged.
+   */
   *pack(bytes: Uint8Array, payloadBytesMax = PART_BYTES_MAX): Generator<Uint8Array> {
     if (bytes.length <= payloadBytesMax) return yield bytes
     const size = Math.min(PART_BYTES_MAX, payloadBytesMax - HEADER_BYTES)

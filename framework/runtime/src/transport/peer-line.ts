@@ -4,14 +4,17 @@ import type { ReplicationMode } from "@lockstep/replication"
 import { Parcels, PART_BYTES_MAX } from "./parcels.ts"
 import { directSubject, peer, peersSubject, peerSubject } from "./subjects.ts"
 
-/** Where one replica of a partition is. */
+/** Identifies one replica of one partition. */
 interface Place {
   readonly group: GroupName
   readonly partition: Partition
   readonly replica: ReplicaId
 }
 
-/** What the replicas of a partition tell each other over core NATS: all of them, or one. Anything may be lost. */
+/**
+ * Best-effort messaging between the replicas of a partition over core NATS, broadcast or to a single peer.
+ * Any message may be lost.
+ */
 export class PeerLine {
   readonly #connection: Connection
   readonly #place: Place
@@ -24,7 +27,8 @@ export class PeerLine {
     { executes }: ReplicationMode["traits"],
     onMessage: (from: string, bytes: Uint8Array) => void,
   ) {
-    // where all execute, peers only tell each other where they are, and any of them may lie
+    // State machine peers exchange only small progress reports and may be Byzantine, so limit the message
+    // size.
     this.#parcels = new Parcels(executes === "all" ? PART_BYTES_MAX : undefined)
     this.#connection = connection
     this.#place = place

@@ -2,10 +2,13 @@ import { decodePeerReport, Malformed, type PeerReport } from "@lockstep/core"
 import type { Connection, Log } from "@lockstep/nats"
 import { peer, peersSubject } from "./subjects.ts"
 
-/** How long replicas may be silent about themselves: they report every five seconds at least. */
+/** How long to wait for a replica's peer report. Replicas send one at least every five seconds. */
 export const REPORTS_MS = 7000
 
-/** Tells what replicas of a partition report of themselves, each under its own name. Yields how to stop. */
+/**
+ * Subscribes to the peer reports of a partition's replicas. Drops malformed reports and those that do not
+ * match their sender. Returns a function that unsubscribes.
+ */
 export function onReports(connection: Connection, log: Log, tell: (report: PeerReport) => void): () => void {
   return connection.subscribe(peersSubject(log.group, log.partition), (subject, bytes) => {
     const report = reportOf(log, subject, bytes)

@@ -1,18 +1,22 @@
 import { callerOf, type ClientId, type GroupName, type Partition, type ReplicaId } from "@lockstep/core"
 
-/** A replica's votes for a client. Permissions let each replica publish on its own votes only: that authenticates them. */
+/**
+ * Subject for one replica's votes and replies to a client. NATS permissions let each replica publish only
+ * under its own name, which authenticates the sender.
+ */
 export function voteSubject(group: GroupName, replica: ReplicaId, client: ClientId): string {
   return votesOf(group, replica, client)
 }
 
-/** All replicas' votes for a client. */
+/** Wildcard subject for the votes and replies of all replicas to a client. */
 export function votesSubject(group: GroupName, client: ClientId): string {
   return votesOf(group, "*", client)
 }
 
 /**
- * In a signed group the caller is a token of its own, so permissions keep others from listening. Not below `vote`: whoever may subscribe to a
- * last token `*` may subscribe to `>`.
+ * In a signed group, the caller's name is a separate subject token, so permissions can keep other callers
+ * from subscribing. These subjects use the prefix `answer` instead of `vote`, because permission to subscribe
+ * to a final `*` also allows `>`.
  */
 function votesOf(group: GroupName, replica: string, client: ClientId): string {
   const caller = callerOf(client)
@@ -21,30 +25,36 @@ function votesOf(group: GroupName, replica: string, client: ClientId): string {
     : `answer.${group}.${replica}.${caller}.${client}`
 }
 
-/** Who a message on a vote subject is from. */
+/** Returns the name of the replica that sent a message on a vote subject. */
 export function voter(subject: string): string {
   return token(subject, 2)
 }
 
-/** Clients' questions to a replica. */
+/** Subject for clients' requests to one replica of a partition. */
 export function askSubject(group: GroupName, partition: Partition, replica: ReplicaId): string {
   return `ask.${group}.${partition}.${replica}`
 }
 
 /**
- * Clients' requests for a replica's contract. It has the shape of {@link askSubject}, so the permissions of
- * every release allow it.
+ * Subject for clients' requests for a replica's contract. It has the same form as
+ * {@link clientRequestSubject}, so the NATS permissions of every release allow it.
  */
 export function contractSubject(group: GroupName, replica: ReplicaId): string {
   return `ask.${group}.contract.${replica}`
 }
 
-/** Clients' question to any replica of a group: what the group is. It is answered where replicas vote. */
+/**
+ * Subject on which clients request the group descriptor from any replica. Replicas reply on the client's vote
+ * subject.
+ */
 export function groupSubject(group: GroupName): string {
   return `ask.${group}`
 }
 
-/** What a replica tells its peers, or one of them. Permissions let each replica publish on its own only. */
+/**
+ * Subject for a replica's messages to all its peers, or only to `to`. NATS permissions let each replica
+ * publish only under its own name.
+ */
 export function peerSubject(
   group: GroupName,
   partition: Partition,
@@ -56,47 +66,59 @@ export function peerSubject(
     : directSubject(group, partition, replica, to)
 }
 
-/** What all replicas of a partition tell each other. */
+/** Wildcard subject for the broadcasts of all replicas of a partition. */
 export function peersSubject(group: GroupName, partition: Partition): string {
   return `peer.${group}.${partition}.*`
 }
 
-/** What a replica tells one of its peers. */
+/** Subject for messages from one replica to a single peer. */
 export function directSubject(group: GroupName, partition: Partition, from: string, to: string): string {
   return `peer.${group}.${partition}.${from}.${to}`
 }
 
-/** What operators ask of the replicas of a partition. Permissions let nobody else publish there. */
+/**
+ * Subject for hand-over requests to the replicas of a partition. NATS permissions let only operators publish
+ * on it.
+ */
 export function handOverSubject(group: GroupName, partition: Partition): string {
   return `operator.${group}.${partition}`
 }
 
-/** What a replica answers operators: who is the primary. Permissions let each replica publish on its own only. */
+/**
+ * Subject on which a replica reports the current primary to operators. NATS permissions let each replica
+ * publish only under its own name.
+ */
 export function primarySubject(group: GroupName, partition: Partition, replica: string): string {
   return `reign.${group}.${partition}.${replica}`
 }
 
-/** Clients ask all replicas of a partition to tell of calls that were not sampled: they have heard a dissent about them. */
+/**
+ * Subject on which a client that saw a dissent asks all replicas of a partition for trace data about the
+ * unsampled calls involved.
+ */
 export function noticeSubject(group: GroupName, partition: Partition): string {
   return `dissent.${group}.${partition}`
 }
 
-/** What one replica tells another while a checkpoint is fetched. */
+/** Subject for checkpoint transfer messages from one replica to another. */
 export function transferSubject(group: GroupName, partition: Partition, to: string, from: string): string {
   return `transfer.${group}.${partition}.${to}.${from}`
 }
 
-/** Who a message of a transfer is from. */
+/** Returns the name of the replica that sent a message on a transfer subject. */
 export function transferrer(subject: string): string {
   return token(subject, 4)
 }
 
-/** Who a message on a peer's subject, or on one about who is the primary, is from. */
+/** Returns the name of the replica that sent a message on a peer subject or a primary view subject. */
 export function peer(subject: string): string {
   return token(subject, 3)
 }
 
-/** One of the tokens of a subject, counted from 0; empty where there is none. (Splitting takes four times as long.) */
+/**
+ * Returns the subject token at a zero-based index, or an empty string if there is none. Four times faster
+ * than `split()`.
+ */
 function token(subject: string, index: number): string {
   let start = 0
   for (let left = index; left > 0; left--) {

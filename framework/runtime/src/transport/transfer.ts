@@ -1,7 +1,7 @@
 import { type Canonical, decode, encode, Malformed } from "@lockstep/core"
 import type { TransferAnswer, TransferRequest } from "@lockstep/replication"
 
-/** What peers send each other while one of them fetches a checkpoint. */
+/** A request or reply that peers exchange during a checkpoint transfer. */
 export type TransferMessage =
   | { readonly _tag: "Asks"; readonly request: TransferRequest }
   | { readonly _tag: "Answers"; readonly answer: TransferAnswer }
@@ -10,12 +10,12 @@ export function encodeTransfer(message: TransferMessage): Buffer {
   return encode(message)
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes and validates a checkpoint transfer message. Throws {@link Malformed}. */
 export function decodeTransfer(bytes: Uint8Array): TransferMessage {
   const message = record(decode(bytes))
   if (message["_tag"] === "Asks") return { _tag: "Asks", request: requestOf(record(message["request"])) }
   if (message["_tag"] === "Answers") return { _tag: "Answers", answer: answerOf(record(message["answer"])) }
-  throw new Malformed("neither a request nor an answer")
+  throw new Malformed("checkpoint transfer message is neither a request nor a reply")
 }
 
 type Fields = Readonly<Record<string, Canonical>>
@@ -24,7 +24,7 @@ function requestOf(fields: Fields): TransferRequest {
   const { _tag, wanted } = fields
   const seq = natural(fields["seq"])
   if (_tag === "Manifest") return { _tag, seq }
-  if (_tag !== "Pieces" || !Array.isArray(wanted)) throw new Malformed("no such request")
+  if (_tag !== "Pieces" || !Array.isArray(wanted)) throw new Malformed("invalid checkpoint transfer request")
   const items = (wanted as ReadonlyArray<Canonical>).map(record) // an array of canonical values
   return {
     _tag,
@@ -36,26 +36,27 @@ function requestOf(fields: Fields): TransferRequest {
 function answerOf(fields: Fields): TransferAnswer {
   const { _tag, header, buckets, bytes } = fields
   if (_tag === "Manifest" && header instanceof Uint8Array && Array.isArray(buckets))
-    return { _tag, header, buckets: (buckets as ReadonlyArray<unknown>).map(text) as never } // they are compared with digests, whatever they are
+    return { _tag, header, buckets: (buckets as ReadonlyArray<unknown>).map(text) as never } // only ever compared with digests
   const seq = natural(fields["seq"])
   if (_tag === "Gone" || _tag === "Paused") return { _tag, seq }
-  if (_tag !== "Piece" || !(bytes instanceof Uint8Array)) throw new Malformed("no such answer")
+  if (_tag !== "Piece" || !(bytes instanceof Uint8Array))
+    throw new Malformed("invalid checkpoint transfer reply")
   const { index, part, parts } = fields
   return { _tag, seq, index: natural(index), part: natural(part), parts: natural(parts), bytes }
 }
 
 function record(value: Canonical): Fields {
   if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype)
-    throw new Malformed("not a record")
+    throw new Malformed("expected a plain object")
   return value as Fields // a plain object of canonical values
 }
 
 function natural(value: unknown): number {
   if (Number.isSafeInteger(value) && Number(value) >= 0) return Number(value)
-  throw new Malformed("not a whole number")
+  throw new Malformed("expected a non-negative integer")
 }
 
 function text(value: unknown): string {
   if (typeof value === "string") return value
-  throw new Malformed("not a text")
+  throw new Malformed("expected a string")
 }

@@ -6,10 +6,16 @@ import { Parcels } from "./parcels.ts"
 import { transferrer, transferSubject } from "./subjects.ts"
 import { decodeTransfer, encodeTransfer, type TransferMessage } from "./transfer.ts"
 
-/** Bounds a reassembled message, because a peer may be faulty. The largest is a manifest. */
+/**
+ * Maximum size of a reassembled message, because a peer may be faulty. The largest valid message is a
+ * checkpoint manifest.
+ */
 const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 
-/** Peers that fetch a replica's checkpoint, and those that it asks for theirs. (A replica's own shard is one of those that it asks for.) */
+/**
+ * Serves this replica's checkpoints to peers over NATS, and requests theirs. With erasure coding, a replica
+ * also requests its own shard this way.
+ */
 export class Transfers {
   readonly #connection: Connection
   readonly #of: { readonly group: GroupName; readonly partition: Partition; readonly replica: ReplicaId }
@@ -51,7 +57,8 @@ export class Transfers {
         for (const answer of this.#keeper?.read(other, message.request) ?? [])
           this.#tell(other, { _tag: "Answers", answer })
     } catch (cause) {
-      // a name that is none is one in the subject, where anybody may write anything
+      // Ignore malformed messages. A TypeError means an invalid sender name in the subject, which is
+      // untrusted input.
       if (!(cause instanceof Malformed || cause instanceof TypeError)) throw cause
     }
   }

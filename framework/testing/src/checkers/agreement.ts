@@ -1,22 +1,24 @@
 import type { ReplicaStatus } from "@lockstep/replication"
 
-/** The state is digested at every position that this divides. */
+/** State digests are compared at every position that is a multiple of this. */
 const DIGEST_EVERY = 32
 
-/** What correct replicas have at one position of the log, and whether they all have the same. */
+/** Checks that all correct replicas agree on the chain, roster, state and checkpoint at each log position. */
 export class Agreement {
-  /** Where they do not. */
+  /** Descriptions of the disagreements found so far. */
   readonly disagreements: Array<string> = []
   readonly #chains = new Map<number, string>()
-  /** Who votes, by epoch. */
+  /** Voter list by epoch. */
   readonly #voters = new Map<number, string>()
-  /** By position, and build. */
+  /** State digests by position and build. */
   readonly #digests = new Map<string, string>()
   readonly #checkpoints = new Map<number, string>()
-  /** The last checkpoint of each replica that may be wrong. */
+  /** Latest checkpoint of each possibly faulty replica, by replica index. */
   readonly #suspects = new Map<number, { readonly seq: number; readonly state: string }>()
 
-  /** Replicas whose last checkpoint is not what it is on correct replicas, and its position. */
+  /**
+   * Suspect replicas whose latest checkpoint differs from that of the correct replicas, with its position.
+   */
   get wrong(): ReadonlyArray<readonly [index: number, seq: number]> {
     return [...this.#suspects].flatMap(([index, { seq, state }]) => {
       const right = this.#checkpoints.get(seq)
@@ -24,31 +26,34 @@ export class Agreement {
     })
   }
 
-  /** A checkpoint of a replica that may be wrong. */
+  /** Records a checkpoint of a possibly faulty replica, to be compared in `divergedReplicas`. */
   suspect(index: number, seq: number, state: string): void {
     this.#suspects.set(index, { seq, state })
   }
 
-  /** Correct replicas take, and fetch, one checkpoint at one position. */
+  /** Checks that a checkpoint taken or fetched by a correct replica matches all others at `seq`. */
   checkpoint(seq: number, state: string): void {
     const known = this.#checkpoints.get(seq)
     if (known === undefined) this.#checkpoints.set(seq, state)
-    else if (known !== state) this.disagreements.push(`the checkpoint at ${seq}`)
+    else if (known !== state) this.disagreements.push(`checkpoints differ at position ${seq}`)
   }
 
-  /** Correct replicas have one chain at one position, and one roster in one epoch. */
+  /** Checks that correct replicas have the same chain at each position and the same voters in each epoch. */
   log({ applied: seq, chain, roster }: ReplicaStatus): void {
     const known = this.#chains.get(seq)
     const said = `${chain} in ${roster.epoch}`
     if (known === undefined) this.#chains.set(seq, said)
-    else if (known !== said) this.disagreements.push(`the chain, or the epoch, at ${seq}`)
+    else if (known !== said) this.disagreements.push(`chains or epochs differ at position ${seq}`)
     const voters = roster.voters.join()
     const others = this.#voters.get(roster.epoch)
     if (others === undefined) this.#voters.set(roster.epoch, voters)
-    else if (others !== voters) this.disagreements.push(`who votes in epoch ${roster.epoch}`)
+    else if (others !== voters) this.disagreements.push(`voter lists differ in epoch ${roster.epoch}`)
   }
 
-  /** Where the log alone says what they do, they have one state at one position. */
+  /**
+   * Checks that correct replicas have the same state at each position. Only valid if the log alone determines
+   * the state.
+   */
   state(status: ReplicaStatus): void {
     const { applied: seq } = status
     if (seq % DIGEST_EVERY !== 0) return
@@ -56,6 +61,6 @@ export class Agreement {
     const place = `${seq} ${status.build?.own ?? ""} ${status.build?.since ?? ""}`
     const knownDigest = this.#digests.get(place)
     if (knownDigest === undefined) this.#digests.set(place, digest)
-    else if (knownDigest !== digest) this.disagreements.push(`the state at ${seq}`)
+    else if (knownDigest !== digest) this.disagreements.push(`states differ at position ${seq}`)
   }
 }

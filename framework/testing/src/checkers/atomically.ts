@@ -1,6 +1,9 @@
 import { type ActorDefinition, callMethod, type Member } from "@lockstep/actor"
 
-/** Calls a method as the checkers' oracles do. Rollback is by a plain copy, independent of the replicas' way. */
+/**
+ * Calls a method for a checker's reference model and applies the class's `onError` policy. Rolls back from a
+ * plain copy, so that it shares no rollback code with the replicas.
+ */
 export function callAtomically(
   { onError }: ActorDefinition,
   member: Member,

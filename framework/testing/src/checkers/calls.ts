@@ -1,25 +1,31 @@
 import { type Operation, valueText } from "./history.ts"
 
-/** No call, and no rank. */
+/** Sentinel for a missing call id or rank. */
 export const NONE = -1
 
 /**
- * The calls of one object that a search has not placed, in a list of those that returned and one of those that did not, both in
- * the order of their calls. A removed call remembers its neighbours, so that calls can be put back in reverse order (Knuth's
- * dancing links).
+ * The calls on one object that the linearizability search has not placed yet.
+ *
+ * Completed and indeterminate calls are in two linked lists, each ordered by call time. A removed call keeps
+ * its neighbour links, so calls can be restored in reverse order (Knuth's dancing links).
  */
 export class Calls<Input, Output> {
   readonly count: number
-  /** How many returned. Their ids are below it; indeterminate calls have the ids from it on. */
+  /**
+   * Number of completed calls. Their ids are below this number; indeterminate calls have the remaining ids.
+   */
   readonly returned: number
   readonly #operations: ReadonlyArray<Operation<Input, Output>>
   readonly #ranks: Int32Array
-  /** The moment of each return, ascending. */
+  /** Return times, ascending. */
   readonly #returns: Float64Array
-  /** Of an indeterminate call, the one of equal input before it. Whichever took effect, it may as well have been the earlier. */
+  /**
+   * For each indeterminate call, its twin: the previous indeterminate call with equal input. Twins are
+   * interchangeable, so the search only tries the earliest.
+   */
   readonly #twins: Int32Array
   readonly #isRemoved: Uint8Array
-  /** Of each call, then of the two ends of the lists. */
+  /** Linked-list pointers, indexed by call id. The last two slots are the heads of the two lists. */
   readonly #after: Int32Array
   readonly #before: Int32Array
 
@@ -41,7 +47,7 @@ export class Calls<Input, Output> {
     this.clear()
   }
 
-  /** Puts every call back. */
+  /** Restores all removed calls. */
   clear(): void {
     this.#isRemoved.fill(0)
     this.#link(this.count, 0, this.returned)
@@ -52,17 +58,20 @@ export class Calls<Input, Output> {
     return this.#operations[id] as Operation<Input, Output> // ids come from this class
   }
 
-  /** The place of its return among all returns; {@link NONE} of an indeterminate call. */
+  /** Returns the call's index in the order of return times, or {@link NO_INDEX} for an indeterminate call. */
   rank(id: number): number {
     return this.#ranks[id] ?? NONE
   }
 
-  /** The calls that returned and were made before (or just when) the return of this rank. */
+  /** Returns the unplaced completed calls that started at or before the return with this rank. */
   open(rank: number): ReadonlyArray<number> {
     return this.#list(this.count, ({ call }) => call <= this.#due(rank))
   }
 
-  /** As {@link open}, of the indeterminate calls; of twins, only the first. */
+  /**
+   * Like {@link eligible}, for indeterminate calls. Of several calls with equal input, returns only the
+   * first.
+   */
   openIndeterminate(rank: number): ReadonlyArray<number> {
     return this.#list(this.count + 1, ({ call }) => call <= this.#due(rank)).filter((id) => {
       const twin = this.#twins[id] ?? NONE
@@ -70,7 +79,7 @@ export class Calls<Input, Output> {
     })
   }
 
-  /** The first calls that returned, this many or all. */
+  /** Returns the first `count` unplaced completed calls, or all if there are fewer. */
   first(count: number): ReadonlyArray<number> {
     let left = count
     return this.#list(this.count, () => left-- > 0)
@@ -83,7 +92,7 @@ export class Calls<Input, Output> {
     this.#isRemoved[id] = 1
   }
 
-  /** Puts back the call that was removed last. */
+  /** Undoes the most recent `remove`. */
   restore(id: number): void {
     this.#after[this.#before[id] ?? NONE] = id
     this.#before[this.#after[id] ?? NONE] = id
@@ -94,7 +103,7 @@ export class Calls<Input, Output> {
     return this.#returns[rank] ?? Infinity
   }
 
-  /** The calls of a list up to the first that is not of this kind. */
+  /** Returns the ids in the list with head `end`, up to the first call that fails `predicate`. */
   #list(end: number, isMeant: (operation: Operation<Input, Output>) => boolean): ReadonlyArray<number> {
     const ids: Array<number> = []
     let id = this.#after[end] ?? end
@@ -105,7 +114,7 @@ export class Calls<Input, Output> {
     return ids
   }
 
-  /** Makes a ring of the ids from `from` to before `to`, and of its end. */
+  /** Links the ids in `[from, to)` and the head `end` into a circular list. */
   #link(end: number, from: number, to: number): void {
     let before = end
     for (let id = from; id < to; id++) {

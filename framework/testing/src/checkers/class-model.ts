@@ -4,22 +4,35 @@ import { callAtomically } from "./atomically.ts"
 import type { SequentialModel } from "./linearizability.ts"
 
 /**
- * A class as the specification of itself: called by one caller at a time, it says which answers are possible. States are
- * their canonical bytes, as text. For members that do not take the context: what they would see there no caller knows.
+ * Builds a sequential model from a replicated class, for {@link checkLinearizability}. The class is its own
+ * specification: a result is valid if the class returns it when called by one caller at a time.
+ *
+ * Model states are the actor's canonical bytes as a string. Only use the model for methods that do not take
+ * the context, because a history does not record context values.
+ *
+ * @example
+ * ```ts
+ * import { checkLinearizability, classModel, type Operation } from "lockstep/testing"
+ *
+ * declare const definition: Parameters<typeof classModel>[0]
+ * declare const history: ReadonlyArray<Operation>
+ *
+ * const verdict = checkLinearizability(history, classModel(definition))
+ * ```
  */
 export function classModel(definition: ActorDefinition): SequentialModel<string> {
   return {
     initial: () => textOf(new definition.actorClass()),
     step(state, input, output) {
-      const [name, ...args] = input as readonly [string, ...ReadonlyArray<unknown>] // as a simulation writes it
+      const [name, ...args] = input as readonly [string, ...ReadonlyArray<unknown>] // the simulator's input format
       const member = definition.members.get(name)
       if (member === undefined) return undefined
       const actor = revive(definition, Buffer.from(state, "latin1"))
-      const given = decode(encode(args)) as Array<unknown> // a list, as it was; the actor may keep it
+      const given = decode(encode(args)) as Array<unknown> // a deep copy: the actor may retain it
       const real = outputOf(() => decode(encode(callAtomically(definition, member, actor, given))))
       if (output !== undefined && !encode(real).equals(encode(output))) return undefined
       const after = stateOf(actor)
-      return after instanceof Unsupported ? state : after.toString("latin1") // such a command is undone
+      return after instanceof Unsupported ? state : after.toString("latin1") // replicas undo such a command
     },
     identify: (state) => state,
   }

@@ -1,4 +1,4 @@
-/** A correct replica as it is once all is quiet. */
+/** The state of a correct replica at the end of a run, after all messages have arrived. */
 export interface FinalState {
   readonly replica: string
   readonly applied: number
@@ -6,7 +6,19 @@ export interface FinalState {
   readonly stateDigest: string
 }
 
-/** After healing, all correct replicas have executed the whole log, with one chain, and are in one state. */
+/**
+ * Checks that all replicas have executed the whole log and have the same hash chain and state. Pass only
+ * correct replicas, after all faults have healed. Returns one message per violation.
+ *
+ * @example
+ * ```ts
+ * import { checkConvergence } from "lockstep/testing"
+ *
+ * const r0 = { replica: "r0", applied: 7, chain: "9f2c", stateDigest: "41d0" }
+ * const r1 = { ...r0, replica: "r1" }
+ * console.log(checkConvergence([r0, r1], { lastSeq: 7 })) // []
+ * ```
+ */
 export function checkConvergence(
   replicas: ReadonlyArray<FinalState>,
   log: { readonly lastSeq: number },
@@ -17,7 +29,10 @@ export function checkConvergence(
     ({ chain, stateDigest }) => chain !== first?.chain || stateDigest !== first.stateDigest,
   )
   return [
-    ...behind.map(({ replica, applied }) => `${replica} is at ${applied} of ${log.lastSeq}`),
-    ...different.map(({ replica }) => `${replica} differs from ${first?.replica}`),
+    ...behind.map(
+      ({ replica, applied }) =>
+        `${replica} has applied the log up to position ${applied}, but the log ends at ${log.lastSeq}`,
+    ),
+    ...different.map(({ replica }) => `${replica} has a different chain or state than ${first?.replica}`),
   ]
 }

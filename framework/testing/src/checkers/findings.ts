@@ -5,19 +5,22 @@ import type { Verdict } from "./linearizability.ts"
 import { CALLS_AFTER_HEALING, type FinalCalls } from "./tail.ts"
 import type { World } from "../simulator/world.ts"
 
-/** Steps of the black-box checker per key: far more than a history of a run needs. */
+/** Step budget per key for the linearizability checker. Far more than a simulated history needs. */
 const STEPS_MAX = 2_000_000
 
-/** At most so many failures of one rule are told. */
+/** Maximum number of failures recorded per `report` call. */
 const TOLD_MAX = 3
 
-/** The rules that a run broke, as they are found. */
+/** Collects the rule violations that the checkers find in one run. */
 export class Findings {
   readonly failures: Array<Failure> = []
-  /** How often each documented limit of the mode explained what would otherwise break a rule. */
+  /** Number of would-be violations that each documented limit of the mode explains. */
   readonly excused: Record<string, number> = {}
 
-  /** `limit` names a limit that the mode's page states. A count of 0 is printed too. */
+  /**
+   * Counts would-be violations that `limit` explains. `limit` names a limit in the mode's documentation. A
+   * count of 0 still appears in the totals.
+   */
   excuse(limit: string, count = 1): void {
     this.excused[limit] = (this.excused[limit] ?? 0) + count
   }
@@ -27,9 +30,12 @@ export class Findings {
   }
 }
 
-/** Whether the black-box checker finds the history of a run right; undefined where the workload has no model. */
+/**
+ * Checks the run's history for linearizability and reports a violation to `findings`. Returns undefined if
+ * the workload has no model for this history.
+ */
 export function judgeHistory(world: World, findings: Findings): Verdict | undefined {
-  // its model knows nothing of what an actor remembers, and for how long
+  // the model does not cover idempotency keys or their expiry
   if (
     world.records.some(
       ({ call }) => call.idempotencyKey !== undefined && !world.workload.unmodelled.has(call.member),
@@ -39,12 +45,12 @@ export function judgeHistory(world: World, findings: Findings): Verdict | undefi
   const verdict = world.workload.checkHistory?.(operationsOf(world), { stepsMax: STEPS_MAX })
   if (verdict?._tag === "NotLinearizable")
     findings.found("histories are linearizable", [
-      `key ${verdict.key}: cannot place ${JSON.stringify(verdict.stuck, bigints)}`,
+      `key ${verdict.key}: no valid order exists for the operations ${JSON.stringify(verdict.stuck, bigints)}`,
     ])
   return verdict
 }
 
-/** How many calls came to what. */
+/** Counts the calls that returned a result, definitely failed, or have an unknown outcome. */
 export function countCalls(records: ReadonlyArray<CallRecord>): {
   readonly answered: number
   readonly failed: number
@@ -55,18 +61,18 @@ export function countCalls(records: ReadonlyArray<CallRecord>): {
   return { answered: records.length - open.length, failed, indeterminate: open.length - failed }
 }
 
-/** What replicas stopped for that broke an invariant. */
+/** Returns a message for each replica that stopped because it violated an internal invariant. */
 export function brokenInvariants(world: World): ReadonlyArray<string> {
   return world.replicas.flatMap(({ replica, failure }) =>
     failure === undefined ? [] : [`${replica}: ${failure.message}`],
   )
 }
 
-/** The calls of a run as the black-box checker, or any other tool, reads them. */
+/** Converts the calls of a run to a history for the linearizability checker or an external tool. */
 export function operationsOf(world: World): ReadonlyArray<Operation> {
   return world.records
     .filter(({ call, tookEffect }) => tookEffect !== "no" && !world.workload.unmodelled.has(call.member))
-    .filter(({ reads }) => typeof reads !== "object") // those may miss something
+    .filter(({ reads }) => typeof reads !== "object") // bounded-staleness reads may be stale
     .map(({ caller, call, calledAtMs, returnedAtMs, output }) => ({
       client: caller,
       key: call.key,
@@ -77,7 +83,10 @@ export function operationsOf(world: World): ReadonlyArray<Operation> {
     }))
 }
 
-/** More clients than there may be sessions evict each other without end: they are promised nothing. */
+/**
+ * Counts each caller's completed calls after the last fault. Returns an empty list if there are more clients
+ * than session slots: such clients evict each other forever, so progress is not guaranteed.
+ */
 export function finalCalls(world: World): ReadonlyArray<FinalCalls> {
   if (world.scenario.sessionLimits.sessionsMax < world.scenario.clients) return []
   return world.callers.map(({ name }) => ({
@@ -90,7 +99,10 @@ export function finalCalls(world: World): ReadonlyArray<FinalCalls> {
   }))
 }
 
-/** Commands that replicas refused by a rule for classes: they are not deterministic, or not data. */
+/**
+ * Returns a message for each command that replicas refused because the class broke a rule, such as being
+ * nondeterministic or using values that are not plain data.
+ */
 export function refused(records: ReadonlyArray<CallRecord>): ReadonlyArray<string> {
   return records.flatMap(({ call, output }) =>
     output !== undefined && "threw" in output && output.threw.startsWith("refused: ")

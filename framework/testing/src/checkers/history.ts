@@ -1,48 +1,79 @@
 /**
- * One call of one client, as that client saw it: all that the black-box checker knows. A history is a list of them, in any
- * order. An operation that certainly did not take effect is left out of it.
+ * One call as its client observed it. A history is a list of operations in any order, and is the
+ * linearizability checker's only input. Omit operations that definitely did not take effect.
  */
 export interface Operation<Input = unknown, Output = unknown> {
-  /** Who called. */
+  /** Name of the calling client. */
   readonly client: string
-  /** The object that was called. Objects are independent of each other: each is judged by itself. */
+  /** Key of the called object. Each object is checked independently. */
   readonly key: string
-  /** When the call was made, in any unit, by a clock that all clients share and that never goes back. */
+  /** Start time of the call, in any unit, on a monotonic clock that all clients share. */
   readonly call: number
   /**
-   * When the call returned, by the same clock: not before `call`. Undefined: indeterminate, the caller never learned the
-   * outcome; the operation may have taken effect at any time after its call, or never.
+   * Return time of the call, on the same clock and not before `call`. Undefined if the operation is
+   * indeterminate: the caller never learned the outcome, so it may have taken effect at any time after
+   * `call`, or never.
    */
   readonly return: number | undefined
-  /** What was asked for, such as `["add", 2]`: a value that {@link valueText} can write. */
+  /** The request, such as `["add", 2]`. Must be a value that a history file can store. */
   readonly input: Input
-  /** What was answered; undefined if, and only if, `return` is. A method without a result is `{ returned: undefined }`. */
+  /**
+   * The result. Undefined if and only if `return` is undefined. For a method without a result, use
+   * `{ returned: undefined }`.
+   */
   readonly output: Output | undefined
 }
 
 /**
- * The text of a history file: JSON lines, an operation each, in the order given; docs/reference/history-format.md says more. Throws
- * TypeError for a value that the format cannot hold, and for an operation that {@link readHistory} would refuse.
+ * Serialises a history as JSON Lines, one operation per line, in the given order. The format is described in
+ * docs/reference/history-format.md.
+ *
+ * Throws TypeError for a value that the format cannot store, or an operation that {@link readHistory} would
+ * reject.
+ *
+ * @example
+ * ```ts
+ * import { writeHistory } from "lockstep/testing"
+ *
+ * const text = writeHistory([
+ *   { client: "c1", key: "a", call: 0, return: 5, input: ["add", 2], output: { returned: 2 } },
+ * ])
+ * ```
  */
 export function writeHistory(operations: ReadonlyArray<Operation>): string {
   return operations.map((operation, index) => `${line(operation, index)}\n`).join("")
 }
 
-/** The operations of a history file, in its order; empty lines are nothing. Throws {@link MalformedHistory}. */
+/**
+ * Parses the text of a history file into operations, in file order. Skips empty lines. Throws
+ * {@link MalformedHistory} for an invalid line.
+ *
+ * @example
+ * ```ts
+ * import { readHistory } from "lockstep/testing"
+ *
+ * declare const fileContents: string
+ *
+ * const operations = readHistory(fileContents)
+ * ```
+ */
 export function readHistory(text: string): ReadonlyArray<Operation> {
   return text.split("\n").flatMap((json, index) => (json.trim() === "" ? [] : [operationOf(json, index + 1)]))
 }
 
-/** One value, one text: the JSON of a value in a history file, the keys of its objects sorted. Throws TypeError as {@link writeHistory}. */
+/**
+ * Returns a value's JSON in the history file format. Object keys are sorted, so equal values give equal
+ * strings. Throws TypeError like {@link writeHistory}.
+ */
 export function valueText(value: unknown): string {
   return JSON.stringify(toJson(value))
 }
 
-/** A line that is not an operation of a history file, and what is wrong with it. */
+/** Thrown by {@link readHistory} for a line that is not a valid operation. */
 export class MalformedHistory extends Error {
   readonly _tag = "MalformedHistory"
   override readonly name = "MalformedHistory"
-  /** Counted from 1. */
+  /** Number of the invalid line, starting at 1. */
   readonly line: number
 
   constructor(lineNumber: number, detail: string, options?: ErrorOptions) {
@@ -53,7 +84,7 @@ export class MalformedHistory extends Error {
 
 const FIELDS = ["client", "key", "call", "return", "input", "output"]
 const DEPTH_MAX = 100
-const TOO_DEEP = `nested deeper than ${DEPTH_MAX} levels, or containing itself`
+const TOO_DEEP = `the value is circular or nested deeper than ${DEPTH_MAX} levels`
 
 type Json = null | boolean | number | string | ReadonlyArray<Json> | { readonly [key: string]: Json }
 
@@ -71,11 +102,11 @@ function line(operation: Operation, index: number): string {
 function operationOf(json: string, lineNumber: number): Operation {
   try {
     const fields: unknown = JSON.parse(json)
-    if (!isObject(fields)) throw new TypeError("an operation is an object")
+    if (!isObject(fields)) throw new TypeError("an operation must be a JSON object")
     const missing = FIELDS.find((field) => !Object.hasOwn(fields, field))
     if (missing !== undefined) throw new TypeError(`the field ${missing} is missing`)
     const unknown = Object.keys(fields).find((field) => !FIELDS.includes(field))
-    if (unknown !== undefined) throw new TypeError(`there is no field ${unknown}`)
+    if (unknown !== undefined) throw new TypeError(`unknown field ${unknown}`)
     const operation = {
       client: fields["client"],
       key: fields["key"],
@@ -91,19 +122,24 @@ function operationOf(json: string, lineNumber: number): Operation {
   }
 }
 
-/** Throws TypeError unless these fields are those of an operation, whatever its input and output are. */
+/**
+ * Throws TypeError unless `fields` form a valid operation. Does not validate the values of `input` and
+ * `output`.
+ */
 export function requireOperation(fields: {
   readonly [Field in keyof Operation]: unknown
 }): asserts fields is Operation {
   const { client, key, call, return: returned, output } = fields
-  if (typeof client !== "string") throw new TypeError("client is not a text")
-  if (typeof key !== "string") throw new TypeError("key is not a text")
-  if (!isTime(call)) throw new TypeError("call is not a finite number")
+  if (typeof client !== "string") throw new TypeError("client must be a string")
+  if (typeof key !== "string") throw new TypeError("key must be a string")
+  if (!isTime(call)) throw new TypeError("call must be a finite number")
   if ((returned === undefined) !== (output === undefined))
-    throw new TypeError("return and output are known together, or neither is")
+    throw new TypeError(
+      "return and output must both be set (completed call) or both be unset (unknown outcome)",
+    )
   if (returned === undefined) return
-  if (!isTime(returned)) throw new TypeError("return is not a finite number")
-  if (returned < call) throw new TypeError("return is before call")
+  if (!isTime(returned)) throw new TypeError("return must be a finite number")
+  if (returned < call) throw new TypeError("the return time is before the call time")
 }
 
 function messageOf(cause: unknown): string {
@@ -166,12 +202,12 @@ function fromJson(json: unknown, depth = 0): unknown {
     return Object.fromEntries(
       keys.map((key) => [key.startsWith("$") ? key.slice(1) : key, fromJson(json[key], depth + 1)]),
     )
-  if (keys.length > 1) throw new TypeError(`${tag} stands beside other keys`)
+  if (keys.length > 1) throw new TypeError(`the type tag ${tag} must be the only key of its object`)
   return tagged(tag, json[tag], depth + 1)
 }
 
 function tagged(tag: string, content: unknown, depth: number): unknown {
-  const malformed = new TypeError(`${JSON.stringify(content)} is no content of ${tag}`)
+  const malformed = new TypeError(`invalid value ${JSON.stringify(content)} for the type tag ${tag}`)
   switch (tag) {
     case "$undefined":
       if (content !== true) throw malformed
@@ -194,7 +230,7 @@ function tagged(tag: string, content: unknown, depth: number): unknown {
       if (!Array.isArray(content)) throw malformed
       return new Map(content.map((pair) => pairOf(pair, depth, malformed)))
     default:
-      throw new TypeError(`there is no tag ${tag}`)
+      throw new TypeError(`unknown type tag ${tag}`)
   }
 }
 

@@ -2,12 +2,18 @@ import { type ActorDefinition, defineAll } from "@lockstep/actor"
 import type { Findings } from "./findings.ts"
 import { watchedBuild, type Workload } from "../workloads/workload.ts"
 
-/** A class's own invariants, where there is no one history to replay: they are looked at wherever a command runs. */
+/**
+ * Checks a class's own invariants after every command, on the replica that executes it. Used by modes that
+ * have no single history to replay.
+ */
 export class Invariants {
-  /** Those that did not hold, with the first command after which that was so. */
+  /** Maps each violated invariant to the first command that violated it. */
   readonly #broken = new Map<string, string>()
 
-  /** What replicas are to execute. */
+  /**
+   * Returns the workload's class definitions, wrapped to check the invariants after each command. Replicas
+   * must execute these.
+   */
   watching({ actorClass, invariants }: Workload): ReadonlyMap<string, ActorDefinition> {
     return watchedBuild(defineAll([actorClass]), (actor, member) => {
       for (const [name, holds] of invariants)

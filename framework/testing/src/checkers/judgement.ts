@@ -1,29 +1,29 @@
-/** A rule that a run broke. */
+/** A violation of a checker rule in a simulated run. */
 export interface Failure {
-  /** Which rule: a name that stays, so that shrinking can tell one failure from another. */
+  /** Stable name of the rule. Shrinking uses it to recognise the same failure in a smaller scenario. */
   readonly rule: string
   readonly detail: string
 }
 
-/** What the checkers say of a run, and what they looked at. */
+/** The checkers' result for one run: the violations, and statistics on what was checked. */
 export interface Judgement {
   readonly failures: ReadonlyArray<Failure>
   readonly answered: number
   readonly failed: number
   readonly indeterminate: number
-  /** Calls per checker. */
+  /** Number of items, mostly calls, that each checker covered. */
   readonly checked: {
     readonly order: number
     readonly linearizability: number
     readonly convergence: number
     readonly tail: number
-    /** Queries that may be old. */
+    /** Number of possibly stale queries checked. */
     readonly freshness?: number
   }
-  /** How often each documented limit of the mode explained what would otherwise break a rule. */
+  /** Number of would-be violations that each documented limit of the mode explains. */
   readonly excused?: Readonly<Record<string, number>>
-  /** What became of primaries, where there are such. */
+  /** Statistics on primary changes. Empty for modes without a primary. */
   readonly primaries: Readonly<Record<string, number>>
-  /** Keys whose history was too entangled for the step budget. */
+  /** Number of keys whose linearizability check exhausted its step budget. */
   readonly outOfSteps: number
 }

@@ -2,67 +2,96 @@ import { Calls, NONE } from "./calls.ts"
 import { type Operation, requireOperation } from "./history.ts"
 
 /**
- * What an object does when it is called by one client at a time. States are immutable values, and never undefined. A step
- * depends on its arguments alone.
+ * The sequential specification of an object: its behaviour when one client calls it at a time. States must be
+ * immutable and never undefined. `step` must be a pure function.
  */
 export interface SequentialModel<State, Input = unknown, Output = unknown> {
-  /** The state of an object that nobody called yet. */
+  /** Returns the state of the object `key` before any call. */
   initial(key: string): State
   /**
-   * The state after this call, or undefined if an object in this state does not answer it with this output. An output that is
-   * undefined is unknown: any is possible, so there is always a next state.
+   * Returns the state after the call, or undefined if an object in `state` cannot return `output` for
+   * `input`. An undefined `output` means that the result is unknown; the model must then return a state.
    */
   step(state: State, input: Input, output: Output | undefined): State | undefined
-  /** Equal texts are equal states, among the states of one key. */
+  /** Returns a string that identifies the state. Two states of one key with equal strings must be equal. */
   identify(state: State): string
   /**
-   * May be left out: it only makes histories with many indeterminate operations quicker to judge. Given the inputs of all calls
-   * of a key, what can be told of states that these calls lead to.
+   * Optional optimisation for histories with many indeterminate operations. Given the inputs of all calls on
+   * a key, returns hints that let the search skip dead ends.
    */
   foresight?(inputs: ReadonlyArray<Input>): Foresight<State, Input, Output>
 }
 
-/** What some states exclude for good, such as a smaller sum where a counter only grows. */
+/**
+ * Lets the linearizability search skip states from which a result is unreachable. For example, a counter that
+ * only grows can never return a smaller sum.
+ */
 export interface Foresight<State, Input = unknown, Output = unknown> {
-  /** True only if no calls, in any order, lead from this state to one that answers `input` with `output`. */
+  /**
+   * Must return true only if no sequence of calls leads from `state` to a state in which `input` returns
+   * `output`.
+   */
   isPast(state: State, input: Input, output: Output): boolean
 }
 
-/** Whether the operations of every key could have been done one at a time, each at some moment between its call and return. */
+/**
+ * The result of a linearizability check. A history is linearizable if each key's operations can be ordered so
+ * that each takes effect atomically between its call and its return.
+ */
 export type Verdict =
   | {
       readonly _tag: "Linearizable"
-      /** How many there were. */
+      /** Number of operations checked. */
       readonly operations: number
-      /** How often the model was asked. */
+      /** Number of model steps executed. */
       readonly steps: number
     }
   | {
       readonly _tag: "NotLinearizable"
-      /** The first key, in the order of their texts, that is not. */
+      /** The first key, in string order, that is not linearizable. */
       readonly key: string
-      /** The linearization that placed the most of the operations that returned, of those that were tried. */
+      /** Of the partial linearizations tried, the one with the most completed operations. */
       readonly longest: ReadonlyArray<Operation>
-      /** The operations that returned and could be next by their times: the model refuses them all after `longest`. */
+      /**
+       * The completed operations that could follow `longest` in real-time order. The model rejects all of
+       * them.
+       */
       readonly stuck: ReadonlyArray<Operation>
     }
   | {
-      /** Nothing is known of this key, and no other key is NotLinearizable. */
+      /** Inconclusive: the step budget ran out for `key`, and no violation was found for any other key. */
       readonly _tag: "OutOfSteps"
       readonly key: string
-      /** How often the model was asked about this key. */
+      /** Number of model steps executed for this key. */
       readonly steps: number
     }
 
 /**
- * Judges a history (Herlihy & Wing 1990) by its calls and returns alone. The search is that of Wing & Gong 1993 with the
- * memory of Lowe 2017 and the partition by key of Horn & Kroening 2015, as in Porcupine. An operation that returned at
- * the moment another was called overlaps it. Operations without a return may be placed or left out.
+ * Checks whether a history is linearizable (Herlihy & Wing 1990) with respect to a sequential model, using
+ * only calls and returns.
  *
- * `stepsMax` bounds how often the model is asked about one key (or a few times more), by default a million. The problem is
- * NP-complete: a search grows with 2^(operations that overlap), and with 2^(indeterminate operations that differ).
+ * An operation that returns at the instant another is called counts as overlapping it. An operation without a
+ * return may or may not have taken effect. The search is that of Wing & Gong 1993, with the memoisation of
+ * Lowe 2017 and the partitioning by key of Horn & Kroening 2015, as in Porcupine.
  *
- * Throws TypeError for an operation that {@link writeHistory} would refuse.
+ * `stepsMax` limits the model steps per key (default: one million; may be exceeded slightly). The problem is
+ * NP-complete: the search is exponential in the number of overlapping operations and in the number of
+ * distinct indeterminate operations.
+ *
+ * Throws TypeError for an operation that {@link writeHistory} would reject.
+ *
+ * @example
+ * ```ts
+ * import { checkLinearizability, type SequentialModel } from "lockstep/testing"
+ *
+ * const counter: SequentialModel<number, number, number> = {
+ *   initial: () => 0,
+ *   step: (sum, add, result) => (result === undefined || result === sum + add ? sum + add : undefined),
+ *   identify: (sum) => String(sum),
+ * }
+ * const history = [{ client: "c1", key: "a", call: 0, return: 5, input: 2, output: 2 }]
+ * console.log(checkLinearizability(history, counter)._tag) // "Linearizable"
+ * ```
  */
 export function checkLinearizability<State, Input, Output>(
   operations: ReadonlyArray<Operation<Input, Output>>,
@@ -82,10 +111,13 @@ export function checkLinearizability<State, Input, Output>(
 }
 
 const STEPS_MAX = 1_000_000
-/** How many indeterminate operations in a row are tried, before any number is, each with this share of the steps. */
+/**
+ * Limits on consecutive indeterminate operations for the bounded passes that precede the unbounded one. Each
+ * bounded pass gets `BOUNDED_PASS_STEP_SHARE` of the step budget.
+ */
 const FEW_IN_A_ROW = [1, 2]
 const SHARE_OF_FEW = 1 / 4
-/** At how many of the next calls foresight looks. */
+/** Number of upcoming calls to test against the model's pruning hints. */
 const LOOKED_AT = 12
 
 function partition<Input, Output>(
@@ -97,35 +129,36 @@ function partition<Input, Output>(
 }
 
 /**
- * Some operations, done one at a time, and the state they led to. The operations that returned are kept by their rank in the
- * order of returns: all below `first` are placed, and those of `ahead`. The rest overlap the return of `first`.
+ * A search node: a partial linearization and the state it leads to. Completed operations are identified by
+ * their rank in return order. All ranks below `first` are placed, and so are those in `ahead`. The next
+ * operation must overlap the return of rank `first`.
  */
 interface Configuration<State> {
-  /** Undefined where nothing was placed yet. */
+  /** The parent node. Undefined for the root. */
   readonly before: Configuration<State> | undefined
-  /** The call that was placed last; none: {@link NONE}. */
+  /** Id of the most recently placed call, or {@link NO_INDEX} for the root. */
   readonly placed: number
   readonly state: State
-  /** The state's text. */
+  /** The model's `identify` string for `state`. */
   readonly text: string
-  /** Number of the ranks that are placed without a gap. */
+  /** The lowest rank that is not placed yet. */
   readonly first: number
-  /** Ranks that are placed above `first`, ascending. */
+  /** Placed ranks above `first`, ascending. */
   readonly ahead: ReadonlyArray<number>
-  /** Which of the indeterminate operations are placed: a bit each. */
+  /** Bit set of the placed indeterminate operations. */
   readonly spent: bigint
-  /** How many of them were placed last, without one between that returned. */
+  /** Number of consecutive indeterminate operations at the end of this linearization. */
   readonly run: number
 }
 
-/** The search of one key, depth first. */
+/** Depth-first search for a linearization of one key's operations. */
 class Search<State, Input, Output> {
   steps = 0
   readonly #key: string
   readonly #model: SequentialModel<State, Input, Output>
   readonly #calls: Calls<Input, Output>
   readonly #foresight: Foresight<State, Input, Output> | undefined
-  /** What was spent where these operations were placed and led to this state, by the text of both. */
+  /** Memoised nodes. Maps the placed ranks and the state to the `spent` sets with which they were reached. */
   readonly #visited = new Map<string, Array<bigint>>()
   #runMax = 0
   #isCut = false
@@ -142,8 +175,8 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * Most linearizations need few indeterminate operations at one point, so those with few are sought first; only the last
-   * pass, without a bound, can tell that there is none at all.
+   * Searches first with a bound on consecutive indeterminate operations, because most linearizations need
+   * few. Only a pass that is not cut short by its bound can prove that no linearization exists.
    */
   run(stepsMax: number): Verdict {
     for (const runMax of FEW_IN_A_ROW) {
@@ -190,8 +223,8 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * First what only looked, then what changed the state, the soonest return first, and last the operations that may not have
-   * happened at all.
+   * Generates the child nodes in this order: operations that leave the state unchanged, operations that
+   * change it (earliest return first), then indeterminate operations.
    */
   *#successors(here: Configuration<State>): Generator<Configuration<State>> {
     const changes: Array<Configuration<State>> = []
@@ -214,7 +247,7 @@ class Search<State, Input, Output> {
     }
   }
 
-  /** After an operation that returned; undefined if the model refuses it. */
+  /** Returns the node after placing a completed operation, or undefined if the model rejects it. */
   #place(here: Configuration<State>, id: number): Configuration<State> | undefined {
     const state = this.#step(here.state, id)
     if (state === undefined) return undefined
@@ -223,10 +256,13 @@ class Search<State, Input, Output> {
     return { before: here, placed: id, state, text, first, ahead, spent: here.spent, run: 0 }
   }
 
-  /** After an indeterminate operation. */
+  /** Returns the node after placing an indeterminate operation. */
   #spend(here: Configuration<State>, id: number): Configuration<State> {
     const state = this.#step(here.state, id)
-    if (state === undefined) throw new TypeError("a model answers every call, if any answer is right")
+    if (state === undefined)
+      throw new TypeError(
+        "The model's step() returned undefined for a call with unknown output. It must return the next state when output is undefined.",
+      )
     const { first, ahead, run } = here
     const spent = here.spent | (1n << BigInt(id - this.#calls.returned))
     const text = this.#model.identify(state)
@@ -240,8 +276,9 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * Whether the indeterminate call just before this indeterminate one left no trace, as a write under another write. Then the
-   * search without it comes to the same state, and can still place it later.
+   * Returns whether this indeterminate call erases the effect of the indeterminate call just before it, like
+   * one write overwriting another. If so, the branch is redundant: the search reaches the same state without
+   * the earlier call, and can still place that call later.
    */
   #isHidden(here: Configuration<State>, { placed, text }: Configuration<State>): boolean {
     if (here.before === undefined || here.run === 0) return false
@@ -249,7 +286,7 @@ class Search<State, Input, Output> {
     return without !== undefined && this.#model.identify(without) === text
   }
 
-  /** Whether one of the next calls can never be answered as it was. */
+  /** Returns whether the recorded result of an upcoming call is unreachable from `state`. */
   #isHopeless(state: State): boolean {
     const foresight = this.#foresight
     if (foresight === undefined) return false
@@ -259,7 +296,10 @@ class Search<State, Input, Output> {
     })
   }
 
-  /** Whoever comes to the same point with more of the indeterminate operations spent can do nothing that others could not. */
+  /**
+   * Records a visit. Returns false if the same point was already reached with a subset of these indeterminate
+   * operations placed: this node then has no additional options.
+   */
   #isNew({ first, ahead, text, spent }: Configuration<State>): boolean {
     const point = `${first}:${ahead.join()}:${text}`
     const visits = this.#visited.get(point)

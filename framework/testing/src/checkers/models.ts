@@ -1,36 +1,44 @@
 import { valueText } from "./history.ts"
 import type { SequentialModel } from "./linearizability.ts"
 
-/** The output of an operation, as the models read it: what the method returned, or the code of the error that it threw. */
+/**
+ * An operation's output in the built-in models: the method's return value, or the code of the error it threw.
+ */
 export type MethodOutput = { readonly returned: unknown } | { readonly threw: string }
 
-/** The answer of a method to a call, and the state that it leaves. */
+/** The next state and the output of one method call. */
 export type MethodAnswer<State> = readonly [state: State, output: MethodOutput]
 
-/** An object, method by method. A method gives undefined for arguments that it does not take. */
+/**
+ * Specifies an object method by method, for {@link modelFromMethods}. A method returns undefined for invalid
+ * arguments.
+ */
 export interface MethodsOf<State> {
   readonly name: string
   readonly initial: () => State
   readonly methods: {
     readonly [member: string]: (state: State, args: ReadonlyArray<unknown>) => MethodAnswer<State> | undefined
   }
-  /** Equal texts are equal states; left out: {@link valueText}. */
+  /** Returns a string that identifies the state. Default: {@link canonicalJsonOf}. */
   readonly identify?: (state: State) => string
   /**
-   * For an object whose states grow: whether one in this state is past returning this. Methods that can never tell are left
-   * out. Only for speed, as `foresight` of {@link SequentialModel}.
+   * Pruning hints per method, for objects whose state only grows. Each returns true if the method can never
+   * return `returned` from this state or a later one. Omit methods that allow no such conclusion. Only
+   * affects speed; see `foresight` in {@link SequentialModel}.
    */
   readonly past?: {
     readonly [member: string]: (state: State, returned: unknown, args: ReadonlyArray<unknown>) => boolean
   }
-  /** Whether a call with these arguments can only make a state grow; left out: every call does. */
+  /** Returns whether a call with these arguments can only grow the state. Default: true for all calls. */
   readonly isGrowth?: (args: ReadonlyArray<unknown>) => boolean
 }
 
 /**
- * The model of an object whose methods are deterministic: inputs are `[member, ...args]`, outputs {@link MethodOutput}. Results
- * are equal if they have one {@link valueText}. Asked about anything else (a method or arguments that the object does not
- * have, an output of another form), it throws TypeError: then it is not the model of this history.
+ * Builds a sequential model for an object with deterministic methods. Inputs are `[member, ...args]` and
+ * outputs are {@link MethodOutput}. Results are compared by {@link canonicalJsonOf}.
+ *
+ * The model throws TypeError for an unknown method, invalid arguments or a malformed output, because it is
+ * then the wrong model for the history.
  */
 export function modelOfMethods<State>(object: MethodsOf<State>): SequentialModel<State> {
   const { name, initial, identify = valueText, past = {}, isGrowth = () => true } = object
@@ -39,7 +47,10 @@ export function modelOfMethods<State>(object: MethodsOf<State>): SequentialModel
     step(state, input, output) {
       const [next, expected] = answer(object, state, input)
       if (output === undefined) return next
-      if (!isMethodOutput(output)) throw new TypeError(`${name}: not an output: ${valueText(output)}`)
+      if (!isMethodOutput(output))
+        throw new TypeError(
+          `The ${name} model expects the output { returned } or { threw }, but got ${valueText(output)}`,
+        )
       return isSame(expected, output) ? next : undefined
     },
     identify,
@@ -64,7 +75,8 @@ function answer<State>(
 ): MethodAnswer<State> {
   const { member, args } = call(input)
   const answered = Object.hasOwn(methods, member) ? methods[member]?.(state, args) : undefined
-  if (answered === undefined) throw new TypeError(`${name} has no such call: ${valueText(input)}`)
+  if (answered === undefined)
+    throw new TypeError(`The ${name} model has no method that accepts the call ${valueText(input)}`)
   return answered
 }
 
@@ -73,7 +85,7 @@ function call(input: unknown): { readonly member: string; readonly args: Readonl
   return { member: typeof member === "string" ? member : "", args }
 }
 
-/** A number, at first 0. `add(n)` returns the sum after it; `get()` returns the sum. */
+/** Model of a counter that starts at 0. `add(n)` returns the new sum; `get()` returns the sum. */
 export const counterModel: SequentialModel<number> = modelOfMethods({
   name: "counter",
   initial: () => 0,
@@ -89,8 +101,8 @@ export const counterModel: SequentialModel<number> = modelOfMethods({
 })
 
 /**
- * Any value, at first 0. `read()` returns it; `write(v)` returns null; `compareAndSet(expected, next)` returns whether
- * it was `expected`, and is `next` now.
+ * Model of a register that holds any value and starts at 0. `read()` returns the value; `write(v)` returns
+ * null; `compareAndSet(expected, next)` returns whether it replaced `expected` with `next`.
  */
 export const registerModel: SequentialModel<unknown> = modelOfMethods<unknown>({
   name: "register",
@@ -107,13 +119,13 @@ export const registerModel: SequentialModel<unknown> = modelOfMethods<unknown>({
   },
 })
 
-/** The balance of each owner that has one other than zero. */
+/** Balance by owner. Zero balances are omitted. */
 export type Balances = ReadonlyMap<string, bigint>
 
 /**
- * A bank of several owners (bigint amounts), who have nothing at first. `deposit(owner, amount)` returns the owner's balance;
- * `transfer(from, to, amount)` returns what `from` has left, or throws `InsufficientFunds` and does nothing; `total()` returns
- * the sum of all balances.
+ * Model of a bank with bigint balances that start at zero. `deposit(owner, amount)` returns the new balance.
+ * `transfer(from, to, amount)` returns the new balance of `from`, or throws `InsufficientFunds` and changes
+ * nothing. `total()` returns the sum of all balances.
  */
 export const bankModel: SequentialModel<Balances> = modelOfMethods<Balances>({
   name: "bank",
@@ -138,7 +150,9 @@ export const bankModel: SequentialModel<Balances> = modelOfMethods<Balances>({
     JSON.stringify([...balances].map(([owner, amount]) => `${owner}=${amount}`).toSorted()),
 })
 
-/** A list, at first empty. `append(x)` returns its new length; `read()` returns the items in order. */
+/**
+ * Model of an initially empty list. `append(x)` returns the new length; `read()` returns the items in order.
+ */
 export const listModel: SequentialModel<ListState> = modelOfMethods<ListState>({
   name: "list",
   initial: () => ({ id: 0, length: 0, before: undefined, last: undefined, longer: new Map() }),
@@ -157,14 +171,20 @@ export const listModel: SequentialModel<ListState> = modelOfMethods<ListState>({
   identify: ({ id }) => String(id),
 })
 
-/** A list as its last item and the list before it, so that neither a longer list nor its identity costs its length. */
+/**
+ * State of {@link listModel}: a persistent linked list, so that appending and identifying a list take
+ * constant time.
+ */
 export interface ListState {
-  /** Equal lists that began with one empty list have one id. */
+  /** Equal lists that derive from the same empty list have the same id. */
   readonly id: number
   readonly length: number
   readonly before: ListState | undefined
   readonly last: unknown
-  /** All lists that began with this empty list, by the id of `before` and the text of `last`. It only remembers. */
+  /**
+   * Interning cache shared by all lists that derive from the same empty list. Keyed by the id of `before` and
+   * the JSON of `last`.
+   */
   readonly longer: Map<string, ListState>
 }
 
@@ -191,20 +211,21 @@ function isBeginning(list: ListState, of: ReadonlyArray<unknown>): boolean {
   return true
 }
 
-/** What a departures board shows. */
+/** State of {@link boardModel}: an airport's departure statistics. */
 export interface BoardState {
   readonly departures: number
-  /** Flights that left 15 minutes late or more. */
+  /** Number of flights that left at least 15 minutes late. */
   readonly delayed: number
-  /** The sum of the delays: flights that left early count with less than zero. */
+  /** Sum of all delays. Early departures count as negative. */
   readonly delayMinutes: number
 }
 
 const DELAYED_FROM_MINUTES = 15
 
 /**
- * The departures board of an airport, at first empty. `depart({ date, delay, distance, origin, destination })` returns how many
- * flights left; `board()` returns a {@link BoardState}.
+ * Model of an airport's departures board, initially empty.
+ * `depart({ date, delay, distance, origin, destination })` returns the number of departures; `board()`
+ * returns a {@link BoardState}.
  */
 export const boardModel: SequentialModel<BoardState> = modelOfMethods<BoardState>({
   name: "departures board",
@@ -230,9 +251,9 @@ function fieldOf(value: unknown, name: string): unknown {
   return typeof value === "object" && value !== null ? Reflect.get(value, name) : undefined
 }
 
-/** Whether this is a number (of the bound's kind) below the bound. */
+/** Returns whether `value` has the same numeric type as `bound` and is less than it. */
 function isBelow(value: unknown, bound: number | bigint): boolean {
-  return typeof value === typeof bound && (value as number | bigint) < bound // as typeof tells
+  return typeof value === typeof bound && (value as number | bigint) < bound // checked by typeof
 }
 
 function totalOf(balances: Balances): bigint {

@@ -2,23 +2,39 @@ import { encode } from "@lockstep/core"
 import type { CallRecord } from "../cluster/caller.ts"
 import type { Output } from "../workloads/workload.ts"
 
-/** Where a command stands in the log, or in a history, and what it must come to. */
+/**
+ * A command's position in the log or in a primary's history, and the result that sequential execution gives
+ * there.
+ */
 export interface Execution {
   readonly seq: number
   readonly index: number
   readonly member: string
   readonly key: string
-  /** `{ returned }` or `{ threw, data }`. */
+  /** The expected result: `{ returned }` or `{ threw, data }`. */
   readonly output: Output
 }
 
 /**
- * The checker by log position: in one pass over any number of calls it checks that
- * - what a caller was answered is what a sequential reading of the log gives at that position,
- * - a call that was answered, or told that it took effect, was executed exactly once, and one that was told that it did not, never,
- * - real time is respected: a call that was answered before another began stands before it in the log.
+ * Checks recorded calls against the order of the log, without a search. `executions` maps each call id to its
+ * executions in a sequential replay of the log. Returns one message per violation of these rules:
+ * - Each result equals the result of the replay at that position.
+ * - A call that returned, or was reported to have taken effect, was executed exactly once. A call reported
+ *   not to have taken effect was never executed.
+ * - Real-time order holds: a call that returned before another started precedes it in the log.
  *
- * It needs the log, and so shares an idea of it with what it judges; the black-box checker does not.
+ * Unlike {@link checkLinearizability}, this checker needs the log, so it shares assumptions with the system
+ * under test.
+ *
+ * @example
+ * ```ts
+ * import { checkLogOrder } from "lockstep/testing"
+ *
+ * declare const calls: Parameters<typeof checkLogOrder>[0]
+ * declare const executions: Parameters<typeof checkLogOrder>[1]
+ *
+ * for (const violation of checkLogOrder(calls, executions)) console.error(violation)
+ * ```
  */
 export function checkLogOrder(
   records: ReadonlyArray<CallRecord>,
@@ -27,7 +43,7 @@ export function checkLogOrder(
   return [...checkAnswers(records, executions), ...checkRealTime(records, executions)]
 }
 
-/** The same without real time. */
+/** Like {@link checkLogOrder}, but does not check real-time order. */
 export function checkAnswers(
   records: ReadonlyArray<CallRecord>,
   executions: ReadonlyMap<string, ReadonlyArray<Execution>>,
@@ -39,22 +55,28 @@ function checkAnswer(record: CallRecord, executed: ReadonlyArray<Execution>): Re
   const { id, output, tookEffect } = record
   const [first, second] = executed
   if (second !== undefined)
-    return [`${id} was executed at ${executed.map(({ seq }) => seq).join(" and at ")}`]
+    return [
+      `call ${id} was executed more than once, at positions ${executed.map(({ seq }) => seq).join(" and ")}`,
+    ]
   if (first === undefined) {
-    if (output !== undefined) return [`${id} was answered ${show(output)} and never executed`]
-    return tookEffect === "yes" ? [`${id} was said to take effect, and was never executed`] : []
+    if (output !== undefined) return [`call ${id} returned ${show(output)} but was never executed`]
+    return tookEffect === "yes" ? [`call ${id} was reported to have taken effect but was never executed`] : []
   }
-  if (tookEffect === "no") return [`${id} was said not to take effect, and was executed at ${first.seq}`]
+  if (tookEffect === "no")
+    return [`call ${id} was reported not to have taken effect but was executed at position ${first.seq}`]
   if (output === undefined) return []
   if (record.seq !== first.seq)
-    return [`${id} was said to stand at ${record.seq}, and stands at ${first.seq}`]
+    return [`call ${id} was reported at position ${record.seq} but was executed at position ${first.seq}`]
   if (encode(output).equals(encode(first.output))) return []
   return [
-    `${id} (${record.call.member}) was answered ${show(output)}; right at ${first.seq} is ${show(first.output)}`,
+    `call ${id} (${record.call.member}) returned ${show(output)}, but the correct result at position ${first.seq} is ${show(first.output)}`,
   ]
 }
 
-/** Calls by the time of their call; the latest position that was answered before it. */
+/**
+ * Checks real-time order. Sweeps the calls by start time, tracking the highest position among the calls that
+ * have already returned.
+ */
 function checkRealTime(
   records: ReadonlyArray<CallRecord>,
   executions: ReadonlyMap<string, ReadonlyArray<Execution>>,
@@ -77,7 +99,7 @@ function checkRealTime(
     )
       if (done.position > latest.position) latest = { position: done.position, id: done.record.id }
     if (position < latest.position)
-      wrong.push(`${record.id} began after ${latest.id} was answered, and stands before it`)
+      wrong.push(`call ${record.id} started after call ${latest.id} returned, but precedes it in the log`)
   }
   return wrong
 }

@@ -1,19 +1,32 @@
-/** Calls that every caller must get answered after the last fault. */
+/** Number of calls that each caller must complete after the last fault. */
 export const CALLS_AFTER_HEALING = 5
 
-/** A caller, and how the calls went that it made after the last fault. */
+/**
+ * The number of calls that one caller completed after the last fault (`answered`), and the number required
+ * (`wanted`).
+ */
 export interface FinalCalls {
   readonly caller: string
   readonly answered: number
   readonly wanted: number
 }
 
-/** After the last fault every caller is served again: a run that ends in silence proves nothing. */
+/**
+ * Liveness check: each caller must complete the required number of calls after the last fault. Without it, a
+ * run in which nothing returns would pass all safety checks. Returns one message per caller that fell short.
+ *
+ * @example
+ * ```ts
+ * import { checkTail } from "lockstep/testing"
+ *
+ * console.log(checkTail([{ caller: "c0", answered: 5, wanted: 5 }])) // []
+ * ```
+ */
 export function checkTail(callers: ReadonlyArray<FinalCalls>): ReadonlyArray<string> {
   return callers
     .filter(({ answered, wanted }) => answered < wanted)
     .map(
       ({ caller, answered, wanted }) =>
-        `${caller} was answered ${answered} of ${wanted} calls after the last fault`,
+        `caller ${caller} completed only ${answered} of ${wanted} calls after the last fault`,
     )
 }

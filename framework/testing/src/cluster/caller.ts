@@ -16,25 +16,25 @@ import type { Random } from "../simulator/random.ts"
 import type { Schedule } from "../simulator/schedule.ts"
 import type { Output, Workload, WorkloadCall } from "../workloads/workload.ts"
 
-/** A call, and what its caller learned of it. */
+/** One simulated call and its outcome as the caller observed it. */
 export interface CallRecord {
   readonly id: string
   readonly caller: string
-  /** The life of the client that made it. */
+  /** Id of the client incarnation that made the call. */
   readonly client: string
   readonly call: WorkloadCall
-  /** Of a query, where replicas may be asked for less than everything. */
+  /** Read consistency of a query, in modes that offer a choice. Undefined for commands. */
   readonly reads: Reads | undefined
   readonly calledAtMs: number
   returnedAtMs: number | undefined
   output: Output | undefined
-  /** Where it was executed, as the client was told. */
+  /** Position at which the call was executed, as reported to the client. */
   seq: number | undefined
-  /** Every error that the caller was told, retries included. */
+  /** All errors that the caller received, including those of retries. */
   readonly errors: Array<LockstepError>
-  /** When each of them came. */
+  /** Arrival time of each entry of `errors`. */
   readonly failedAtMs: Array<number>
-  /** Whether it may have taken effect, as far as the caller knows. */
+  /** Whether the call took effect, as far as the caller knows. */
   tookEffect: Effect
 }
 
@@ -44,20 +44,23 @@ export interface CallerOptions {
   readonly workload: Workload
   readonly schedule: Schedule
   readonly random: Random
-  /** Pause between two calls, on average. */
+  /** Mean pause between two calls. */
   readonly thinkMs: number
-  /** It asks queries only: nothing that it waits for tells it that another replica serves now. */
+  /** Sends only queries, so the client never learns of a failover from a pending command. */
   readonly onlyReads?: boolean
-  /** What its queries may miss, where that can be said of them. */
+  /** Read consistency of the caller's queries, in modes that offer a choice. */
   readonly reads?: Reads
-  /** It says of its calls that they may use the outside world. */
+  /** Marks the caller's calls as long-running, like calls that perform external I/O. */
   readonly isLong?: boolean
-  /** Whether the outcome of this call may stay unknown for good: it is not tried again. */
+  /** Returns true if the call's outcome may stay unknown forever. Such a call is not retried. */
   readonly isHopeless?: (record: CallRecord) => boolean
   readonly onRecord: (record: CallRecord) => void
 }
 
-/** One thread of a client: it makes one call after another, and sometimes tries an undecided one again. */
+/**
+ * One thread of a simulated client. Makes calls sequentially, and usually retries a call whose outcome is
+ * unknown.
+ */
 export class Caller {
   readonly #options: CallerOptions
   readonly #definition: ActorDefinition
@@ -76,7 +79,7 @@ export class Caller {
     return this.#options.name
   }
 
-  /** It has made the calls that it was to make. */
+  /** True once the caller has completed the calls required by `finishAfter`. */
   get isDone(): boolean {
     return this.#left <= 0
   }
@@ -85,21 +88,21 @@ export class Caller {
     this.#think(false)
   }
 
-  /** No more pauses; done after this many calls are answered. */
+  /** Stops pausing between calls, and finishes once `calls` more calls have returned. */
   hurry(calls: number): void {
     this.#hurried = true
     this.#left = calls
     if (!this.#waiting) this.#call()
   }
 
-  /** The call that is open is the last. */
+  /** Starts no further calls. A pending call still completes. */
   stop(): void {
     this.#stopped = true
   }
 
   #think(refused: boolean): void {
     const { schedule, random, thinkMs, name } = this.#options
-    // now and then several calls come at once, so that batches meet; one that was refused is not followed at once
+    // call in bursts sometimes, so that batches contend; back off after a failure
     const pauseMs = refused
       ? 1000
       : this.#hurried || random.chance(0.3)
@@ -167,7 +170,7 @@ export class Caller {
       if (number !== undefined && !this.#stopped && record.errors.length < 20 && random.chance(0.8)) {
         const { id } = client
         schedule.after(random.exponential(500), `${name} retries`, () => {
-          // another process knows nothing of this command
+          // the client has restarted, and its new incarnation cannot retry this command
           if (client.id !== id) this.#settled(record, command, { _tag: "Abandoned" })
           else client.retry(number, command, (again) => this.#settled(record, command, again))
         })
@@ -195,7 +198,7 @@ function bytesOfCall({ args, idempotencyKey: key }: WorkloadCall): Slice {
   return key === undefined ? encodeShared(args) : sliceOf(encode({ args, key }))
 }
 
-/** A workload that has hardly a query is not searched for one for ever. */
+/** Limits the attempts to generate a query, for workloads that have few or none. */
 const TRIES_MAX = 50
 
 function isUndecided(error: LockstepError): error is NoQuorum | OutcomeUnknown | Diverged {

@@ -23,32 +23,35 @@ import type { Network } from "./network.ts"
 import type { Random } from "../simulator/random.ts"
 import type { Schedule } from "../simulator/schedule.ts"
 
-/** As in production: how often time is told while anything waits. */
+/** Tick interval while the protocol has pending work. Same as in production. */
 const TICK_MS = 20
 
-/** One command of one caller. Its id travels in the envelope, in the place of a trace. */
+/** A command that a caller submits to a simulated client. Its id travels in the envelope's trace field. */
 export interface Command {
   readonly id: string
   readonly type: string
   readonly member: string
   readonly key: string
   readonly args: Slice
-  /** What it may miss, where that can be said of it. */
+  /** Read consistency of a query, in modes that offer a choice. */
   readonly reads?: Reads | undefined
   readonly isLong?: boolean
 }
 
-/** What came of a command. */
+/** The outcome of a submitted command, as its caller sees it. */
 export type Settlement =
   | { readonly _tag: "Settled"; readonly outcome: Outcome; readonly seq: number | undefined }
   | { readonly _tag: "Failed"; readonly error: LockstepError }
-  /** The process that waited for it is gone. */
+  /** The client process crashed while the command was pending. */
   | { readonly _tag: "Abandoned" }
 
 /** A client's own copy of the classes, if its mode differs from the group's. */
 export interface ClassCopy {
   readonly mode: ReplicationMode
-  /** The contract that a replica states to this client. It arrives just before that replica's first vote. */
+  /**
+   * Returns the contract that `replica` announces to this client. It arrives just before that replica's first
+   * vote.
+   */
   statedBy(replica: ReplicaId): Uint8Array
 }
 
@@ -63,7 +66,7 @@ export interface SimulatedClientOptions {
   readonly log: SimulatedLog
   readonly random: Random
   readonly toReplica: (from: string, replica: ReplicaId, bytes: Uint8Array) => void
-  /** Whether the process is there, as the server knows it. */
+  /** Returns whether the NATS server sees the replica's process as subscribed. */
   readonly isListening: (replica: ReplicaId) => boolean
   readonly copiedRoster: () => Roster
 }
@@ -73,7 +76,7 @@ interface Waiting extends Submission {
   readonly settle: (settlement: Settlement) => void
 }
 
-/** A client process: the production protocol, in a shell that can crash and has a clock of its own. */
+/** A simulated client process. Runs the production client protocol, has its own clock, and can crash. */
 export class SimulatedClient {
   readonly #options: SimulatedClientOptions
   readonly #waiting = new Set<Waiting>()
@@ -91,7 +94,7 @@ export class SimulatedClient {
     this.#protocol = this.#newProtocol()
   }
 
-  /** The name that votes are addressed to; another one in each life. */
+  /** The id to which replicas address replies. Changes with each incarnation. */
   get id(): ClientId {
     return this.#id
   }
@@ -111,7 +114,7 @@ export class SimulatedClient {
     })
   }
 
-  /** Waits again for a command that ended undecided. */
+  /** Retries a command whose outcome is unknown, under its original command number. */
   retry(number: number, command: Command, settle: Waiting["settle"]): void {
     const waiting = this.#wait(command, settle)
     this.#step({ _tag: "Retry", number, call: waiting, nowMs: this.#nowMs() })
@@ -119,7 +122,7 @@ export class SimulatedClient {
 
   #wait(command: Command, settle: Waiting["settle"]): Waiting {
     const { id, type, member, key, args, reads, isLong = false } = command
-    // where one replica executes, nobody votes
+    // the sampling flag only matters in modes where all replicas execute and vote
     const trace = this.#options.mode.traits.executes === "all" ? traceOf(id) : id
     const waiting = { command, settle, type, member, key, args, trace, reads, isLong }
     this.#waiting.add(waiting)
@@ -132,12 +135,12 @@ export class SimulatedClient {
     this.#step({ _tag: "Vote", from, bytes, nowMs: this.#nowMs() })
   }
 
-  /** The connection was lost and is back. */
+  /** Notifies the protocol that the connection was lost and restored. */
   reconnected(): void {
     this.#step({ _tag: "Reconnected", nowMs: this.#nowMs() })
   }
 
-  /** The process dies and another takes its place: whoever waited will never know. */
+  /** Kills and restarts the process. All pending commands settle as `Abandoned`. */
   crash(): void {
     const waiting = [...this.#waiting]
     this.#waiting.clear()
@@ -181,7 +184,10 @@ export class SimulatedClient {
     }
   }
 
-  /** Where nobody listens the server says so, as a rule; then nobody will ever get it. */
+  /**
+   * Sends a request to a replica. If the replica is down, the server usually reports "no responders", and the
+   * request is then never delivered.
+   */
   #ask({ replica, bytes, token }: ClientOutput<Waiting> & { readonly _tag: "Ask" }): void {
     const { name, random, network, isListening, toReplica } = this.#options
     if (token === undefined || isListening(replica) || random.chance(0.3))
@@ -208,7 +214,7 @@ export class SimulatedClient {
     const { name, network, log } = this.#options
     const life = this.#life
     const source = `client.${this.#id}`
-    // a publish is written to one TCP connection once: the log may lose it, and never sees it twice
+    // a publish is written once to one TCP connection, so it can be lost but not duplicated
     network.send(name, "log", "append", "connection", () => {
       const answer = log.append(name, source, bytes)
       if (answer === undefined) return

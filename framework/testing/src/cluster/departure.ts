@@ -2,13 +2,16 @@ import { Leave } from "@lockstep/replication"
 import type { SimulatedReplica } from "./replica.ts"
 import type { Schedule } from "../simulator/schedule.ts"
 
-/** How often it says so, milliseconds. (In production, every 5.) */
+/** Interval between `Leave` inputs. Production uses 5 ms. */
 const SAY_AGAIN_MS = 20
 
-/** How long what it executes may take yet, milliseconds. */
+/** Time that a stopping replica allows for running commands to finish. */
 export const DRAIN_MS = 1000
 
-/** A replica is to end. As in production, it tells the others until it is not needed; unless somebody's patience ends before, and it is killed. */
+/**
+ * Stops a replica gracefully. As in production, the replica announces that it is leaving until the group can
+ * do without it. It is killed after `killAfterMs` at the latest.
+ */
 export function depart(
   replica: SimulatedReplica,
   options: { readonly schedule: Schedule; readonly patienceMs: number; readonly ended: () => void },
@@ -17,7 +20,7 @@ export function depart(
   const sinceMs = schedule.nowMs
   const leave = new Leave(sinceMs, DRAIN_MS)
   const say = (): void => {
-    // something else has killed it
+    // another fault has already killed the replica
     if (replica.protocol === undefined) return ended()
     const { nowMs } = schedule
     const isOver = nowMs - sinceMs >= patienceMs

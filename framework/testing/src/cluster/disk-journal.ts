@@ -2,9 +2,9 @@ import type { ReplicaInput } from "@lockstep/replication"
 import type { Random } from "../simulator/random.ts"
 import type { Schedule } from "../simulator/schedule.ts"
 
-/** What is to stand in the journal from a position on. */
+/** A journal write, which replaces all records from position `from` on. */
 export interface JournalWrite {
-  /** Numbers the writes. */
+  /** Sequence number of the write. */
   readonly write: number
   readonly from: number
   readonly records: ReadonlyArray<Uint8Array>
@@ -14,30 +14,30 @@ export interface DiskJournalOptions {
   readonly schedule: Schedule
   readonly random: Random
   readonly name: string
-  /** Nothing can be written now. */
+  /** Returns true while the disk is full and writes fail. */
   readonly isFull: () => boolean
-  /** How much longer a sync takes now, milliseconds. */
+  /** Returns the current extra latency of a sync. */
   readonly slowMs: () => number
 }
 
-/** How long it waits before it tries again to write what did not fit. */
+/** Delay before retrying a write that failed on a full disk. */
 const RETRY_MS = 100
 
 /**
- * The journal on a simulated disk. While one sync runs, what comes meanwhile waits, and shares the next one. After a crash, of what was not synced a
- * beginning is there, or nothing; and perhaps only some of a write's records.
+ * The journal on a simulated disk, with group commit: writes that arrive during a sync share the next one. A
+ * crash keeps a random, possibly empty prefix of the unsynced writes, and may tear the last of them.
  */
 export class DiskJournal {
   /** Called when writes begin to fail, and when they succeed again. */
   onHealth: ((input: ReplicaInput) => void) | undefined
   #isFailing = false
   readonly #options: DiskJournalOptions
-  /** Records that are on the disk, the first at this position. */
+  /** Position of the first record in `#records`, which holds the synced records. */
   #first = 1
   #records: Array<Uint8Array> = []
   #unsynced: Array<JournalWrite & { readonly done: (write: number) => void }> = []
   #isSyncing = false
-  /** Counts what makes an end of everything that is under way. */
+  /** Incremented whenever unsynced writes are discarded, to cancel their scheduled sync. */
   #life = 0
   #copy: { readonly first: number; readonly records: ReadonlyArray<Uint8Array> } = { first: 1, records: [] }
 
@@ -45,23 +45,26 @@ export class DiskJournal {
     this.#options = options
   }
 
-  /** What is there after a start. */
+  /** Returns the synced records, which a restarted replica would read. */
   records(): ReadonlyArray<Uint8Array> {
     return [...this.#records]
   }
 
-  /** The last position that is on the disk. */
+  /** Position of the last synced record. */
   get last(): number {
     return this.#first + this.#records.length - 1
   }
 
-  /** `done` is told of this write, or of a later one, once it is on the disk. */
+  /**
+   * Queues a write. Each sync calls only the `done` of its last write, which acknowledges all earlier writes
+   * too.
+   */
   write(write: JournalWrite, done: (write: number) => void): void {
     this.#unsynced.push({ ...write, done })
     this.#sync()
   }
 
-  /** What is below this position is not needed. */
+  /** Discards the records below position `below`. */
   trim(below: number): void {
     const count = Math.min(this.#records.length, below - this.#first)
     if (count <= 0) return
@@ -69,7 +72,7 @@ export class DiskJournal {
     this.#first += count
   }
 
-  /** The process dies. */
+  /** Simulates a process crash: only a random prefix of the unsynced records survives. */
   crash(): void {
     const { random } = this.#options
     const unsynced = this.#forgetUnsynced()
@@ -84,14 +87,17 @@ export class DiskJournal {
     }
   }
 
-  /** Nothing is there any more. */
+  /** Discards all records, synced or not. */
   empty(): void {
     this.#forgetUnsynced()
     this.#first = 1
     this.#records = []
   }
 
-  /** A bit of one record is another: what follows it cannot be told from something that is torn. */
+  /**
+   * Simulates a bit flip in a random record. Recovery cannot distinguish that from a torn write, so the
+   * journal is truncated there.
+   */
   rot(): void {
     if (this.#records.length > 0)
       this.#records.length = this.#options.random.integer(0, this.#records.length - 1)
@@ -143,7 +149,7 @@ export class DiskJournal {
 
   #put({ from, records }: JournalWrite): void {
     const end = this.#first + this.#records.length
-    // where nothing stands right before it, the rest is of no use either
+    // a write that is not contiguous with the existing records makes them useless
     if (from > end || from < this.#first) {
       this.#first = from
       this.#records = []

@@ -15,7 +15,6 @@ import { DiskJournal } from "./disk-journal.ts"
 import type { Random } from "../simulator/random.ts"
 import type { Schedule } from "../simulator/schedule.ts"
 
-/** A checkpoint on a disk. */
 interface Kept {
   readonly seq: number
   readonly header: Uint8Array
@@ -24,39 +23,42 @@ interface Kept {
 }
 
 /**
- * One replica's disk: a write is there whole or not at all, and after a crash what was not yet synced is one or the other.
- * Besides, it rots, and somebody may put an old copy back.
+ * One replica's simulated disk. Checkpoint writes are atomic, and a crash may keep or lose each unsynced
+ * write. Faults can also corrupt the disk or restore an old backup.
  */
 export class SimulatedDisk implements Shelf, Library {
   readonly #schedule: Schedule
   readonly #random: Random
   readonly #name: string
-  /** From the oldest that a peer may ask for to the newest. */
+  /** Retained checkpoints, from the oldest that a peer may request to the newest. */
   #kept: ReadonlyArray<Kept> = []
   #pending: Array<CheckpointChanges> = []
-  /** What did not fit. */
+  /** Changes that could not be written because the disk was full. */
   #overdue: CheckpointChanges | undefined
   #copy: ReadonlyArray<Kept> = []
   #stage = new Stage()
   #syncedAtMs = 0
   #floor = 0
-  /** When peers read of which checkpoint last. */
+  /** Time of the last read by a peer, by checkpoint position. */
   readonly #readAtMs = new Map<number, number>()
   readonly journal: DiskJournal
-  /** What the next start is told. As in production, a restored copy or a shortened journal passes for intact. */
+  /**
+   * The disk state reported at the next start. As in production, a restored backup or a truncated journal
+   * looks intact.
+   */
   state: DiskState = "first-start"
   #copiedState: DiskState = "lost"
   isFull = false
-  /** How much longer a sync takes. */
+  /** Extra latency of each sync. */
   slowMs = 0
-  /** Whether the replica was wrong before, and has passed its probation. */
+  /** The persisted probation marker. Undefined if the replica was never on probation. */
   probation: Probation | undefined
 
   constructor(options: {
     readonly schedule: Schedule
     readonly random: Random
     readonly name: string
-    /** Of its own, so that where there is no journal nothing else is drawn. */
+    /** A separate generator, so that the journal does not shift the random numbers of modes without one. */
     readonly journalRandom: Random
   }) {
     const { schedule, name } = options
@@ -72,7 +74,7 @@ export class SimulatedDisk implements Shelf, Library {
     })
   }
 
-  /** What is there after a start. */
+  /** Returns the newest synced checkpoint, which a restarted replica would load. */
   load(): Checkpoint | undefined {
     return this.#newest && { header: this.#newest.header, rows: this.rows() }
   }
@@ -85,7 +87,7 @@ export class SimulatedDisk implements Shelf, Library {
     return this.#newest?.rows.get(id)
   }
 
-  /** The oldest checkpoint that a peer has read lately. */
+  /** Position of the oldest checkpoint that a peer has read within `RECENT_READ_MS`. */
   get fetched(): number | undefined {
     const lately = [...this.#readAtMs].filter(([, atMs]) => this.#schedule.nowMs - atMs < LATELY_MS)
     return lately.length === 0 ? undefined : Math.min(...lately.map(([seq]) => seq))
@@ -111,28 +113,31 @@ export class SimulatedDisk implements Shelf, Library {
     this.#overdue = this.isFull ? changes : undefined
     if (this.isFull) return
     this.#pending.push(changes)
-    // writes reach the disk in their order
+    // writes reach the disk in order
     const freeAtMs = Math.max(this.#syncedAtMs, this.#schedule.nowMs)
     this.#syncedAtMs = freeAtMs + 0.2 + this.#random.exponential(3) + this.slowMs
     this.#schedule.after(this.#syncedAtMs - this.#schedule.nowMs, `${this.#name} syncs`, () => {
-      if (!this.#pending.includes(changes)) return // the process died meanwhile
+      if (!this.#pending.includes(changes)) return // the process has crashed in the meantime
       this.#pending = this.#pending.filter((other) => other !== changes)
       this.#apply(changes)
       done()
     })
   }
 
-  /** Nobody begins to ask for checkpoints below this position. */
+  /** Allows checkpoints below this position to be deleted: no peer will start fetching them. */
   release(below: number): void {
     this.#floor = below
   }
 
-  /** A bucket of a peer's checkpoint. */
+  /** Staging area for the buckets fetched from a peer's checkpoint. */
   get stage(): Stage {
     return this.#stage
   }
 
-  /** The digests of buckets that need not be fetched, as they are when somebody asks: staged ones, and those of the newest checkpoint. */
+  /**
+   * Live view of the digests of buckets that need no fetching: staged buckets and those of the newest
+   * checkpoint.
+   */
   get held(): Iterable<Digest> {
     return { [Symbol.iterator]: () => this.#held().values() }
   }
@@ -141,10 +146,13 @@ export class SimulatedDisk implements Shelf, Library {
     return new Set([...this.#stage.digests(), ...(this.#newest?.buckets.values() ?? [])])
   }
 
-  /** A whole checkpoint in place of what is there. Where not all of it is here any more, the one before stays. */
+  /**
+   * Replaces all checkpoints with a fetched one and clears the journal. Keeps the old checkpoints if any
+   * required bucket is missing.
+   */
   install(checkpoint: StagedCheckpoint): void {
     const { seq, header, buckets } = checkpoint
-    this.journal.empty() // what is in it does not follow upon this one
+    this.journal.empty() // its records do not continue this checkpoint
     const held = this.#held()
     if ([...buckets.values()].some((digest) => !held.has(digest))) return
     const own = this.#newest
@@ -158,7 +166,7 @@ export class SimulatedDisk implements Shelf, Library {
     this.#overdue = undefined
   }
 
-  /** The process dies: what it had not synced is there, or it is not. */
+  /** Simulates a process crash: only a random prefix of the unsynced writes survives. */
   crash(): void {
     for (const changes of this.#pending) {
       if (!this.#random.chance(0.5)) break // writes are in order
@@ -169,13 +177,13 @@ export class SimulatedDisk implements Shelf, Library {
     this.journal.crash()
   }
 
-  /** Everything is gone. */
+  /** Erases the checkpoints and the journal. */
   wipe(): void {
     this.forgetCheckpoints()
     this.journal.empty()
   }
 
-  /** Checkpoints are gone, with what is known of the replica's trial. */
+  /** Erases the checkpoints and the probation marker, and marks the disk as lost. */
   forgetCheckpoints(): void {
     this.state = "lost"
     this.#kept = []
@@ -185,7 +193,7 @@ export class SimulatedDisk implements Shelf, Library {
     this.#stage = new Stage()
   }
 
-  /** One bit of one row is another, or one of a record. */
+  /** Corrupts one journal record, and flips one bit in a row of the newest checkpoint. */
   rot(): void {
     this.journal.rot()
     const rows = [...(this.#newest?.rows ?? [])]
@@ -197,21 +205,21 @@ export class SimulatedDisk implements Shelf, Library {
     this.#newest?.rows.set(id, rotten)
   }
 
-  /** Somebody makes a copy of the disk. */
+  /** Takes a backup of the disk, for `rollBack`. */
   backUp(): void {
     this.#copy = this.#kept.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.#copiedState = this.state
     this.journal.backUp()
   }
 
-  /** Somebody puts the copy back, while the replica is down. */
+  /** Restores the backup. The replica must be down. */
   rollBack(): void {
     this.#kept = this.#copy.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
     this.state = this.#copiedState
     this.journal.rollBack()
   }
 
-  /** All records up to here are on it, one by one or in a checkpoint. */
+  /** The position up to which all records are on the disk, in the journal or in a checkpoint. */
   get lastPosition(): number {
     return Math.max(this.#newest?.seq ?? 0, this.journal.last)
   }

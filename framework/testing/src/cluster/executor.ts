@@ -9,25 +9,28 @@ import type { ReplicaId } from "@lockstep/core"
 import { Random } from "../simulator/random.ts"
 import type { Schedule } from "../simulator/schedule.ts"
 
-/** How long an execution takes that takes long, milliseconds, on average. */
+/** Mean duration of a slow execution. */
 const LINGERING_MS = 800
 
 export interface ExecutorOptions {
   readonly schedule: Schedule
   readonly replica: ReplicaId
   readonly random: Random
-  /** How much quicker time passes for commands. */
+  /** Speed of the clock that commands see, relative to virtual time. */
   readonly timeRate: number
-  /** The share of executions that take long. */
+  /** Fraction of executions that are slow. */
   readonly lingering: number
   readonly onLinger?: (delayMs: number) => void
-  /** How actors are kept, where the mode has a way of its own. */
+  /** The mode's actor state representation, for CRDT modes. */
   readonly state?: ConvergingState | undefined
 }
 
-/** Executes commands for a replica, where the others are given what they came to. */
+/**
+ * Executes commands for a simulated replica, in modes where one replica executes and the others receive the
+ * result.
+ */
 export class SimulatedExecutor {
-  /** Of the life that the replica is in. */
+  /** Random id of the replica's current incarnation. */
   incarnation = ""
   readonly #options: ExecutorOptions
   #executor: Executor | undefined
@@ -36,11 +39,11 @@ export class SimulatedExecutor {
     this.#options = options
   }
 
-  /** Another life begins. */
+  /** Creates a fresh executor and incarnation id when the replica starts. */
   begin(definitions: ReadonlyMap<string, ActorDefinition>): void {
     const { random, schedule, timeRate, state } = this.#options
     this.incarnation = `${random.bits().toString(36)}${random.bits().toString(36)}`
-    // no two replicas, and no two attempts, see the same world
+    // each replica and incarnation gets its own clock skew and random numbers
     const world = new Random(this.incarnation)
     const skewMs = world.integer(0, 1_000_000)
     this.#executor = new Executor({
@@ -49,12 +52,12 @@ export class SimulatedExecutor {
       clock: () => skewMs + Math.floor(schedule.nowMs * timeRate),
       random: () => world.real(),
       uuid: () => `${world.bits().toString(16)}-${world.bits().toString(16)}`,
-      onUncaught: () => undefined, // what a workload throws is among its outcomes
+      onUncaught: () => undefined, // errors thrown by a workload are recorded as outcomes
       ...(state && { state }),
     })
   }
 
-  /** `done` is told after a while. */
+  /** Executes the commands, and calls `done` after a random simulated duration. */
   run(execution: Execution, done: (executed: Executed) => void): void {
     const { schedule, random, replica, lingering } = this.#options
     this.#executor?.run(execution, (executed) => {

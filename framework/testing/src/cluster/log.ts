@@ -3,21 +3,21 @@ import type { Network } from "./network.ts"
 import type { Random } from "../simulator/random.ts"
 import type { Schedule } from "../simulator/schedule.ts"
 
-/** What the log answers to an entry. `undefined`: nothing, as when its leader dies. */
+/** The simulated log's reply to an append. Undefined means no reply, as when the log's leader dies. */
 export type LogAnswer =
   | { readonly _tag: "Appended"; readonly seq: number }
   | { readonly _tag: "AppendRefused"; readonly detail: string }
   | { readonly _tag: "AppendUnknown" }
   | undefined
 
-/** What a reader is told when it attaches. */
+/** The log's id and bounds, as reported to a reader that attaches. */
 export interface LogState {
   readonly logId: string
   readonly firstSeq: number
   readonly lastSeq: number
 }
 
-/** A log's entries, as one server would hold them. A forked log has two. */
+/** The log's entries as one server holds them. A forked log has two branches. */
 interface Branch {
   logId: string
   entries: Array<Entry>
@@ -26,8 +26,9 @@ interface Branch {
 const START_NS = 1_700_000_000_000_000_000n
 
 /**
- * The ordered log as it is known to behave, and to fail: it may be away for a while, accept without saying so, say that it
- * is full, go back in time when its leader changes, answer with old news about itself; and, on command, break its promises.
+ * A simulated JetStream log with its known failure modes. It can be unavailable or full, accept an entry
+ * without acknowledging it, move its clock backwards on a leader change, and report stale bounds. On request
+ * it also violates its guarantees by losing, rewriting or forking entries.
  */
 export class SimulatedLog {
   readonly #schedule: Schedule
@@ -35,22 +36,25 @@ export class SimulatedLog {
   readonly #network: Network
   readonly #timeRate: number
   readonly #branches: Array<Branch> = [{ logId: "log", entries: [] }]
-  /** Who reads and writes which branch; the first where nothing is said. */
+  /** Index of the branch that each node reads and writes. Default: the first branch. */
   readonly #branchOf = new Map<string, number>()
   readonly #readers = new Set<Reader>()
-  /** Entries that a reader is given in another form, or not at all, by seq. */
+  /** Entries that are replaced or omitted for one reader, by node and position. */
   readonly #tampered = new Map<string, Map<number, Entry | "missing">>()
-  /** What is below it was truncated: readers cannot have it any more, checkers can. */
+  /** Entries below this position are truncated. Readers cannot read them, but checkers can. */
   #firstSeq = 1
   #awayUntilMs = 0
   #fullUntilMs = 0
   #skewNs = 0n
   #sealed = false
   #awayOnceReadMs = 0
-  /** How often an entry is accepted without a word, or refused a word by a leader that accepted it. */
+  /** Probability that an accepted entry gets no reply, or an `AppendUnknown` reply. */
   silence = 0
 
-  /** `timeRate`: how much quicker time passes for commands than for messages and faults. */
+  /**
+   * `timeRate` is the speed of the clock that commands see, relative to the virtual time of messages and
+   * faults.
+   */
   constructor(schedule: Schedule, random: Random, network: Network, timeRate = 1) {
     this.#schedule = schedule
     this.#timeRate = timeRate
@@ -58,7 +62,7 @@ export class SimulatedLog {
     this.#network = network
   }
 
-  /** What the log holds, as this node would read it. */
+  /** Returns all entries of the branch that `node` reads, including truncated ones. */
   entries(node = ""): ReadonlyArray<Entry> {
     return this.#branch(node).entries
   }
@@ -84,19 +88,22 @@ export class SimulatedLog {
     return this.#schedule.nowMs < this.#awayUntilMs
   }
 
-  /** Entries below this position are gone. */
+  /** Makes the entries below this position unavailable to readers. */
   truncate(below: number): void {
     this.#firstSeq = Math.max(this.#firstSeq, below)
   }
 
-  /** What it says about itself: now and then that is old news. */
+  /** Returns the log's id and bounds. If `mayBeStale` is set, `lastSeq` is sometimes out of date. */
   state(node: string, mayBeStale: boolean): LogState {
     const { logId, entries } = this.#branch(node)
     const stale = mayBeStale && this.#random.chance(0.2) ? this.#random.integer(0, 5) : 0
     return { logId, firstSeq: this.#firstSeq, lastSeq: Math.max(0, entries.length - stale) }
   }
 
-  /** Delivers entries from `from` on, in order, several at a time, until it is closed. */
+  /**
+   * Opens a reader that delivers entries in order and in small batches, starting at `from`, until it is
+   * closed.
+   */
   read(
     node: string,
     from: number,
@@ -104,7 +111,7 @@ export class SimulatedLog {
   ): { readonly close: () => void; readonly heardAtMs: () => number } {
     const reader = new Reader({
       node,
-      from: Math.max(from, this.#firstSeq), // a reader that is behind is moved on without a word
+      from: Math.max(from, this.#firstSeq), // a reader silently skips truncated entries
       onEntries,
       schedule: this.#schedule,
       random: this.#random,
@@ -127,13 +134,16 @@ export class SimulatedLog {
     }
   }
 
-  /** No leader for a while; the next one's clock is another. */
+  /**
+   * Simulates a leader election: the log is unavailable for `outageMs`, and the new leader's clock is off by
+   * `skewMs`.
+   */
   changeLeader(awayMs: number, skewMs: number): void {
     this.#awayUntilMs = Math.max(this.#awayUntilMs, this.#schedule.nowMs + awayMs)
     this.#skewNs = BigInt(Math.round(skewMs * 1e6))
   }
 
-  /** It comes back just long enough for the next reader to attach, and is away again before that one has read anything. */
+  /** Starts an outage of `forMs` right after the next reader attaches, before it has read anything. */
   goAwayOnceRead(forMs: number): void {
     this.#awayOnceReadMs = forMs
   }
@@ -142,12 +152,12 @@ export class SimulatedLog {
     this.#fullUntilMs = Math.max(this.#fullUntilMs, this.#schedule.nowMs + forMs)
   }
 
-  /** Nothing is accepted any more. */
+  /** Rejects all further appends. */
   seal(): void {
     this.#sealed = true
   }
 
-  /** The servers that hold this reader's consumer die: it falls silent. */
+  /** Simulates the loss of the servers that host this node's consumer: delivery stops without an error. */
   loseConsumer(node: string): void {
     for (const reader of this.#readers) if (reader.node === node) reader.isDead = true
   }
@@ -157,14 +167,14 @@ export class SimulatedLog {
     this.silence = 0
   }
 
-  /** Acknowledged entries vanish from the end, as many as there are of them. */
+  /** Drops up to `count` acknowledged entries from the end of the log. Returns the number dropped. */
   loseTail(count: number): number {
     const lost = this.#branch("").entries.splice(-count)
     for (const reader of this.#readers) reader.isDead = true
     return lost.length
   }
 
-  /** One reader's server leaves out an entry, or delivers other bytes in its place, from the next one on. */
+  /** Makes this node's server omit the next appended entry, or deliver different bytes for it. */
   tamper(node: string, how: "missing" | "rewritten"): void {
     const seq = this.#branch(node).entries.length + 1
     let tampered = this.#tampered.get(node)
@@ -173,7 +183,7 @@ export class SimulatedLog {
     tampered.set(seq, how === "missing" ? "missing" : rewritten)
   }
 
-  /** The log is deleted and made again under the same name. */
+  /** Simulates deleting the log and creating an empty one with the same name. */
   recreate(): void {
     this.#firstSeq = 1
     const branch = this.#branch("")
@@ -182,14 +192,17 @@ export class SimulatedLog {
     for (const reader of this.#readers) reader.isDead = true
   }
 
-  /** From now on these nodes read and write a log of their own. */
+  /** Forks the log: from now on, `nodes` read and write a separate branch. */
   fork(nodes: ReadonlyArray<string>): void {
     const { logId, entries } = this.#branch("")
     const branch = this.#branches.push({ logId, entries: [...entries] }) - 1
     for (const node of nodes) this.#branchOf.set(node, branch)
   }
 
-  /** A reader goes to another server: that one may show a log that is whole, or the same as the first. */
+  /**
+   * Moves a reader to another server. With probability 1/2, that server shows the intact log; otherwise it
+   * shows the same faults.
+   */
   moveOn(node: string): void {
     if (this.#random.chance(0.5)) return
     this.#tampered.delete(node)
@@ -208,7 +221,7 @@ export class SimulatedLog {
   }
 }
 
-/** One consumer: it stops without a word when it is dead, and its messages keep their order. */
+/** One consumer of the log. Delivers entries in order, and stops without an error once it is dead. */
 class Reader {
   readonly node: string
   isDead = false
@@ -223,7 +236,7 @@ class Reader {
     this.#next = options.from
   }
 
-  /** Something may be there to deliver. */
+  /** Schedules a delivery if an entry is available. */
   pump(): void {
     if (this.#scheduled || this.isDead || this.#closed) return
     if (this.#options.entry(this.#next) === undefined) return

@@ -1,10 +1,13 @@
 import type { Observer } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 
-/** Where the flags of a traceparent stand. */
+/** Offset of the flags field in a W3C traceparent. */
 const FLAGS_AT = 53
 
-/** Watches commands as production does where they are traced: it names each as no other replica does, and does nothing else. */
+/**
+ * Returns a stub of the production tracing observer. It only gives each command a span id that is unique to
+ * this replica.
+ */
 export function naming(replica: ReplicaId): Observer {
   let count = 0
   return {
@@ -13,12 +16,12 @@ export function naming(replica: ReplicaId): Observer {
   }
 }
 
-/** What travels in the place of a command's trace: its id, and for every other command that it is sampled. */
+/** Encodes a command id as a fake traceparent. Every second command is flagged as sampled. */
 export function traceOf(id: string): string {
   return `${id.padEnd(FLAGS_AT)}0${id.charCodeAt(id.length - 1) % 2}`
 }
 
-/** The id of the command that this travelled with. */
+/** Extracts the command id from a trace made by {@link traceOfCommandId}. */
 export function idOf(trace: string): string {
   return trace.slice(0, FLAGS_AT).trimEnd()
 }

@@ -1,15 +1,15 @@
 import type { Random } from "../simulator/random.ts"
 import type { Schedule } from "../simulator/schedule.ts"
 
-/** How messages fare. Drawn anew for each seed. */
+/** Delay and fault rates of the simulated network. Generated for each seed. */
 export interface NetworkRates {
-  /** Of an exponential distribution above a minimum of 0.1 ms. */
+  /** Mean of the exponentially distributed delay, which is added to a minimum of 0.1 ms. */
   readonly delayMeanMs: number
   /** Added to every delay, as between distant sites. Default: 0. */
   readonly latencyMs?: number
   readonly loss: number
   readonly duplication: number
-  /** The share of messages that take a hundred times as long. */
+  /** Fraction of messages whose random delay is multiplied by 100. */
   readonly straggling: number
 }
 
@@ -22,24 +22,29 @@ export function drawRates(random: Random): NetworkRates {
   }
 }
 
-/** Like {@link drawRates}, but in some worlds a round trip outlasts the protocols' short timeouts. */
+/**
+ * Like {@link generateNetworkRates}, but sometimes adds so much latency that a round trip exceeds the
+ * protocols' short timeouts.
+ */
 export function drawWideAreaRates(random: Random): NetworkRates {
   return { ...drawRates(random), latencyMs: random.pick([0, 0, 0, 40, 150]) }
 }
 
-/** How a message travels: over a connection it arrives once at most, by itself it may also arrive twice. */
+/**
+ * Delivery guarantee of a message: `"connection"` delivers at most once, `"datagram"` may also deliver twice.
+ */
 export type Transport = "connection" | "datagram"
 
-/** Carries messages late, out of order, twice, or never. */
+/** A simulated network that delays, reorders, duplicates and drops messages. */
 export class Network {
   readonly #schedule: Schedule
   readonly #random: Random
   readonly #rates: NetworkRates
-  /** Directed pairs that are cut, and how many cuts lie on each. */
+  /** Number of active cuts on each directed link. */
   readonly #cuts = new Map<string, number>()
-  /** Messages that were lost, doubled or cut off. */
+  /** Message counts: randomly lost, duplicated, dropped by a cut link, and delivered. */
   readonly counts = { lost: 0, doubled: 0, cut: 0, delivered: 0 }
-  /** Called for each message that is lost by chance, or straggles for `delayMs`. */
+  /** Called for each message that is randomly lost (`delayMs` is 0) or unusually delayed. */
   onMishap: ((from: string, to: string, delayMs: number) => void) | undefined
   #healed = false
 
@@ -66,13 +71,13 @@ export class Network {
     }
   }
 
-  /** How long a message takes that is under way now. */
+  /** Generates the delay for a message sent now. */
   delayMs(): number {
     const slow = !this.#healed && this.#random.chance(this.#rates.straggling) ? 100 : 1
     return 0.1 + (this.#rates.latencyMs ?? 0) + this.#random.exponential(this.#rates.delayMeanMs) * slow
   }
 
-  /** Messages in this direction are lost, also those that are under way. */
+  /** Drops all messages in this direction, including those in flight, until `restore` is called. */
   cut(from: string, to: string): void {
     const pair = `${from}>${to}`
     this.#cuts.set(pair, (this.#cuts.get(pair) ?? 0) + 1)
@@ -89,7 +94,7 @@ export class Network {
     return this.#cuts.size > 0 && this.#cuts.has(`${from}>${to}`)
   }
 
-  /** From now on messages are late at most. */
+  /** Ends all cuts, loss and duplication. Messages are still delayed. */
   heal(): void {
     this.#healed = true
     this.#cuts.clear()

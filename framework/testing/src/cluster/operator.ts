@@ -16,7 +16,9 @@ import type { SimulatedReplica } from "./replica.ts"
 import type { MembershipChange } from "../simulator/scenario.ts"
 import type { Schedule } from "../simulator/schedule.ts"
 
-/** A replica that is this far behind gets no vote: it may take some time to get there. */
+/**
+ * A replica that lags by this many entries cannot become a voter, because it may need some time to catch up.
+ */
 const BEHIND_ENTRIES_MAX = 20
 
 export interface OperatorOptions {
@@ -27,21 +29,24 @@ export interface OperatorOptions {
   readonly mode: ReplicationMode
   readonly genesis: Roster
   readonly replicas: () => ReadonlyArray<SimulatedReplica>
-  /** Whether a replica may get a vote: one that was wrong on purpose never does again. */
+  /** Returns whether a replica may become a voter. A replica that has deliberately lied may not. */
   readonly mayVote: (index: number) => boolean
-  /** Whether the group can do without this replica just now. */
+  /** Returns whether the group can currently do without this replica. */
   readonly mayLeave: (index: number) => boolean
 }
 
-/** Operators, who change who votes by entries in the log, and the copy of the roster beside the log, which is late. */
+/**
+ * Simulates operators who change the roster by appending log entries. Also maintains the roster copy in the
+ * log's metadata, which lags behind the log.
+ */
 export class SimulatedOperator {
-  /** What whoever does not read the log can know. */
+  /** The roster copy in the log's metadata: the only roster visible to processes that do not read the log. */
   copy: Roster
-  /** Where the log states that, as the copy says. */
+  /** Log position of the roster in `copy`. Undefined for the initial roster. */
   copySince: number | undefined
-  /** Changes that took effect. */
+  /** Number of roster changes that took effect. */
   changes = 0
-  /** Rosters that the log has, or may still get. */
+  /** All rosters sent to the log, including those still in flight. */
   readonly said: Array<Roster> = []
   readonly #options: OperatorOptions
   #read = 0
@@ -54,7 +59,10 @@ export class SimulatedOperator {
     this.copy = this.#current = options.genesis
   }
 
-  /** States another roster, where the margin allows it; first the copy of an earlier one is finished. */
+  /**
+   * Proposes a new roster, unless it would have too few healthy voters for a quorum. First brings the roster
+   * copy up to date.
+   */
   change(change: MembershipChange): void {
     const { random } = this.#options
     const current = this.#follow()
@@ -64,18 +72,21 @@ export class SimulatedOperator {
     for (const roster of random.shuffle(wanted)) if (roster !== undefined) this.#state(roster, change)
   }
 
-  /** Who votes, by what the log states. */
+  /** The current roster according to the log. */
   get stated(): Roster {
     return this.#follow()
   }
 
-  /** Nothing is late any more. */
+  /** Brings the roster copy up to date, and stops delaying its updates. */
   heal(): void {
     this.#healed = true
     this.#copy()
   }
 
-  /** The next roster, as somebody states it who is no operator. */
+  /**
+   * Returns an entry with a bogus roster for the next epoch, to be appended by a sender that is not an
+   * operator.
+   */
   usurpation(): Buffer {
     const { epoch, voters } = this.#follow()
     const strangers = voters.map((voter) => ReplicaId(`not-${voter}`))
@@ -97,7 +108,10 @@ export class SimulatedOperator {
     })
   }
 
-  /** The next roster; undefined where the margin would not allow it. */
+  /**
+   * Returns the roster after the change, or undefined if the change is impossible or would leave too few
+   * healthy voters.
+   */
   #wanted({ kind, target }: MembershipChange, current: Roster): Roster | undefined {
     const { random, mode, replicas } = this.#options
     const all = replicas()
@@ -131,12 +145,12 @@ export class SimulatedOperator {
       status.halted === undefined &&
       status.waits === undefined &&
       !status.onProbation &&
-      status.applied >= (this.#since ?? 0) && // it knows who votes now
+      status.applied >= (this.#since ?? 0) && // has applied the current roster
       status.applied > log.entries().length - BEHIND_ENTRIES_MAX
     )
   }
 
-  /** The roster that the log states. */
+  /** Reads the new log entries and returns the current roster. */
   #follow(): Roster {
     const { log, mode } = this.#options
     const entries = log.entries()

@@ -1,19 +1,19 @@
 import type { Schedule } from "../simulator/schedule.ts"
 
-/** Some entries come meanwhile. */
+/** Delay of `defer`. Long enough for a few log entries to arrive in between. */
 const SOON_MS = 10
 
-/** A process that dies, stands still, and is slow: what it receives then waits, or is lost. */
+/** A simulated OS process that can crash, pause or run slowly. Its inputs are then lost or queued. */
 export class SimulatedProcess {
   readonly #schedule: Schedule
   readonly #name: string
-  /** Counts lives: what belongs to an earlier one is ignored. */
+  /** Incremented on each start and crash, so that inputs for an earlier incarnation are dropped. */
   #life = 0
   #paused = false
-  /** What arrived while it stood still. */
+  /** Inputs that arrived while the process was paused. */
   #inbox: Array<() => void> = []
   #slowMs = 0
-  /** Inputs keep their order, also when it becomes quicker. */
+  /** Time of the last delayed input. Keeps inputs in order when a slowdown ends. */
   #busyUntilMs = 0
 
   constructor(schedule: Schedule, name: string) {
@@ -33,19 +33,19 @@ export class SimulatedProcess {
     this.#life++
   }
 
-  /** SIGKILL. */
+  /** Simulates SIGKILL: queued inputs are lost. */
   crash(): void {
     this.#paused = false
     this.#inbox = []
     this.#life++
   }
 
-  /** SIGSTOP: what arrives waits. */
+  /** Simulates SIGSTOP: inputs are queued until `resume`. */
   pause(): void {
     this.#paused = true
   }
 
-  /** SIGCONT. */
+  /** Simulates SIGCONT: runs the queued inputs. */
   resume(): void {
     this.#paused = false
     const inbox = this.#inbox
@@ -53,17 +53,20 @@ export class SimulatedProcess {
     for (const happen of inbox) happen()
   }
 
-  /** Every input takes this long. */
+  /** Delays every input by `ms`. */
   slowDown(ms: number): void {
     this.#slowMs = ms
   }
 
-  /** Once some of what waits has had its turn. */
+  /** Runs `action` after a short delay, so that other inputs can run first. */
   soon(what: string, happen: () => void): void {
     this.#schedule.after(SOON_MS, `${this.#name} goes on`, () => this.receive(what, happen))
   }
 
-  /** Now, or once it is no longer paused or busy; never if it dies before. */
+  /**
+   * Runs `action` now, or as soon as the process is neither paused nor busy. Drops it if the process crashes
+   * first.
+   */
   receive(what: string, happen: () => void): void {
     const life = this.#life
     const alive = (): void => {

@@ -16,30 +16,30 @@ import type { SimulatedLog } from "./log.ts"
 import { SimulatedProcess } from "./process.ts"
 import type { SimulatedReplicaOptions } from "./surroundings.ts"
 
-/** As in production: how long a tail is silent before it is made anew. */
+/** The replica reattaches after its log consumer has been silent for this long. Same as in production. */
 const SILENCE_MS_MAX = 1250
 const ATTACH_AGAIN_MS = 100
-/** What the log is asked is asked again after so long. */
+/** Time after which a request to the log is retried, which caps the simulated delay of an attach. */
 const ANSWER_MS_MAX = 2000
 
 /**
- * A replica process: the production protocol, in a shell that crashes, stands still, is slow, and has a clock of its own. What the
- * mode has besides goes with it.
+ * A simulated replica process. Runs the production replica protocol, has its own clock, and can crash, pause
+ * or run slowly. Mode-specific behaviour comes from its hooks.
  */
 export class SimulatedReplica {
   readonly replica: ReplicaId
   readonly halts: Array<HaltReport> = []
-  /** It broke an invariant, and so stopped. */
+  /** The error that stopped this replica, usually a violated invariant. */
   failure: Error | undefined
-  /** How often it forgot what it knew, because the others knew better. */
+  /** Number of times the replica discarded its state and rejoined because it disagreed with its peers. */
   repairs = 0
-  /** Where it began to be as good as the others, as far as it is. */
+  /** Length of the log when the replica last rejoined or installed a checkpoint. */
   repairedAtSeq = 0
-  /** When it last executed something, or halted. */
+  /** Time at which the replica last applied entries or halted. */
   activeAtMs = 0
-  /** Checkpoints that it fetched from peers. */
+  /** Number of checkpoints fetched from peers. */
   transfers = 0
-  /** An operator has stopped it: the end of a fault does not start it. */
+  /** Set if an operator stopped the replica, so that the end of a fault does not restart it. */
   isRetired = false
   readonly #options: SimulatedReplicaOptions
   readonly #process: SimulatedProcess
@@ -76,11 +76,13 @@ export class SimulatedReplica {
     this.#tick(this.#process.life)
   }
 
-  /** The protocol with what the disk holds; from the beginning, where that is damaged. */
+  /**
+   * Creates the protocol from the checkpoint on disk, or from an empty state if that checkpoint is corrupt.
+   */
   #restored(takesOverAt?: number): ReplicaProtocol {
     const { mode, settings, disk } = this.#options
     const kept = settings.checkpointEveryBatches === undefined ? undefined : disk.load()
-    const isWhole = mode.storage === "copies" // a shard is nothing to begin with
+    const isWhole = mode.storage === "copies" // a shard alone cannot restore the state
     try {
       const takesOver = takesOverAt === undefined ? {} : { takesOverAt }
       return this.#begin(kept && (isWhole ? { restore: kept, ...takesOver } : { shardOf: kept.header }))
@@ -91,7 +93,7 @@ export class SimulatedReplica {
     return this.#begin(undefined)
   }
 
-  /** As in production: what is known is forgotten, and another server is asked. */
+  /** Discards all state and reattaches through another server, as in production. */
   #rejoin(report: HaltReport): void {
     this.halts.push(report)
     this.#options.schedule.note(`${this.replica} rejoins: ${report.reason}`)
@@ -127,7 +129,7 @@ export class SimulatedReplica {
     })
   }
 
-  /** SIGKILL: everything that was neither in the log nor on the disk is gone. */
+  /** Simulates SIGKILL: all state that is neither in the log nor on the disk is lost. */
   crash(): void {
     this.#options.disk.crash()
     this.#protocol = undefined
@@ -135,14 +137,14 @@ export class SimulatedReplica {
     this.#detach()
   }
 
-  /** It reads the log no more. */
+  /** Stops reading the log. */
   #detach(): void {
     this.#attempt++
     this.#consumer?.close()
     this.#consumer = undefined
   }
 
-  /** What arrives waits. */
+  /** Pauses the process. Inputs are queued until `resume`. */
   pause(): void {
     if (this.#protocol !== undefined) this.#process.pause()
   }
@@ -155,17 +157,16 @@ export class SimulatedReplica {
     this.#process.slowDown(ms)
   }
 
-  /** A message of a client. */
   message(bytes: Uint8Array): void {
     this.#receive("message", () => this.#step({ _tag: "Message", bytes }))
   }
 
-  /** What a peer told, or somebody under its name. */
+  /** Delivers a message from a peer. `from` may be forged. */
   peer(from: string, bytes: Uint8Array): void {
     this.#receive("peer", () => this.#step({ _tag: "Peer", from, bytes }))
   }
 
-  /** An operator wants another primary or roster, or that this process ends. */
+  /** Delivers an operator's request: a hand-over, a new roster, or a graceful stop. */
   request(input: ReplicaInput & { readonly _tag: "HandOver" | "Leave" | "Roster" }): void {
     this.#receive("a request", () => this.#step(input))
   }
@@ -179,7 +180,7 @@ export class SimulatedReplica {
       const outputs = attendant.step(this.#protocol, input, this.#now())
       const end = outputs.findIndex(({ _tag }) => _tag === "Halt" || _tag === "Rejoin" || _tag === "Install")
       const isLast = end < 0 || outputs.slice(end + 1).every(({ _tag }) => _tag === "Report")
-      invariant(isLast, "nothing follows a halt")
+      invariant(isLast, "only Report outputs may follow a Halt, Rejoin or Install output")
       for (const output of outputs) {
         attendant.says?.(output)
         this.say(output)
@@ -189,7 +190,7 @@ export class SimulatedReplica {
     }
   }
 
-  /** Carries out what the protocol, or somebody in its place, says. */
+  /** Performs an output of the protocol, or one that the simulation injects on its behalf. */
   say(output: ReplicaOutput): void {
     switch (output._tag) {
       case "Send":
@@ -218,7 +219,7 @@ export class SimulatedReplica {
       case "Attest":
         return this.#append("attest", `replica.${this.replica}`, output.bytes)
       case "Truncatable":
-        // with a journal, checkpoints are at its positions
+        // in modes with a journal, checkpoint positions refer to the journal, not the log
         if (!this.#options.mode.uses.includes("journal")) this.#options.disk.release(output.below)
         return this.#options.onTruncatable(output.below)
       case "Request":
@@ -234,7 +235,7 @@ export class SimulatedReplica {
         this.halts.push(output.complaint)
         return this.#attachElsewhere()
       case "Trusted":
-        this.#options.disk.probation = "passed" // until the process ends; that is near enough
+        this.#options.disk.probation = "passed" // approximation of the production marker
         return
       case "Rejoin":
         return this.#rejoin(output.report)
@@ -248,7 +249,7 @@ export class SimulatedReplica {
     }
   }
 
-  /** What an operator would read. */
+  /** Adds selected operator events to the simulation trace. */
   #report(event: ReplicaEvent): void {
     const { schedule } = this.#options
     switch (event.event) {
@@ -260,7 +261,7 @@ export class SimulatedReplica {
         return schedule.note(`${this.replica}: build ${event.build.slice(0, 8)}`)
       case "waits":
         return schedule.note(`${this.replica} waits: ${event.detail}`)
-      default: // the rest is in no trace
+      default: // other events are not traced
     }
   }
 
@@ -308,14 +309,14 @@ export class SimulatedReplica {
     })
   }
 
-  /** A peer asks for a checkpoint on this disk. */
+  /** Serves a peer's request for a checkpoint on this replica's disk. */
   serve(request: TransferRequest): ReadonlyArray<TransferAnswer> {
     if (!this.isUp) return []
     const { disk, attendant } = this.#options
     return attendant.serve?.(disk, request) ?? [...answersTo(disk, request)]
   }
 
-  /** What a peer answers. */
+  /** Delivers a peer's reply to a checkpoint request. */
   answer(from: ReplicaId, answer: TransferAnswer): void {
     this.#receive("answer", () => this.#step({ _tag: "Answer", from, answer }))
   }
@@ -330,18 +331,21 @@ export class SimulatedReplica {
       const isWhole = mode.storage === "copies"
       if (isWhole) disk.install(checkpoint)
       const rows = isWhole ? undefined : disk.stage.take(checkpoint)
-      // of a whole copy, rows stay that may have rotted
+      // a full copy reuses local rows, which may be corrupt
       this.#protocol =
         rows === undefined ? this.#restored(takesOverAt) : this.#begin({ restore: { header, rows } })
     } catch (cause) {
-      // what was fetched was checked, piece by piece: it cannot be damaged
+      // each fetched bucket was verified, so an error here is a bug
       this.failure = cause instanceof Error ? cause : new Error(String(cause))
       return
     }
     this.#reattach()
   }
 
-  /** As the production tail does: ask what the log holds, tell the protocol, then read from where it says. */
+  /**
+   * Attaches to the log like the production tail: fetches the log's state, passes it to the protocol, then
+   * reads from the position that the protocol requests.
+   */
   #reattach(): void {
     const { schedule, network, log, replica } = this.#options
     this.#detach()
@@ -363,7 +367,7 @@ export class SimulatedReplica {
         this.#step({ _tag: "Attached", ...log.state(replica, true), ...copied })
         if (attempt !== this.#attempt) return
         this.#heardAtMs = schedule.nowMs
-        // until it reads, the log goes on, and may be truncated
+        // the log may grow or be truncated before reading starts
         const read = current(() => this.#read(attempt))
         schedule.after(2 * network.delayMs(), `${replica} reads`, read)
       }),
@@ -382,7 +386,8 @@ export class SimulatedReplica {
   #follow(attempt: number, entries: ReadonlyArray<Entry>): void {
     if (attempt !== this.#attempt) return
     this.#heardAtMs = this.#options.schedule.nowMs
-    // sometimes all at once, as production gives them; sometimes one by one, so that each position can be compared
+    // deliver sometimes as one batch, as in production, and sometimes singly, so that each position can be
+    // compared
     const pieces = this.#options.random.chance(0.3) ? [entries] : entries.map((entry) => [entry])
     for (const piece of pieces) {
       this.#step({ _tag: "Entries", entries: piece })

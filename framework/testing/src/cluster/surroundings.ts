@@ -19,39 +19,44 @@ import type { Network } from "./network.ts"
 import type { Random } from "../simulator/random.ts"
 import type { Schedule } from "../simulator/schedule.ts"
 
-/** Where a replica sends things. */
+/** The parts of the simulated world that a replica uses, and its outgoing message routes. */
 export interface Surroundings {
   readonly schedule: Schedule
   readonly network: Network
   readonly log: SimulatedLog
   toClient(from: ReplicaId, to: ClientId, bytes: Uint8Array): void
-  /** To all of them, where nobody is named. */
+  /** Sends to the peer `to`, or to all peers if `to` is omitted. */
   toPeers(from: ReplicaId, bytes: Uint8Array, to?: ReplicaId): void
   toPeer(from: ReplicaId, to: ReplicaId, request: TransferRequest): void
   onTruncatable(below: number): void
-  /** The roster as it is written beside the log. */
+  /** Returns the roster copy in the log's metadata, and the position of that roster. */
   copied(): { readonly roster: Roster; readonly rosterSince: number | undefined }
 }
 
-/** What a mode adds to a replica: what its protocol begins with, and whoever watches it, or speaks in its place. */
+/**
+ * Mode-specific hooks of a simulated replica. They supply the protocol's options, observe its steps, and may
+ * alter its outputs.
+ */
 export interface Attendant {
-  /** Another life begins, with this checkpoint. */
+  /**
+   * Called whenever the replica creates its protocol. `header` belongs to the checkpoint being restored, if
+   * any. Returns the mode-specific protocol options.
+   */
   begin(
     header: Uint8Array | undefined,
   ): Pick<ReplicaOptions, "build" | "definitions" | "incarnation" | "journal"> & Partial<ReplicaOptions>
-  /** The protocol takes a step. Yields what the replica says of it. */
+  /** Runs one protocol step and returns the outputs to perform, which the hook may alter. */
   step(protocol: ReplicaProtocol, input: ReplicaInput, now: Now): ReadonlyArray<ReplicaOutput>
-  /** The replica is about to carry this out. */
+  /** Called just before the replica performs an output. */
   says?(output: ReplicaOutput): void
-  /** It has read entries of the log. */
+  /** Called after the protocol has processed log entries. */
   reads?(status: ReplicaStatus): void
-  /** It executes a command that the others do not; `done` is told after a while. */
+  /** Executes commands that only this replica runs, and calls `done` after a simulated delay. */
   execute?(execution: Execution, done: (executed: Executed) => void): void
-  /** It reads out a checkpoint to a peer, and perhaps not as it is. */
+  /** Overrides how the replica serves a checkpoint to a peer, for example to corrupt it. */
   serve?(disk: Library, request: TransferRequest): ReadonlyArray<TransferAnswer>
 }
 
-/** What a simulated replica is. */
 export interface SimulatedReplicaOptions extends Surroundings {
   readonly replica: ReplicaId
   readonly mode: ReplicationMode
@@ -69,6 +74,6 @@ export interface SimulatedReplicaOptions extends Surroundings {
   >
   readonly disk: SimulatedDisk
   readonly random: Random
-  /** By how much its clock is quicker or slower than the others, drawn for each life. */
+  /** Generates the replica's clock speed relative to virtual time. Called on each start. */
   readonly drawClockRate: (random: Random) => number
 }

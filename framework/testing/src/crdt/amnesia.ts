@@ -3,13 +3,16 @@ import { type Deed, FIELDS } from "./deeds.ts"
 
 type Deeds = ReadonlyArray<Deed>
 
-/** More doubts about one actor are not tried: the world fails then. */
+/** Maximum number of ambiguities explored per actor. The check fails if an explanation needs more. */
 const DOUBTS_MAX = 12
 const ASSIGNMENTS = new Set<string>(["latest", ...FIELDS])
 
 /**
- * How else these deeds may count, where a replica whose disk went back in time wrote without having seen what others had folded: its removal leaves a sum of which it
- * saw only a part, and its assignment wins against those whose times are gone. Nothing, where no such deed is among them.
+ * Generates the other acceptable interpretations of `ops` after a disk loss.
+ *
+ * A replica whose disk went back in time may write without having seen operations that its peers have
+ * compacted. Its removal may then spare a sum that it saw only in part, and its assignment may beat
+ * assignments whose timestamps were compacted away. Generates nothing if `ops` has no such write.
  */
 export function* readingsOf(deeds: Deeds, folded: VersionVector): Generator<Deeds> {
   const doubts = new Map<string, (deeds: Deeds) => Deeds>()
@@ -34,7 +37,7 @@ export function* readingsOf(deeds: Deeds, folded: VersionVector): Generator<Deed
     yield tried.reduce((all, doubt, i) => ((chosen >> i) % 2 === 1 ? doubt(all) : all), deeds)
 }
 
-/** As if the removal had seen nothing of this writer. */
+/** Returns `ops` as if `removal` had observed no operation of `writer`. */
 function sparing(deeds: Deeds, removal: Deed, writer: string): Deeds {
   const spared = new Set(deeds.filter(({ dot }) => dot.writer === writer).map(({ deed }) => deed))
   return deeds.map((one) =>

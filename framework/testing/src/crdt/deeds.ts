@@ -1,33 +1,36 @@
 import type { Canonical } from "@lockstep/core"
 import { compareStamps, type decodeOperationRecord, type Stamp } from "@lockstep/replication"
 
-/** What a command says of itself: its actor keeps the name of each, and tells the next ones. */
+/**
+ * The result of a CRDT workload command: what it did and which earlier operations it saw. The actor stores
+ * the id of every operation, so that later calls can report it.
+ */
 export type Account = {
-  /** Another one each time that the command is executed. */
+  /** Operation id. Unique to each execution, even of the same call. */
   readonly deed: string
-  /** Of the call. */
+  /** Name of the call, shared by all its executions. */
   readonly name: string
   readonly key: string
   readonly act: string
   readonly of: string
   readonly amount: number
-  /** The deeds that the actor had in it. */
+  /** Ids of the operations that the actor contained before this command. */
   readonly saw: ReadonlyArray<string>
 }
 
-/** What a query says. */
+/** The result of a CRDT workload query: the actor's value and the ids of the operations it contains. */
 export type View = { readonly saw: ReadonlyArray<string>; readonly value: Canonical }
 
-/** An account that stands in a record. */
+/** One executed write: its {@link CommandReport} plus the causal metadata of its record. */
 export interface Deed
   extends Omit<Account, "saw">, Pick<ReturnType<typeof decodeOperationRecord>, "dot" | "after"> {
   readonly saw: ReadonlySet<string>
   readonly stamp: Stamp
-  /** When it was recorded, in virtual time. */
+  /** Virtual time at which the operation was recorded. */
   readonly atMs?: number
-  /** Its replica ran on a restored disk, under the override, or was retired. */
+  /** True if the writing replica ran on a restored disk, ran with `acceptDataLoss`, or was retired. */
   readonly isAfterLoss: boolean
-  /** In its record. */
+  /** Index of the command within its record. */
   readonly index: number
 }
 
@@ -39,10 +42,16 @@ export function isView(value: unknown): value is View {
   return typeof value === "object" && value !== null && "value" in value && "saw" in value
 }
 
-/** What an actor is once these deeds are done, by what each saw, and in no order. */
+/**
+ * Reference model of a CRDT workload. Computes an actor's expected value from its operations, using their
+ * causal relations and ignoring their order in the list.
+ */
 export type Model = (deeds: ReadonlyArray<Deed>) => Canonical
 
-/** Nothing is lost that nobody who saw it took away. */
+/**
+ * Model of the workload with one field of each CRDT type. A write survives unless an operation that observed
+ * it removed or replaced it.
+ */
 export const mergedModel: Model = (deeds) => {
   const of = (...acts: ReadonlyArray<string>): ReadonlyArray<Deed> =>
     deeds.filter(({ act }) => acts.includes(act))
@@ -57,18 +66,21 @@ export const mergedModel: Model = (deeds) => {
   }
 }
 
-/** Of each field, the latest assignment. */
+/** Model of the last-write-wins workload: each field holds its latest assignment. */
 export const latestModel: Model = (deeds) =>
   FIELDS.map((field) => latestOf(deeds.filter(({ act }) => act === field)))
 
 export const FIELDS = ["red", "green", "blue"] as const
 
-/** Those that none of these removals of the same thing has seen. */
+/** Returns the operations that no removal of the same element has observed. */
 function unseen(deeds: ReadonlyArray<Deed>, removals: ReadonlyArray<Deed>): ReadonlyArray<Deed> {
   return deeds.filter(({ deed, of }) => !removals.some((other) => other.of === of && other.saw.has(deed)))
 }
 
-/** An assignment replaces those that it saw; time decides among the rest. */
+/**
+ * Returns the winning value. An assignment replaces those it observed; timestamps decide between concurrent
+ * ones.
+ */
 function latestOf(deeds: ReadonlyArray<Deed>): string | null {
   const standing = deeds.filter(({ deed }) => !deeds.some(({ saw }) => saw.has(deed)))
   const [latest] = standing.toSorted((a, b) => compareStamps(b.stamp, a.stamp) || b.index - a.index)

@@ -7,7 +7,7 @@ import { drawOtherFaults, type Fault, ROBS } from "../faults/faults.ts"
 import { MULTI_MASTER_FAULTS, type MultiMasterScenario, type Setting } from "./scenario.ts"
 import { MULTI_MASTER_WORKLOADS } from "./workloads.ts"
 
-/** Draws a run of the multi-master mode. */
+/** Generates a multi-master scenario from a seed. Leaderless scenarios are derived from it. */
 export function drawMultiMaster(seed: number, limits: ScenarioLimits): MultiMasterScenario {
   const random = new Random(`multi-master ${seed}`)
   const setting = drawSetting(random, limits.rules)
@@ -31,7 +31,7 @@ export function drawMultiMaster(seed: number, limits: ScenarioLimits): MultiMast
     seed,
     mode: "multi-master",
     setting,
-    purpose: "survive", // whatever goes wrong: there is no log to break, and nobody votes
+    purpose: "survive", // always: there is no log to break and no voting
     faults: replicas,
     workload: limits.workload ?? workload.name,
     clients,
@@ -53,7 +53,7 @@ export function drawMultiMaster(seed: number, limits: ScenarioLimits): MultiMast
   }
 }
 
-/** What a class states is not drawn. */
+/** Generates the mode's settings. A conflict strategy given in `rules` is used as is. */
 function drawSetting(random: Random, rules: ScenarioLimits["rules"]): Setting {
   const clockErrorMs = random.pick([100, 500, 5000])
   const kind = rules?.["conflicts"] ?? random.pick(["crdt", "last-write-wins"] as const)
@@ -76,14 +76,17 @@ function drawChange(random: Random, worldMs: number): MembershipChange {
   }
 }
 
-/** Sides that are apart for two minutes or more have much to tell each other. */
+/** Generates a network partition of at least two minutes, so that the sides build up a large backlog. */
 function drawLongSplit(random: Random, worldMs: number): Fault {
   const durationMs = random.integer(120_000, worldMs)
   const atMs = random.integer(0, worldMs - durationMs)
   return { kind: "split", atMs, durationMs, target: 0, amount: random.real() }
 }
 
-/** Now and then a replica comes back where it is hardest: with a robbed disk and no peer to tell it so, or with a clock that went back. */
+/**
+ * Sometimes adds a second fault at the moment a replica restarts: isolation from its peers after a disk loss,
+ * or a clock set back after a crash.
+ */
 function aggravated(random: Random, fault: Fault): ReadonlyArray<Fault> {
   const isRobbed = ROBS.has(fault.kind)
   if (!(isRobbed || fault.kind === "crash") || random.chance(0.5)) return [fault]
@@ -94,7 +97,7 @@ function aggravated(random: Random, fault: Fault): ReadonlyArray<Fault> {
   ]
 }
 
-/** All replicas may be struck at a time: none needs another. */
+/** Generates replica faults. They may hit all replicas at once, because no replica depends on another. */
 function drawReplicaFaults(
   random: Random,
   { replicas, durationMs }: { readonly replicas: number; readonly durationMs: number },

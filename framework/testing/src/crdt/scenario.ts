@@ -2,27 +2,30 @@ import type { Conflicts } from "@lockstep/replication"
 import { REPLICA_FAULTS, SERVER_FAULTS } from "../faults/faults.ts"
 import type { Scenario } from "../simulator/scenario.ts"
 
-/** A run of the multi-master mode. */
+/** A scenario for a CRDT mode: multi-master, or the base of a leaderless scenario. */
 export interface MultiMasterScenario extends Scenario {
   readonly setting: Setting
 }
 
-/** What a class states, and what is special to the world around it. */
+/** The mode options and simulation parameters specific to a CRDT scenario. */
 export interface Setting {
   readonly conflicts: Conflicts
   readonly replicas: number
-  /** The share of executions that take long, as commands do that wait for the outside world. */
+  /** Fraction of executions that are slow, like commands that wait for external I/O. */
   readonly lingering: number
   readonly bufferedRecordsMax: number
-  /** Replicas run with the operator's override for lost disks. */
+  /** Whether replicas run with `acceptDataLoss`, the operator's override for lost disks. */
   readonly acceptsDataLoss: boolean
 }
 
-/** The group falls into sides, which hear nothing of each other; all lose power at once; a clock is wrong by far more than it may be, and then set right. */
+/**
+ * Faults specific to CRDT modes: a network partition, a power failure of all replicas at once, and a
+ * temporary clock error far beyond the allowed bound.
+ */
 export const OWN_FAULTS = ["split", "power-failure", "clock"] as const
 
 export const MULTI_MASTER_FAULTS = [
-  ...REPLICA_FAULTS.filter((kind) => kind !== "consumer-lost"), // nothing is read of a log
+  ...REPLICA_FAULTS.filter((kind) => kind !== "consumer-lost"), // these modes read no log
   ...SERVER_FAULTS,
   ...OWN_FAULTS,
 ] as const

@@ -4,21 +4,21 @@ import { Random } from "../simulator/random.ts"
 import type { World } from "../simulator/world.ts"
 import type { MultiMasterScenario } from "./scenario.ts"
 
-/** When worlds begin, by a clock that is right. */
+/** True wall-clock time at the start of every world, as a Unix timestamp. */
 const SINCE_1970_MS = 1_000_000_000_000
 
 const STOPPED_MS_MAX = 5000
 
-/** The clocks of replicas that read no log, and the faults that strike whole sites. */
+/** Simulates the replicas' wall clocks and injects site-level faults in CRDT modes. */
 export class Sites {
   readonly #world: World<MultiMasterScenario>
   readonly #errorsMsMax: ReadonlyArray<number>
-  /** Without a fault, any two clocks are within `clockErrorMs`. */
+  /** Constant clock skew by replica. Without a fault, any two clocks are within `clockErrorMs`. */
   readonly #skewsMs: Array<number> = []
-  /** Of clocks that are wrong, by replica. */
+  /** Additional clock offset by replica, during a clock fault. */
   readonly #clockErrorsMs = new Map<number, number>()
 
-  /** Each clock fault draws its bound from `errorsMsMax`. */
+  /** Each clock fault picks its maximum offset from `errorsMsMax`. */
   constructor(world: World<MultiMasterScenario>, errorsMsMax: ReadonlyArray<number> = [15_000]) {
     this.#world = world
     this.#errorsMsMax = errorsMsMax
@@ -54,14 +54,15 @@ export class Sites {
           })
         })
       case "stop":
-        // it may end after all others are healed, and is to be back before the world ends
+        // cap the downtime: the stop may complete after healing, and the replica must be back before the run
+        // ends
         return happen({ ...fault, durationMs: Math.min(fault.durationMs, STOPPED_MS_MAX) })
       default:
         happen(fault)
     }
   }
 
-  /** Each replica and each client is on one of two or three sides. */
+  /** Partitions the network: assigns each replica and client to one of two or three sides. */
   #split({ amount, atMs }: Fault, end: (undo: () => void) => void): void {
     const { replicas, clients, network } = this.#world
     const random = new Random(`sides ${atMs}`)

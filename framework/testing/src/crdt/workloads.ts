@@ -17,10 +17,13 @@ import { type Account, byName, FIELDS, latestModel, mergedModel, type Model, typ
 
 type OnError = "keep" | "rollback"
 
-/** With this amount a command throws. It returns no account, so any trace of it contradicts the model. */
+/**
+ * A command with this amount throws after making its changes. It returns no report, so any surviving change
+ * contradicts the model.
+ */
 const FAILING = 1000
 
-/** One field of each type. */
+/** Returns a class with one field of each CRDT type. */
 function mergedClass(onError: OnError): ActorClass {
   @Replicated({ name: "simulation/Merged", version: 1, mode: multiMaster({ conflicts: crdt() }), onError })
   class Merged {
@@ -101,7 +104,10 @@ function change(actor: MergedFields, { act, of, amount }: Pick<Account, "act" | 
   }
 }
 
-/** Plain fields. Each command adds one of its own, so that what was done can be told from what is left of it. */
+/**
+ * Returns a class with plain last-write-wins fields. Each command also adds a field named after its operation
+ * id, so that the state shows which operations it contains.
+ */
 function latestClass(onError: OnError): ActorClass {
   @Replicated({
     name: "simulation/Latest",
@@ -135,14 +141,17 @@ function deedsOf(actor: object): ReadonlyArray<string> {
   return Object.keys(actor).filter((name) => name.includes("."))
 }
 
-/** No two executions have the same, also not of one call. */
+/** Returns an operation id that is unique to this execution, even if the same call executes twice. */
 function nameOf(name: string, context: ActorContext): string {
   return `${name}.${Math.floor(context.random() * 1e9).toString(36)}`
 }
 
 const KEYS = ["a", "b"]
 const THINGS = ["ink", "oak", "rye"]
-/** Acts that meet others on the same thing; what is assigned is told from all else. */
+/**
+ * Actions that target a shared element, so that they conflict. All other actions use a unique value, so that
+ * each assignment is identifiable.
+ */
 const ON_THINGS: ReadonlySet<string> = new Set(["add", "remove", "tally", "forget"])
 const ACTS = [
   "count",
@@ -158,7 +167,7 @@ const ACTS = [
   "disable",
 ]
 
-/** A class, the commands to call on it, and its model. */
+/** Defines a CRDT workload: its class, the actions to call on it, and its reference model. */
 export interface Variant {
   readonly name: string
   readonly kind: Conflicts["kind"]
@@ -197,7 +206,7 @@ const LATEST: Variant = {
   model: latestModel,
 }
 
-/** Each class with its model, with and without rollback. */
+/** The built-in CRDT workloads: one per conflict strategy, each with and without rollback. */
 export const MULTI_MASTER_WORKLOADS = {
   crdt: workload(MERGED, "keep"),
   "last-write-wins": workload(LATEST, "keep"),

@@ -1,16 +1,16 @@
 import type { Random } from "../simulator/random.ts"
 
-/** How the log breaks its promises, in a run whose point is that this is noticed. */
+/** The ways in which the simulated log can violate its guarantees, to test that replicas detect it. */
 export const BROKEN_LOGS = ["lost-tail", "lost-middle", "rewritten", "recreated", "fork"] as const
 export type BrokenLog = (typeof BROKEN_LOGS)[number]
 
-/** How, when and for whom the log breaks its promises. */
+/** A scheduled violation of the log's guarantees. */
 export interface Breakage {
   readonly kind: BrokenLog
   readonly atMs: number
-  /** The replica that reads something else than the others, where there is one. */
+  /** Index of the replica that reads different entries than the others, for kinds that affect one replica. */
   readonly target: number
-  /** Nothing can be appended afterwards, so that no new entry shows that old ones are gone. */
+  /** If true, the log rejects appends afterwards, so that no new entry can reveal the loss of old ones. */
   readonly sealed: boolean
 }
 

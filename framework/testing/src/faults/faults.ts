@@ -1,13 +1,13 @@
 import type { Random } from "../simulator/random.ts"
 
-/** Something that goes wrong at a time, and for how long. `target` is an index of replicas or clients. */
+/** A scheduled fault. `target` is the index of a replica or a client, depending on `kind`. */
 export interface Fault {
-  /** One that comes over every mode, or one of the mode's own. */
+  /** Name of the fault: one common to all modes, or a mode-specific one. */
   readonly kind: string
   readonly atMs: number
   readonly durationMs: number
   readonly target: number
-  /** Of the kind's own making: a clock's skew, a delay, a direction. */
+  /** A parameter whose meaning depends on `kind`, such as a clock skew, a delay or a direction. */
   readonly amount: number
 }
 
@@ -25,10 +25,13 @@ export const REPLICA_FAULTS = [
   "disk-full",
 ] as const
 
-/** Of replicas that serve callers by themselves: nothing is answered before a disk has synced; callers may reach a replica when nobody else does; and it says so when it is to end. */
+/**
+ * Extra faults for modes whose replicas serve clients directly: slow syncs that delay replies (`disk-slow`),
+ * a replica that only clients can reach (`aside`), and a graceful stop (`stop`).
+ */
 export const SERVER_FAULTS = ["disk-slow", "aside", "stop"] as const
 
-/** Faults that take something from a disk. */
+/** Faults that destroy data on a disk. */
 export const ROBS: ReadonlySet<string> = new Set(["disk-lost", "disk-rotten", "disk-rolled-back"])
 
 export const OTHER_FAULTS = [
@@ -42,7 +45,7 @@ export const OTHER_FAULTS = [
   "garbage-entry",
 ] as const
 
-/** Faults of the log and of clients. */
+/** Generates a random schedule of log and client faults. */
 export function drawOtherFaults(
   random: Random,
   options: { readonly clients: number; readonly durationMs: number },

@@ -6,12 +6,12 @@ import type { Random } from "../simulator/random.ts"
 import type { SimulatedReplica } from "../cluster/replica.ts"
 import type { Broken, World } from "../simulator/world.ts"
 
-/** From whom to whom messages go. */
+/** A directed network link. */
 type Way = readonly [from: string, to: string]
-/** When the fault ends, this undoes it. */
+/** Registers `undo` to run when the fault ends. */
 type End = (undo: () => void) => void
 
-/** Makes things go wrong when the scenario says so, and in the end sets them right. */
+/** Injects the scenario's faults at their scheduled times, and heals the world at the end. */
 export class Nemesis {
   breakage: Broken | undefined
   readonly #world: World
@@ -43,7 +43,7 @@ export class Nemesis {
       schedule.after(brokenLog.atMs, `the log: ${brokenLog.kind}`, () => this.#breakLog())
   }
 
-  /** Everything is up and connected from now on. What the log has lost stays lost. */
+  /** Restarts and reconnects everything. Entries that the log has lost stay lost. */
   heal(): void {
     const { network, log, replicas, operator } = this.#world
     network.heal()
@@ -128,11 +128,10 @@ export class Nemesis {
       case "consumer-lost":
         return log.loseConsumer(replica.replica)
       default:
-        throw new RangeError(`nobody knows what ${fault.kind} does to a replica`)
+        throw new RangeError(`Unknown replica fault "${fault.kind}"`)
     }
   }
 
-  /** Faults of the log and of clients. */
   #strikeOther(fault: Fault, end: End): void {
     const { log, clients, scenario, operator } = this.#world
     const client = clients[fault.target]
@@ -160,7 +159,7 @@ export class Nemesis {
     }
   }
 
-  /** Messages on these ways are lost, until the end. */
+  /** Cuts these links until the fault ends. */
   #cut(ways: ReadonlyArray<Way>, end: End): void {
     const { network } = this.#world
     for (const [from, to] of ways) network.cut(from, to)

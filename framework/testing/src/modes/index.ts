@@ -5,7 +5,7 @@ import { primaryBackupMode } from "./primary-backup/mode.ts"
 import type { Scenario, ScenarioLimits } from "../simulator/scenario.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
 
-/** Ways to replicate that are simulated. */
+/** The replication modes that the simulator supports. */
 export const SIMULATED_MODES = [
   stateMachineMode,
   primaryBackupMode,
@@ -17,11 +17,14 @@ export function simulatedMode(kind: string): SimulatedMode {
   const found = SIMULATED_MODES.find((mode) => mode.kind === kind)
   if (found !== undefined) return found
   throw new RangeError(
-    `the mode ${kind} is not simulated; there are ${SIMULATED_MODES.map((known) => known.kind).join(", ")}`,
+    `The simulator does not support the mode "${kind}". Supported modes: ${SIMULATED_MODES.map((known) => known.kind).join(", ")}`,
   )
 }
 
-/** Draws a run: rates and faults differ from seed to seed, so that each kind is sometimes alone and sometimes in company. */
+/**
+ * Generates a scenario from a seed. Rates and fault kinds vary by seed, so that each kind occurs both alone
+ * and in combination with others.
+ */
 export function drawScenario(seed: number, limits: ScenarioLimits = {}): Scenario {
   return simulatedMode(limits.mode ?? SIMULATED_MODES[0].kind).draw(seed, limits)
 }

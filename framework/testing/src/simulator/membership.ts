@@ -2,13 +2,16 @@ import { type Fault, REPLICA_FAULTS } from "../faults/faults.ts"
 import { Random } from "./random.ts"
 import { MEMBERSHIP_CHANGES, type Scenario } from "./scenario.ts"
 
-/** The world with spare replicas and operators, and with what its mode draws for them from the same numbers. */
+/**
+ * Adds spare replicas and roster changes to about a third of the `"survive"` scenarios. `prepare` lets the
+ * mode adapt such a scenario, using the same random generator.
+ */
 export function drawMembership<Of extends Scenario>(
   world: Of,
   replicas: number,
   prepared: (random: Random) => Of = () => world,
 ): Of {
-  // of its own, so that worlds without operators are drawn as if there were none
+  // a separate generator, so that this step does not shift the scenario's other random choices
   const random = new Random(`membership ${world.seed}`)
   if (world.purpose !== "survive" || !random.chance(0.35)) return world
   const spares = random.integer(1, 2)
@@ -24,10 +27,10 @@ export function drawMembership<Of extends Scenario>(
   return {
     ...ready,
     spares,
-    // by then the log may begin after what was executed first
+    // a late spare may find the start of the log truncated
     sparesFromMs: random.pick([0, random.real() * durationMs]),
     changes: [...ready.changes, ...drawn].toSorted((a, b) => a.atMs - b.atMs),
-    // as many replicas are faulty at a time as before, and some of them are spare ones
+    // move some faults to spares; the number of simultaneously faulty replicas does not grow
     events: ready.events.map((event) =>
       isOfReplica(event) && random.chance(0.3)
         ? elsewhere(event, replicas + random.integer(0, spares - 1))

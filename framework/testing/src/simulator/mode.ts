@@ -11,62 +11,78 @@ import type { Workload } from "../workloads/workload.ts"
 import type { World } from "./world.ts"
 
 /**
- * A way to replicate, as the simulator knows it: which worlds it draws, what it does in one, and how it judges what is left behind. All of that stands in the
- * folder of the mode, and `modes.ts` lists them.
+ * A replication mode's plug-in for the simulator: generates scenarios, takes part in a run, and checks the
+ * result. Each mode has a folder in `modes/` and is listed in `modes/index.ts`.
  */
 export interface SimulatedMode<Of extends Scenario = Scenario, Part extends ModeRun = ModeRun> {
-  /** As the mode of production is called. */
+  /** The `kind` of the production mode. */
   readonly kind: string
-  /** What only its worlds do. */
+  /** Workloads that only this mode runs. */
   readonly workloads?: ReadonlyArray<Workload>
   draw(seed: number, limits: ScenarioLimits): Of
-  /** The same scenario with less of what only this mode has, for shrinking. */
+  /** Returns variants of the scenario with simpler mode-specific settings, for shrinking. */
   smaller(scenario: Of): Iterable<Of>
-  /** The mode of production, with the setting of this scenario. */
+  /** Returns the production mode, configured for this scenario. */
   replication(scenario: Of): ReplicationMode
-  /** A world begins; it has no replicas yet. `random` is the world's own, to be forked. */
+  /**
+   * Creates the mode's part of a run. Called before the world has replicas. `random` is the world's
+   * generator; fork it before use.
+   */
   join(world: World<Of>, random: Random): Part
   judge(run: Part): Judgement
-  /** What led to a failure, for the author of a class. */
+  /** Returns lines that tell the author of a class what led to a failure. */
   story(run: Part): ReadonlyArray<string>
 }
 
-/** What a mode does while a world of its goes on. */
+/** The mode-specific behaviour and state of one simulated run. */
 export interface ModeRun {
-  /** How far apart the clocks of two of the log's leaders may be, milliseconds. */
+  /** Maximum clock difference between two leaders of the log. */
   readonly logSkewMs: number
-  /** How much longer than elsewhere callers may have to wait after the last fault, milliseconds. */
+  /** Extra time that callers get to finish after the last fault. */
   readonly graceMs?: number
-  /** How long the silence at the end lasts, milliseconds. Default: until the slowest message has arrived. */
+  /**
+   * Length of the quiet period at the end of the run. Default: long enough for the slowest message to arrive.
+   */
   readonly quietMs?: number
-  /** Who changes the roster, and tells clients of it, where that does not go through the log. */
+  /** Changes the roster and supplies it to clients, in modes where roster changes bypass the log. */
   readonly operator?: { change(change: MembershipChange): void; readonly copy: Roster }
-  /** How quick a replica's clock is in its next life. */
+  /** Generates the clock speed of a replica's next incarnation, relative to virtual time. */
   drawClockRate(random: Random): number
-  /** Somebody who goes with this replica. */
+  /** Creates the mode-specific hooks for one replica. */
   attend(replica: ReplicaId, index: number): Attendant
-  /** How a caller of a client asks. Default: for anything, and all queries see everything. */
+  /**
+   * Returns options for one caller of a client. By default a caller makes all kinds of calls, and its queries
+   * are linearizable.
+   */
   habits?(
     client: number,
     caller: number,
   ): Pick<CallerOptions, "isHopeless" | "isLong" | "onlyReads" | "reads">
-  /** This client's copy of the classes. Default: the group's own. */
+  /** Returns this client's own copy of the classes. Default: the client uses the group's classes. */
   copyOf?(client: string): ClassCopy | undefined
-  /** A client sends this to a replica. It may never arrive. */
+  /** Called when a client sends a request to a replica. The request may still be lost. */
   asks?(replica: ReplicaId, bytes: Uint8Array): void
-  /** The faults of the scenario are on the schedule: now those that are no {@link Fault}. */
+  /** Called after the scenario's faults are scheduled, to schedule events that are not a {@link Fault}. */
   schedule?(): void
-  /** A fault is due: it happens, unless that would be too much just now. */
+  /**
+   * Called when a fault is due. Applies it with `applyFault`, unless it would exceed the mode's fault budget.
+   */
   strike(fault: Fault, happen: Happen): void
-  /** Whether one of these may come over this replica now, as a consequence of an earlier fault. */
+  /**
+   * Returns whether the delayed effect of an earlier fault, such as a disk rollback, may hit this replica
+   * now.
+   */
   admits(kind: string, replica: number): boolean
-  /** Whether operators may give this replica a vote. Default: yes. */
+  /** Returns whether an operator may make this replica a voter. Default: true. */
   mayVote?(replica: number): boolean
-  /** Whether the group would go on without this replica, whatever it holds. Default: yes. */
+  /** Returns whether the group can continue without this replica and its data. Default: true. */
   mayLeave?(replica: number): boolean
-  /** The last fault is over. */
+  /** Called when the fault phase ends, to undo mode-specific faults. */
   heal?(): void
 }
 
-/** Lets a fault happen, and counts it: as it comes over any mode, or as `how` says, which tells what undoes it in the end. */
+/**
+ * Applies a fault and counts it. Uses the standard implementation of the fault's kind, unless `how` supplies
+ * a custom one. `how` calls `end` to register the function that undoes the fault.
+ */
 export type Happen = (fault: Fault, how?: (end: (undo: () => void) => void) => void) => void

@@ -1,9 +1,20 @@
-/** A number that nothing in a run reaches. (Scenarios are written as JSON, which has no infinity.) */
+/** A limit that no run reaches. Stands in for infinity, which a scenario's JSON cannot represent. */
 export const NEVER = 1_000_000_000
 
-/** A seeded generator: the same seed gives the same numbers, everywhere and for good. Not for secrets. */
+/**
+ * A seeded pseudo-random generator. A seed gives the same sequence on every platform and in every release.
+ * Not cryptographically secure.
+ *
+ * @example
+ * ```ts
+ * import { Random } from "lockstep/testing"
+ *
+ * const random = new Random(42)
+ * console.log(random.integer(1, 6), random.pick(["ada", "grace"]))
+ * ```
+ */
 export class Random {
-  /** sfc32 (Doty-Humphrey, PractRand). */
+  /** State of the sfc32 generator (Doty-Humphrey, PractRand). */
   #a: number
   #b: number
   #c: number
@@ -17,12 +28,15 @@ export class Random {
     for (let i = 0; i < 12; i++) this.bits()
   }
 
-  /** A generator of its own for one subsystem, so that a change in one does not shift what the others draw. */
+  /**
+   * Returns an independent generator for one subsystem, so that a change in that subsystem does not shift the
+   * others' random numbers.
+   */
   fork(name: string): Random {
     return new Random(`${this.bits()}/${name}`)
   }
 
-  /** 32 random bits, as a number that is not negative. */
+  /** Returns a random unsigned 32-bit integer. */
   bits(): number {
     const sum = (this.#a + this.#b + this.#counter) | 0
     this.#counter = (this.#counter + 1) | 0
@@ -32,33 +46,34 @@ export class Random {
     return sum >>> 0
   }
 
-  /** From 0 (inclusive) to 1 (exclusive). */
+  /** Returns a random number from 0 (inclusive) to 1 (exclusive). */
   real(): number {
     return this.bits() / 0x1_0000_0000
   }
 
-  /** A whole number from `min` to `max`, both inclusive. */
+  /** Returns a random integer from `min` to `max`, both inclusive. */
   integer(min: number, max: number): number {
     return min + Math.floor(this.real() * (max - min + 1))
   }
 
-  /** True with this probability. */
+  /** Returns true with the given probability. */
   chance(probability: number): boolean {
     return probability > 0 && this.real() < probability
   }
 
-  /** An exponentially distributed time with this mean. */
+  /** Returns an exponentially distributed number with the given mean. */
   exponential(mean: number): number {
     return -Math.log(1 - this.real()) * mean
   }
 
   pick<Item>(items: ReadonlyArray<Item>): Item {
     const item = items[this.integer(0, items.length - 1)]
-    if (item === undefined && items.length === 0) throw new RangeError("there is nothing to pick from")
+    if (item === undefined && items.length === 0)
+      throw new RangeError("Random.pick() needs a non-empty array")
     return item as Item // the index is within the bounds
   }
 
-  /** The items in a random order. */
+  /** Returns a shuffled copy of `items`. */
   shuffle<Item>(items: ReadonlyArray<Item>): Array<Item> {
     const shuffled = [...items]
     for (let i = shuffled.length - 1; i > 0; i--) {
@@ -71,7 +86,7 @@ export class Random {
   }
 }
 
-/** FNV-1a with a salt, finished as in MurmurHash3. */
+/** Salted FNV-1a hash with the MurmurHash3 finaliser. */
 function hash32(text: string, salt: number): number {
   let hash = 0x811c9dc5 ^ salt
   for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193)

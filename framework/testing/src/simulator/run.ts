@@ -7,23 +7,23 @@ import { Simulation } from "./simulation.ts"
 import type { Workload } from "../workloads/workload.ts"
 import { WORKLOADS } from "../workloads/workloads.ts"
 
-/** One seed, run and judged. */
+/** The result of running and checking one scenario. */
 export interface Run {
   readonly scenario: Scenario
   readonly judgement: Judgement
   readonly failures: ReadonlyArray<Failure>
-  /** Equal for equal scenarios: the simulator itself is deterministic. */
+  /** Hash of all simulated events. The simulator is deterministic, so equal scenarios give equal hashes. */
   readonly traceHash: string
   readonly virtualMs: number
   readonly entries: number
-  /** Faults that happened, by kind. */
+  /** Number of injected faults by kind. */
   readonly faults: Readonly<Record<string, number>>
   readonly operations: () => ReadonlyArray<Operation>
-  /** The calls that led to the first failure, and what the actor had come to. */
+  /** Describes the calls that led to the first failure, and the actor's resulting state. */
   readonly story: () => ReadonlyArray<string>
 }
 
-/** Runs one scenario. The same scenario gives the same run, whenever and wherever. */
+/** Runs and checks one scenario. The same scenario always gives the same result. */
 export function runScenario(scenario: Scenario, workload: Workload = workloadNamed(scenario.workload)): Run {
   const mode = simulatedMode(scenario.mode)
   const simulation = new Simulation(scenario, workload, mode)
@@ -43,7 +43,7 @@ export function runScenario(scenario: Scenario, workload: Workload = workloadNam
   }
 }
 
-/** Draws a scenario from a seed, and runs it. */
+/** Generates a scenario from a seed and runs it. */
 export function runSeed(seed: number, limits?: ScenarioLimits): Run {
   return runScenario(drawScenario(seed, limits))
 }
@@ -55,7 +55,9 @@ export function workloadNamed(name: string): Workload {
   ]
   const found = all.find((workload) => workload.name === name)
   if (found !== undefined) return found
-  throw new RangeError(`there is no workload ${name}; there are ${all.map((known) => known.name).join(", ")}`)
+  throw new RangeError(
+    `Unknown workload "${name}". Available workloads: ${all.map((known) => known.name).join(", ")}`,
+  )
 }
 
 function faultsOf({ scenario, faults, network, operator }: Simulation): Readonly<Record<string, number>> {

@@ -4,28 +4,33 @@ import type { Breakage } from "../faults/breakage.ts"
 import type { Fault } from "../faults/faults.ts"
 import type { NetworkRates } from "../cluster/network.ts"
 
-/** What a run is for. */
+/** The class of faults that a scenario injects, which determines the guarantees to check. */
 export type Purpose =
-  /** At most f replicas are faulty at a time: every answer is right, and everybody is answered. */
+  /**
+   * At most f replicas are faulty at a time. Every result must be correct and every caller must be served.
+   */
   | "survive"
-  /** More than f replicas are wrong: errors are fine, wrong answers are not. */
+  /** More than f replicas are faulty. Calls may fail, but must not return wrong results. */
   | "exceed"
-  /** The log breaks its promises: those who can notice halt, and no answer is wrong. */
+  /** The log violates its guarantees. Replicas that can detect it must halt, and no result may be wrong. */
   | "broken-log"
 
-/** All that a run depends on. Drawn from a seed; shrinking takes things out. Each mode adds what only its worlds have. */
+/**
+ * The complete input of a simulated run. Generated from a seed and reduced by shrinking. Each mode extends it
+ * with its own fields.
+ */
 export interface Scenario {
   readonly seed: number
-  /** The kind of a simulated mode. */
+  /** The `kind` of the simulated mode. */
   readonly mode: string
   readonly purpose: Purpose
-  /** How many replicas may be faulty at a time. */
+  /** Maximum number of replicas that may be faulty at the same time. */
   readonly faults: number
   readonly workload: string
   readonly clients: number
   readonly callersPerClient: number
   readonly operations: number
-  /** How long operations and faults go on, virtual milliseconds. */
+  /** Length of the phase with calls and faults, in virtual time. */
   readonly durationMs: number
   readonly network: NetworkRates
   readonly events: ReadonlyArray<Fault>
@@ -33,44 +38,49 @@ export interface Scenario {
   readonly deadlineMs: number
   readonly windowMax: number
   readonly sessionLimits: SessionLimits
-  /** 0: no checkpoints. */
+  /** Checkpoint interval in batches. 0 disables checkpoints. */
   readonly checkpointEveryBatches: number
-  /** Entries that are left below a checkpoint that f+1 replicas hold; none are truncated where it is infinite. */
+  /**
+   * Number of log entries retained below a checkpoint that f+1 replicas hold. `UNREACHABLE_LIMIT` disables
+   * truncation.
+   */
   readonly truncationMargin: number
-  /** Bytes of actors that stay in memory although they are on the disk. */
+  /** Memory budget for caching actors that are already on disk. */
   readonly actorBytesMax: number
-  /** Replicas that have no vote at first, and that no roster names. */
+  /** Number of extra replicas that are not in the initial roster. */
   readonly spares: number
-  /** When they start. */
+  /** Time at which the spare replicas start. */
   readonly sparesFromMs: number
   readonly changes: ReadonlyArray<MembershipChange>
-  /** How much quicker time passes for commands than for messages and faults. Default: as quick. */
+  /**
+   * Speed of the clock that commands see, relative to the virtual time of messages and faults. Default: 1.
+   */
   readonly timeRate?: number
 }
 
-/** An operator changes who votes. */
+/** A scheduled roster change by a simulated operator. */
 export interface MembershipChange {
   readonly kind: (typeof MEMBERSHIP_CHANGES)[number]
   readonly atMs: number
-  /** Who loses the vote, by index; anybody where nothing is said. */
+  /** Index of the voter to remove. Undefined picks a random voter. */
   readonly target: number | undefined
-  /** How long it takes, after the log has it, until callers can read of it. */
+  /** Delay from the change until its roster copy is visible to clients. */
   readonly copiedAfterMs: number
-  /** Another operator wants something else, at the same moment. */
+  /** If true, a second operator proposes a competing change at the same time. */
   readonly isContested: boolean
 }
 
 export const MEMBERSHIP_CHANGES = ["replace", "add", "remove"] as const
 
-/** What is not left to the seed. */
+/** Scenario properties to fix instead of generating them from the seed. */
 export interface ScenarioLimits {
-  /** The kind of a simulated mode. Default: the first one. */
+  /** The `kind` of the mode to simulate. Default: the first of `SIMULATED_MODES`. */
   readonly mode?: string
   readonly workload?: string
   readonly purpose?: Purpose
   readonly operations?: number
-  /** Code does not change on the way: a model of one build judges the answers. */
+  /** Disables code upgrades during the run, so that a model of one build can check all results. */
   readonly oneBuild?: boolean
-  /** Those of the mode, as a class states them. */
+  /** The mode options that the class declares. */
   readonly rules?: ReplicationMode["rules"]
 }

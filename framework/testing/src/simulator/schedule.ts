@@ -1,22 +1,25 @@
 /**
- * Virtual time. Everything that happens in a simulation is an event here, in the order of (time, ordinal): nothing else moves
- * the clock, so a seed is enough to repeat a run to the last byte.
+ * The simulation's event queue and virtual clock. Events run in order of time, then of insertion. Nothing
+ * else advances the clock, so a seed reproduces a run exactly.
  */
 export class Schedule {
-  /** Milliseconds since the start. */
+  /** Virtual time since the start of the run. */
   nowMs = 0
-  /** Events that happened. */
+  /** Number of events run so far. */
   happened = 0
   readonly #heap: Array<Event> = []
   readonly #trace = new Trace()
   #ordinal = 0
 
-  /** Runs `happen` after this many milliseconds; at zero, after all that is already due now. */
+  /**
+   * Schedules `action` to run after `delayMs`. With a delay of 0, it runs after all events that are already
+   * due. `label` is hashed into the trace.
+   */
   after(delayMs: number, label: string, happen: () => void): void {
     push(this.#heap, { atMs: this.nowMs + Math.max(0, delayMs), ordinal: this.#ordinal++, label, happen })
   }
 
-  /** Lets events happen until there are none before `untilMs`, or `enough` says so. */
+  /** Runs the events up to `untilMs`, stopping early once `isDone` returns true. */
   run(untilMs: number, enough: () => boolean = () => false): void {
     while (!enough()) {
       const next = this.#heap[0]
@@ -32,12 +35,12 @@ export class Schedule {
     }
   }
 
-  /** A word about what happened, for the trace. */
+  /** Adds `text` to the trace hash without scheduling an event. */
   note(text: string): void {
     this.#trace.add(text, this.nowMs)
   }
 
-  /** Equal for two runs in which the same things happened at the same times. */
+  /** Hash of all events and their times. Equal for identical runs. */
   get traceHash(): string {
     return this.#trace.hash
   }
@@ -50,7 +53,7 @@ interface Event {
   readonly happen: () => void
 }
 
-/** Two 32-bit FNV-1a hashes side by side: cheap enough to fold every event in. */
+/** Running hash of a trace: two 32-bit FNV-1a hashes, cheap enough to include every event. */
 class Trace {
   #a = 0x811c9dc5
   #b = 0x01000193
@@ -88,7 +91,7 @@ function push(heap: Array<Event>, event: Event): void {
   heap[at] = event
 }
 
-/** Takes out the first event. */
+/** Removes the earliest event from the heap. */
 function pop(heap: Array<Event>): void {
   const last = heap.pop()
   if (last === undefined || heap.length === 0) return

@@ -2,8 +2,11 @@ import { SESSION_LIMITS, type SessionLimits } from "@lockstep/core"
 import { Random } from "./random.ts"
 
 /**
- * Few sessions; room for so few answers that a batch which comes again is often not answered any more; or for so few bytes of those that a client
- * has not settled that commands are postponed. The latter two apart from the other draws: what a seed does otherwise stays as it is.
+ * Generates session table limits with at most `sessionsMax` sessions.
+ *
+ * Some seeds retain so few results that a resent batch often finds its result evicted. Others allow so few
+ * bytes of unsettled results per client that commands are postponed. Uses a separate generator, so that it
+ * does not shift the scenario's other random choices.
  */
 export function drawSessionLimits(seed: number, sessionsMax = SESSION_LIMITS.sessionsMax): SessionLimits {
   const random = new Random(`answers ${seed}`)
@@ -12,7 +15,10 @@ export function drawSessionLimits(seed: number, sessionsMax = SESSION_LIMITS.ses
   return random.chance(0.1) ? { ...limits, answerBytesMax: random.integer(1, 50) } : limits
 }
 
-/** Whether it may be said of a batch that nobody knows any more what became of it: replicas forget it, or its client does, to make room there. */
+/**
+ * Returns whether these limits are so tight that a batch's outcome may become unknowable, because the
+ * replicas or the client drop it to free space.
+ */
 export function forgets(limits: SessionLimits): boolean {
   const { sessionsMax, answerBytesMax, answerBytesTotalMax } = SESSION_LIMITS
   return (

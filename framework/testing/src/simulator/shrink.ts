@@ -5,8 +5,11 @@ import { without } from "./without.ts"
 import type { Workload } from "../workloads/workload.ts"
 
 /**
- * The smallest scenario that it finds which still breaks the same rule: fewer faults, then fewer clients, then fewer
- * operations. It tries what takes most away first, and stops when nothing can be taken away, or after `runsMax` runs.
+ * Shrinks a failing run: returns the run of the smallest scenario found that still violates one of the same
+ * rules.
+ *
+ * Removes faults first, then clients, then operations, trying the largest reductions first. Stops when no
+ * reduction still fails, or after `runsMax` runs (default: 300).
  */
 export function shrink(
   failing: Run,
@@ -30,7 +33,7 @@ export function shrink(
   return smallest
 }
 
-/** Scenarios with something taken away, the boldest first. */
+/** Generates smaller variants of a scenario, largest reduction first. */
 function* smaller(scenario: Scenario): Generator<Scenario> {
   yield* without(scenario.events, (events) => ({ ...scenario, events }))
   yield* without(scenario.changes, (changes) => ({ ...scenario, changes }))

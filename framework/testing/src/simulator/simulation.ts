@@ -22,14 +22,14 @@ import { CALLS_AFTER_HEALING } from "../checkers/tail.ts"
 import type { Workload } from "../workloads/workload.ts"
 import type { Broken, World } from "./world.ts"
 
-/** How long everybody may take to be answered again after the last fault, virtual milliseconds. */
+/** Virtual time that callers get to complete their calls after the last fault. */
 const HEALING_MS = 60_000
-/** Silence at the end, in which the slowest message arrives. */
+/** Default quiet period at the end of a run, long enough for the slowest message to arrive. */
 const QUIET_MS = 20_000
 
 /**
- * One run: a partition's replicas and clients over a simulated log, network and clock, from the scenario alone. It lets
- * things happen; its mode judges what is left behind.
+ * One simulated run: a partition's replicas and clients on a simulated log, network and clock, determined
+ * entirely by the scenario. This class only runs the world; the mode checks the result.
  */
 export class Simulation<Part extends ModeRun = ModeRun> implements World {
   readonly scenario: Scenario
@@ -48,7 +48,7 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
   readonly faults: Record<string, number> = {}
   healedAtMs = 0
   isOver = false
-  /** What its mode does in it. */
+  /** The mode-specific part of this run. */
   readonly part: Part
   readonly #nemesis: Nemesis
 
@@ -81,7 +81,7 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
     this.#nemesis = new Nemesis(this, part, random.fork("nemesis"))
   }
 
-  /** Faults and calls, then healing and more calls, then silence. */
+  /** Runs three phases: calls under faults, calls after healing, and a quiet period. */
   run(): void {
     const { scenario, schedule, callers } = this
     this.#nemesis.schedule()

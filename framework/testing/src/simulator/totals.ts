@@ -1,6 +1,6 @@
 import type { Run } from "./run.ts"
 
-/** Sums over many runs: what was done to the worlds, and what was looked at. */
+/** Statistics summed over many simulated runs: calls made, faults injected and checks performed. */
 export class Totals {
   seeds = 0
   virtualMs = 0
@@ -9,14 +9,14 @@ export class Totals {
   failed = 0
   indeterminate = 0
   outOfSteps = 0
-  /** Runs that were run twice, and had equal traces. */
+  /** Number of runs that were repeated and gave an identical trace. */
   repeated = 0
   readonly checked: Record<string, number> = {}
   readonly faults: Record<string, number> = {}
-  /** How often each documented limit of the mode explained what would otherwise break a rule. */
+  /** Number of would-be violations that each documented limit of the mode explains. */
   readonly excused: Record<string, number> = {}
   readonly purposes: Record<string, number> = {}
-  /** What became of primaries, where there are such. */
+  /** Statistics on primary changes. Empty for modes without a primary. */
   readonly primaries: Record<string, number> = {}
 
   add(run: Run): void {
@@ -35,7 +35,7 @@ export class Totals {
     sum(this.primaries, judgement.primaries)
   }
 
-  /** Adds what another process has summed. */
+  /** Adds other totals, such as those of a worker process, to these. */
   merge(other: Totals): void {
     this.seeds += other.seeds
     this.virtualMs += other.virtualMs

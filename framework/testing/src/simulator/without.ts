@@ -1,4 +1,7 @@
-/** Halves of a list taken out, then quarters, down to single items. */
+/**
+ * Generates shrinking candidates by removing one chunk of `items` at a time: first the whole list, then each
+ * half, each quarter, and so on down to single items. `make` builds a candidate from the remaining items.
+ */
 export function* without<Item, Smaller>(
   items: ReadonlyArray<Item>,
   make: (left: ReadonlyArray<Item>) => Smaller,

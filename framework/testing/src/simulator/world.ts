@@ -11,32 +11,32 @@ import type { Scenario } from "./scenario.ts"
 import type { Schedule } from "./schedule.ts"
 import type { Workload } from "../workloads/workload.ts"
 
-/** All there is in a simulated world, whatever its mode: for whoever disturbs it, and for whoever judges it afterwards. */
+/** The mode-independent contents of a simulated run, as the nemesis and the checkers see them. */
 export interface World<Of extends Scenario = Scenario> {
   readonly scenario: Of
   readonly workload: Workload
   readonly mode: ReplicationMode
-  /** Who votes at first. */
+  /** The initial roster. */
   readonly genesis: Roster
   readonly schedule: Schedule
   readonly network: Network
   readonly log: SimulatedLog
   readonly operator: SimulatedOperator
   readonly replicas: ReadonlyArray<SimulatedReplica>
-  /** Of the replicas. */
+  /** The replicas' disks, in the order of `replicas`. */
   readonly disks: ReadonlyArray<SimulatedDisk>
   readonly clients: ReadonlyArray<SimulatedClient>
   readonly callers: ReadonlyArray<Caller>
   readonly records: ReadonlyArray<CallRecord>
-  /** Faults that happened, by kind. */
+  /** Number of injected faults by kind. */
   readonly faults: Readonly<Record<string, number>>
-  /** One of them. */
+  /** Counts one occurrence of `kind` in `faults`. */
   count(kind: string): void
-  /** When the faults stopped. */
+  /** Time at which the faults ended. 0 until then. */
   readonly healedAtMs: number
-  /** Nobody calls any more. */
+  /** True once the callers have stopped. */
   readonly isOver: boolean
-  /** How things were when the log broke its promise. */
+  /** The state of the log and the replicas when the log was broken. Undefined if it was not. */
   readonly breakage: Broken | undefined
 }
 
@@ -44,6 +44,6 @@ export interface Broken {
   readonly lastSeq: number
   readonly applied: ReadonlyArray<number>
   readonly transfers: ReadonlyArray<number>
-  /** Entries that the log lost. */
+  /** Number of entries that the log lost. */
   readonly lost: number
 }

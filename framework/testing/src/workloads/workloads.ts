@@ -7,7 +7,7 @@ import { checkerFor, type Workload, type WorkloadCall } from "./workload.ts"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
-/** Adds to a few keys, and looks at time, chance and large results on the way. */
+/** A counter that also exercises the context (time, random numbers) and large results. */
 @Replicated({ name: "simulation/Counter", version: 1, mode })
 class Counter {
   value = 0
@@ -23,7 +23,7 @@ class Counter {
     return this.value
   }
 
-  /** What a command may know of the world must be equal on all replicas. */
+  /** Returns the context's values, which must be equal on all replicas. */
   @Command()
   look(context: ActorContext): ReadonlyArray<unknown> {
     return [context.now, context.uuid(), context.random(), context.caller, context.seq]
@@ -34,14 +34,14 @@ class Counter {
     return String(this.value % 10).repeat(length)
   }
 
-  /** Which version answers shows at once. */
+  /** Returns the class version with the value, to reveal which build served the call. */
   @Query()
   edition(): ReadonlyArray<number> {
     return [1, this.value]
   }
 }
 
-/** The next version: it remembers what it was given by the one before, and how often it was added to since. */
+/** Version 2 of the counter. Records the value at migration and the number of additions since. */
 @Replicated({
   name: "simulation/Counter",
   version: 2,
@@ -66,7 +66,7 @@ class NextCounter extends Counter {
   }
 }
 
-/** Holds a value: the subject of {@link registerModel}. */
+/** A replicated compare-and-set register, specified by {@link registerModel}. */
 @Replicated({ name: "simulation/Register", version: 1, mode })
 export class Register {
   value = 0
@@ -117,7 +117,10 @@ class Bank {
   }
 }
 
-/** Remembers what was appended, in order: an item that is lost, doubled or moved shows at once. The subject of {@link listModel}. */
+/**
+ * A replicated append-only list, specified by {@link listModel}. Any lost, duplicated or reordered item is
+ * visible to the next read.
+ */
 @Replicated({ name: "simulation/List", version: 1, mode })
 export class List {
   items: Array<number> = []
@@ -157,7 +160,7 @@ class Board {
     return this.departures
   }
 
-  /** Fails after a change that stays. Its error shows how often it ran. */
+  /** Throws after a change that is not rolled back. The error's data shows how often the command has run. */
   @Command()
   divert(): void {
     const diverted = (this.destinations.get("diverted") ?? 0) + 1
@@ -189,7 +192,7 @@ function workload(
   return { ...parts, determinism: "guarded", unmodelled: new Set(parts.unmodelled), invariants: new Map() }
 }
 
-/** The workloads that come with the simulator. */
+/** The simulator's built-in workloads. */
 export const WORKLOADS: ReadonlyArray<Workload> = [
   workload({
     name: "counter",

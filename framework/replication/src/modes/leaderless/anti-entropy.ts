@@ -3,27 +3,36 @@ import type { Message } from "./message.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { bucketOf } from "./ring.ts"
 
-/** Between two passes in the background, milliseconds. */
+/** Pause between two background anti-entropy passes. */
 const PAUSE_MS = 2000
-/** A question is asked again after so long, half as often each time, and so many times. */
+/** Initial retry backoff, which doubles with each try. A request is sent at most `TRIES_MAX` times. */
 const AGAIN_MS = 200
 const TRIES = 4
-/** A replica that recovers cannot do without the rows, which may be large and far away. */
+/**
+ * Try limit for row reads after a disk loss. The replica cannot recover without the rows, which may be large
+ * and far away.
+ */
 const RECOVERY_TRIES = 32
-/** Ranges that one question is about. Of large actors fewer are asked for, so that an answer has about so many bytes. */
+/**
+ * Maximum number of ranges per `List` request. Row reads adapt their page size to keep a reply near
+ * `BYTES_MAX`.
+ */
 const RANGES_MAX = 32
 const BYTES_MAX = 512 * 1024
 
-/** What a peer said of itself when a comparison began. */
+/** The readiness flags that a peer reported at the start of an anti-entropy pass. */
 export type Condition = Pick<Message<"Compared">, "isReady" | "isFilled">
 
-/** One comparison with one peer: ranges, then the buckets of those that differ, then their actors. */
+/**
+ * One anti-entropy pass with one peer. Compares ranges, then the buckets of differing ranges, then the actors
+ * of differing buckets.
+ */
 interface Pass {
   readonly peer: ReplicaId
-  /** Undefined before the peer has said which differ. */
+  /** Differing ranges that are still to be listed. Undefined until the peer replies to `Compare`. */
   ranges: Array<number> | undefined
   ids: Array<string>
-  /** So many of these are asked for at a time. */
+  /** Number of actors to request per `Read`. */
   portion: number
   condition: Condition
   open:
@@ -32,8 +41,9 @@ interface Pass {
 }
 
 /**
- * Fetches what peers have of this replica's ranges, by comparing digest trees with one after the other. In the background it asks one question in a tick; a
- * replica that begins, or is being filled, asks the next as soon as it has an answer.
+ * Repairs this replica's ranges by comparing digest trees with one peer at a time and fetching the rows that
+ * differ. In the background it sends one request per tick. While the replica is starting or taking over
+ * ranges, it sends the next request as soon as a reply arrives.
  */
 export class AntiEntropy {
   readonly #state: ReplicaState
@@ -48,12 +58,15 @@ export class AntiEntropy {
     this.#onPassed = onPassed
   }
 
-  /** All that these had, at a time in this epoch, is here. */
+  /**
+   * Peers with a completed pass. This replica has everything that each of them had at some time in this
+   * epoch.
+   */
   get compared(): ReadonlyMap<ReplicaId, Condition> {
     return this.#compared
   }
 
-  /** Earlier comparisons no longer count. */
+  /** Discards the current pass and the record of completed passes. */
   restart(): void {
     this.#compared.clear()
     this.#pass = undefined
@@ -84,7 +97,7 @@ export class AntiEntropy {
     if (this.#isUrgent) this.goOn()
   }
 
-  /** Asks what is due. */
+  /** Sends the next request or retry, if one is due. */
   goOn(): void {
     const { nowMs, peers, diskError, isLost } = this.#state
     if (diskError !== undefined) return
@@ -107,7 +120,10 @@ export class AntiEntropy {
     this.#state.tell(pass.peer, question)
   }
 
-  /** Who begins may have lost what it owned before, too, and the new owners may still count on it for that. */
+  /**
+   * Whether to fetch a range. A starting replica also fetches ranges that it used to own: it may have lost
+   * them, and their new owners may still rely on its copy.
+   */
   #wants(range: number): boolean {
     const { placement, replica, isReady, isSettled } = this.#state
     if (this.#state.owns(range)) return true
@@ -118,7 +134,10 @@ export class AntiEntropy {
     )
   }
 
-  /** What a peer had before it was ready fills nobody: it is asked again. */
+  /**
+   * Whether a peer still needs a pass. A pass made before the peer was ready does not count towards taking
+   * over ranges, so it is repeated.
+   */
   #isOpen(peer: ReplicaId): boolean {
     const { peers, nowMs } = this.#state
     const last = this.#compared.get(peer)

@@ -29,21 +29,30 @@ import type { Rules } from "./rules.ts"
 import { type Attempt, outcomesOf, Sent } from "./sent.ts"
 import { statedRules } from "./stated-rules.ts"
 
-/** While anything waits, all replicas are probed this often, milliseconds; and after so many bytes of answers, which they may forget then. */
+/**
+ * Interval at which all replicas are probed while calls are pending. A probe is also sent after `PROBE_BYTES`
+ * of replies, so that replicas can free their copies.
+ */
 const PROBE_MS = 250
 const PROBE_BYTES = 4 * 1024 * 1024
-/** What is not answered is sent again after this long, then half as often each time. */
+/** Initial retry backoff; doubles up to `RETRY_MS_MAX`. */
 const AGAIN_MS = 250
 const AGAIN_MS_MAX = 1000
-/** A coordinator that has executed a batch, and has no quorum after so long, may be cut off from the others. */
+/**
+ * If a coordinator has executed a batch but has no quorum after this long, the client suspects that it is cut
+ * off from its peers.
+ */
 const STUCK_MS = 1500
 
-/** The caller's side: sends each batch to the first of its actors' owners that is there, and to the next once that cannot have applied it. */
+/**
+ * Client protocol of the leaderless mode. Sends each batch to the first reachable owner of its actors. Fails
+ * over to the next owner only when the previous attempt cannot take effect.
+ */
 export class LeaderlessClient<Call extends Submission> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
-  /** From the caller's copy of the class. */
+  /** Quorum rules from the caller's copy of the class. */
   readonly #ownRules: Rules
-  /** The group's, as of this revision of the contracts. */
+  /** Quorum rules in effect, derived from the group's contracts at `#revision`. */
   #rules: Rules
   #revision: number | undefined
   readonly #session: ClientSession<Call, Sent<Call>>
@@ -54,9 +63,9 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
   #roster: Roster
   #ring: Ring
   #nowMs = 0
-  /** Counts attempts, copies and probes. */
+  /** Shared counter that numbers attempts, request copies and probes. */
   #numbers = 0
-  /** Whom the last probes went to, by their tokens. */
+  /** Recipients of the latest probe, by request token. */
   #probes = new Map<number, ReplicaId>()
   #probeAtMs = Number.NEGATIVE_INFINITY
   #answeredBytes = 0
@@ -110,7 +119,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
       case "Tick":
         this.#expire()
         break
-      default: // nothing is appended here
+      default: // this mode does not use the log
     }
     this.#dispatch()
     return this.#session.take()
@@ -125,19 +134,22 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     this.#ring = new Ring(this.#roster.voters, this.#rules)
   }
 
-  /** A call's own `r` was checked against the caller's copy of the class only. */
+  /**
+   * Returns a batch's read quorum. A per-call `r` was validated only against the caller's copy of the class,
+   * so it is clamped to the group's rules.
+   */
   #readQuorumOf({ r = this.#rules.r, reads }: Sent<Call>): number {
     return Math.min(this.#rules.n, reads === "linearizable" ? Math.max(r, this.#rules.r) : r)
   }
 
-  /** Sends what is due, and what waits, as far as the window allows. */
+  /** Sends due probes and retries, then queued batches as far as the in-flight window allows. */
   #dispatch(): void {
     const [session, nowMs] = [this.#session, this.#nowMs]
     if (!this.busy) return
     if (nowMs >= this.#probeAtMs || this.#answeredBytes >= PROBE_BYTES) this.#probe()
     for (const batch of session.inFlight.values()) if (nowMs >= batch.againAtMs) this.#send(batch)
     for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
-      // replicas know attempts, and no numbers of commands
+      // Replicas deduplicate by attempt, not by command number, so the session opens locally.
       if (batch.kind === "opening") session.opened(batch, SessionId(1))
       else this.#send(batch)
   }
@@ -190,7 +202,10 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     this.#session.say({ _tag: "Ask", replica: coordinator, bytes, token: copy, calls })
   }
 
-  /** Whether its coordinator is not to be counted on. What may use the outside world is not taken from one that is only silent. */
+  /**
+   * Whether to stop relying on an attempt's coordinator and fence the witnesses. An asynchronous command may
+   * have external side effects, so silence alone does not take it away from its coordinator.
+   */
   #isInDoubt(
     { isLong, isRetried }: Sent<Call>,
     { coordinator, session, holders, sinceMs }: Attempt,
@@ -203,7 +218,10 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
       : !this.#isPresent(coordinator)
   }
 
-  /** Undefined while too few are there. */
+  /**
+   * Chooses the coordinator and witnesses for a new attempt. Returns undefined if no attempt can start yet,
+   * for example because too few replicas are reachable.
+   */
   #begin(batch: Sent<Call>): Attempt | undefined {
     const [presence, nowMs, { n, w }] = [this.#presence, this.#nowMs, this.#rules]
     const { preferred, name } = this.#routeOf(batch)
@@ -219,7 +237,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
       return undefined
     }
     const sessionAt = (replica: ReplicaId): string => presence.sessionAt(replica) ?? ""
-    // where one disk is enough, nobody else is waited for
+    // With w = 1 there are no witnesses, so that the write waits for no other replica.
     const others =
       batch.kind === "command" && w > 1 ? present.filter((replica) => replica !== coordinator) : []
     batch.attempts++
@@ -242,7 +260,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     try {
       const vote = decodeVote(bytes)
       const reply = decode(Reply, Buffer.from(vote.statement, "latin1"))
-      if (vote.replica !== from) throw new Malformed("a vote in another name")
+      if (vote.replica !== from) throw new Malformed("a reply names a replica other than its sender")
       this.#presence.hear(vote.replica, reply, this.#nowMs)
       if (reply._tag === "Here") return this.#follow(reply.roster)
       const batch = this.#session.inFlight.values().find(({ attempt }) => attempt?.number === reply.attempt)
@@ -291,7 +309,10 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     return (areAllGone || this.#nowMs >= sinceMs + STUCK_MS) && witnesses.some(isLost)
   }
 
-  /** The attempt never takes effect. Each owner is tried at once, and then they are given time. */
+  /**
+   * Drops an attempt that can never take effect. Retries immediately for the first n attempts, and with a
+   * delay after that.
+   */
   #leave(batch: Sent<Call>, { coordinator }: Attempt): void {
     this.#presence.declined(coordinator, this.#nowMs)
     batch.attempt = undefined
@@ -305,7 +326,10 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     if (batch !== undefined) this.#takeBack(batch, token)
   }
 
-  /** A copy has reached nobody who would execute it. */
+  /**
+   * Discards a request copy that no replica will execute. Abandons the attempt if no other copy is
+   * outstanding.
+   */
   #takeBack(batch: Sent<Call>, copy: number): void {
     const { attempt } = batch
     if (attempt?.copies.delete(copy) === true && attempt.copies.size === 0) this.#leave(batch, attempt)
@@ -352,13 +376,13 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     }
   }
 
-  /** Nothing of it takes effect. */
+  /** Creates the error for a batch that is certain not to take effect. */
   #unreached(batch?: Sent<Call>): NoQuorum {
     const asked = batch === undefined ? this.#roster.voters : this.#routeOf(batch).owners
     const away = asked.filter((replica) => !this.#isPresent(replica))
     const missing = [...new Set([...away, ...(batch?.declined?.missing ?? [])])].toSorted()
     const needed = batch?.kind === "query" ? this.#readQuorumOf(batch) : this.#rules.w
-    const detail = batch?.declined?.detail ?? "No quorum answered before the deadline."
+    const detail = batch?.declined?.detail ?? "No quorum replied before the deadline."
     return new NoQuorum({
       needed,
       testimonies: [],
@@ -379,6 +403,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
 
 const TOO_FEW = "Too few replicas confirmed the command in time."
 const INTERRUPTED =
-  "The command's coordinator is gone. It has changed no actor, but may have used the outside world."
-const ASKED_AGAIN = "The caller has asked for its outcome once more."
-const ADVICE = "It may or may not take effect; retry(error) settles it, and never applies it twice."
+  "The command's coordinator is unreachable. The command changed no actor, but may have had external side effects."
+const ASKED_AGAIN = "A later retry of the same command replaced this call."
+const ADVICE =
+  "The command may or may not take effect. Call retry(error) to resolve it; it is never applied twice."

@@ -13,28 +13,31 @@ import type { Attempt, Taken } from "./sessions.ts"
 import type { Update } from "./update.ts"
 import type { Write, Writes } from "./writes.ts"
 
-/** Of so many large actors it is remembered what is stable. */
+/** Maximum number of large actors whose latest stable dot is cached. */
 const STABLE_MAX = 65_536
 
-/** A batch that is coordinated here. */
+/** A batch that this replica is coordinating. */
 interface Job extends Work {
   readonly question: Question<"Execute">
   readonly kind: "command" | "query"
   readonly ids: ReadonlyArray<string>
   readonly route: Route
   readonly epoch: number
-  /** Others may have its actors. */
+  /** Releases the locks on the batch's actors. */
   release: () => void
 }
 
-/** What its commands ran on, and as who. */
+/** A job that is executing, with its input rows and the writer id that it runs under. */
 interface Run {
   readonly job: Job
   readonly rows: ReadonlyArray<ActorRow>
   readonly writer: Writer
 }
 
-/** Takes a batch through its rounds: read a quorum, execute on what that has, write to a quorum, answer. (Attiya, Bar-Noy and Dolev 1995.) */
+/**
+ * Coordinates a batch: reads from a quorum, executes on the merged rows, writes to a quorum and replies to
+ * the client. (Attiya, Bar-Noy and Dolev 1995.)
+ */
 export class Coordinator {
   readonly #state: ReplicaState
   readonly #reads: Reads
@@ -49,7 +52,10 @@ export class Coordinator {
     this.#writes = writes
   }
 
-  /** `objection`: why this replica begins nothing new on an actor. */
+  /**
+   * Handles a client's `Execute` request. `declineReasonFor` returns a reason if this replica must not start
+   * new work on an actor.
+   */
   execute(question: Question<"Execute">, objection: (id: string) => string | undefined): void {
     const state = this.#state
     const { client, attempt, copy } = question
@@ -65,9 +71,9 @@ export class Coordinator {
     const { ring } = state.placement
     const route = ring.routeOf(first)
     if (!route.preferred.includes(state.replica) || ids.some((id) => ring.routeOf(id).name !== route.name))
-      return this.#decline(question, "follows another roster than the caller")
+      return this.#decline(question, "uses a different roster than the client")
     const isBusy = state.inUse.size >= state.limits.jobsMax || state.isBacklogged
-    const detail = isBusy ? "has too much to do" : objection(first)
+    const detail = isBusy ? "has too much work in progress" : objection(first)
     if (detail !== undefined) return this.#decline(question, detail)
     const kind = isQuery(batch, state.options.definitions) ? "query" : "command"
     this.#begin({ ...work, question, kind, ids, route, epoch: state.epoch, release: () => undefined })
@@ -75,7 +81,7 @@ export class Coordinator {
 
   fence(question: Question<"Fence">): void {
     const known = this.#state.sessions.find(question)
-    if (known === "new") this.#decline(question, "has not taken it")
+    if (known === "new") this.#decline(question, "did not accept the request")
     else if (typeof known === "object") this.#repeat(question, known)
   }
 
@@ -91,7 +97,10 @@ export class Coordinator {
     else this.#answerQuery(job, executed.outcomes)
   }
 
-  /** It takes its place behind others on its actors at once, so that they keep their order, and reads meanwhile. */
+  /**
+   * Starts a job. Queues for the actor locks immediately, to preserve batch order, and reads the quorum while
+   * waiting.
+   */
   #begin(job: Job): void {
     const { sessions, inUse, rules } = this.#state
     const { question, route, ids, actors, batch } = job
@@ -108,7 +117,7 @@ export class Coordinator {
     const needed = job.kind === "query" ? question.r : commandReads(rules, question.r)
     const onFailed = (missing: ReadonlyArray<ReplicaId>): void => {
       job.release()
-      this.#decline(question, "could not read a quorum", missing)
+      this.#decline(question, "could not reach a read quorum", missing)
     }
     this.#reads.begin({ route, ids, needed, traces: batch.traces, onQuorum: goOn, onFailed })
   }
@@ -133,7 +142,10 @@ export class Coordinator {
     })
   }
 
-  /** Its actors wait until the rows are taken: what ran on them before that would carry them past the witnesses. */
+  /**
+   * Proposes a command's result to the witnesses. The actors stay locked until the rows are applied locally.
+   * Otherwise a later batch could build on the rows and spread them without a witness having accepted them.
+   */
   #propose(run: Run, executed: Executed): void {
     const state = this.#state
     const { question, route, epoch, release } = run.job
@@ -166,7 +178,10 @@ export class Coordinator {
     })
   }
 
-  /** An unchanged row needs its quorum too: a command may have found its work done by an unacknowledged one. */
+  /**
+   * Builds the rows and updates to write. Unchanged rows also need a write quorum, because a command may have
+   * found its work already done by an unacknowledged write.
+   */
   #changesOf({ rows: before, writer }: Run, executed: Executed): Pick<Write, "rows" | "brief" | "onQuiet"> {
     const { rules, wallMs } = this.#state
     const [rows, brief, large] = [Array<ActorRow>(), Array<Update>(), Array<ActorRow>()]
@@ -185,17 +200,23 @@ export class Coordinator {
     return { rows, brief, onQuiet: large.length > 0 && rules.conflicts.kind === "crdt" ? onQuiet : undefined }
   }
 
-  /** What a query has seen is on w disks before it is told: no later query sees less. */
+  /**
+   * Writes the rows that a linearizable query read to w replicas before replying, so that no later query sees
+   * older state.
+   */
   #writeBack({ job, rows }: Run, outcomes: Uint8Array): void {
     this.#writes.begin({
       ...this.#confirming(job, rows),
       observed: this.#observe("write-back", job),
       onQuorum: () => this.#answerQuery(job, outcomes),
-      onFailed: () => this.#decline(job.question, "could not write back to a quorum"),
+      onFailed: () => this.#decline(job.question, "could not write the rows it read back to a quorum"),
     })
   }
 
-  /** Brings what was taken to a quorum of those who own its actors now. Reading comes first: that ends the quorums of their former owners. */
+  /**
+   * Replicates an accepted attempt to a write quorum of its actors' current owners. Reads first, which
+   * ensures that the former owners can no longer form a quorum.
+   */
   #complete(id: AttemptId, taken: Taken): void {
     const { placement, epoch, ledger } = this.#state
     const groups = Map.groupBy(taken.ids, (actor) => placement.ring.routeOf(actor).name)
@@ -224,7 +245,7 @@ export class Coordinator {
     }
   }
 
-  /** A write of rows that most owners are likely to have. */
+  /** Builds a write that sends only versions at first, for rows that most owners probably have. */
   #confirming(
     { route, epoch }: Pick<Job, "route" | "epoch">,
     rows: ReadonlyArray<ActorRow>,
@@ -233,14 +254,14 @@ export class Coordinator {
     return { route, epoch, needed: this.#state.rules.w, rows, brief }
   }
 
-  /** A caller asks about an attempt that is known here. */
+  /** Handles a request for an attempt that this replica already knows. */
   #repeat(id: Question<"Execute" | "Fence">, known: Attempt): void {
     const { client, attempt } = id
     switch (known._tag) {
       case "Begun":
         return
       case "Fenced":
-        return this.#decline(id, "has not taken it")
+        return this.#decline(id, "did not accept the request")
       case "Proposed":
         if (id._tag === "Execute" && id.witnesses.length === 0) known.waive?.()
         return this.#state.reply(client, { _tag: "Held", attempt, holders: [] })
@@ -261,7 +282,7 @@ export class Coordinator {
     this.#state.reply(client, { _tag: "Answered", attempt }, taken.outcomes)
   }
 
-  /** Its answer is not kept: whoever has missed it makes another attempt. */
+  /** Replies to a query without retaining the result. A client that misses the reply starts a new attempt. */
   #answerQuery({ question }: Job, outcomes: Uint8Array): void {
     this.#state.sessions.set(question, { _tag: "Fenced" })
     this.#state.reply(question.client, { _tag: "Answered", attempt: question.attempt }, outcomes)

@@ -1,20 +1,32 @@
 import { digest } from "@lockstep/core"
 import { bucketOf, RANGE_BUCKETS } from "./ring.ts"
 
-/** Digests are sums below this: two differ by accident once in 2^48 times, and replicas of this mode do not lie. */
+/**
+ * Digests are summed modulo this value. An accidental collision has probability 2^-48, and this mode does not
+ * tolerate Byzantine replicas anyway.
+ */
 const MODULUS = 2 ** 48
-/** Rows whose digests are not taken yet, at most. */
+/** Maximum number of changed rows whose digest computation is deferred. */
 const CHANGED_MAX = 4096
 
-/** Digests of ranges, of their buckets, and of the actors in these. Unlike the tree of a checkpoint, it knows the actors' ids. What is empty is left out. */
+/**
+ * Three-level hash tree for anti-entropy: ranges, buckets and actors. Unlike a checkpoint's tree, it stores
+ * actor ids. Empty ranges and buckets are omitted.
+ */
 export class DigestTree {
   readonly #ranges = new Map<number, number>()
   readonly #buckets = new Map<number, number>()
   readonly #actors = new Map<number, Map<string, number>>()
-  /** An actor that changes all the time is digested when somebody asks. */
+  /**
+   * Changes that are not yet hashed. Hashing is deferred until the tree is read, which saves work for
+   * frequently written actors.
+   */
   readonly #changed = new Map<string, Uint8Array | undefined>()
 
-  /** `head` states the version, which determines the row. Without one, the actor is gone. */
+  /**
+   * Records an actor's encoded version, which uniquely determines its row. An undefined `head` removes the
+   * actor.
+   */
   set(id: string, head: Uint8Array | undefined): void {
     this.#changed.set(id, head)
     if (head === undefined || this.#changed.size >= CHANGED_MAX) this.#refresh()
@@ -63,7 +75,7 @@ export class DigestTree {
   }
 }
 
-/** Never 0. */
+/** Returns a 48-bit digest of an actor's id and version. Never 0, which stands for an absent actor. */
 function digestOf(id: string, head: Uint8Array): number {
   return Number.parseInt(digest(digest(head) + id).slice(0, 12), 16) || 1
 }

@@ -5,26 +5,29 @@ import { rangeOf, type Route } from "./ring.ts"
 import { type ActorRow, Row } from "./row.ts"
 import type { Writes } from "./writes.ts"
 
-/** The approximate size of the rows of one message. At most one goes to an owner in each tick. */
+/** Approximate size limit for the rows in one message. An owner gets at most one message per tick. */
 const BYTES_MAX = 512 * 1024
 
-/** What one owner lacks: by actor, how that was noticed. */
+/**
+ * Hints for one owner: the actors that are stale there, and whether a read or a missed write revealed each.
+ */
 interface Owed {
   readonly ids: Map<string, "read" | "hint">
   readonly sinceMs: number
-  /** So many are on their way. */
+  /** Number of hints being delivered. */
   sent: number
 }
 
 /**
- * Brings rows to their owners. A hint names an actor that an owner has missed a write of, or that a read found stale there; the row is sent as it is by
- * then, so a hint is never out of date. A foreign row is one that this replica does not own: it stays on the disk until all its owners have it.
+ * Delivers rows to their owners. A hint names an actor for which an owner missed a write, or which a read
+ * found stale there. Delivery sends the current row, so a hint is never outdated. A foreign row is one that
+ * this replica holds but does not own. It stays on disk until all its owners have it.
  */
 export class Handoff {
   readonly #state: ReplicaState
   readonly #writes: Writes
   readonly #owed = new Map<ReplicaId, Owed>()
-  /** By the names of their routes. */
+  /** Foreign actors, grouped by route name. */
   #foreign = new Map<string, { readonly route: Route; readonly ids: Set<string>; isSent: boolean }>()
   #convergedMs = 0
 
@@ -49,7 +52,10 @@ export class Handoff {
     }
   }
 
-  /** Whether it may take this actor: its own always, those of others up to a bound. */
+  /**
+   * Whether this replica may store the actor. Owned actors always fit. With sloppy quorums, other actors are
+   * limited to `hintsMax`.
+   */
   hasRoomFor(id: string): boolean {
     return (
       !this.#state.rules.sloppy || this.#state.owns(rangeOf(id)) || this.foreign < this.#state.limits.hintsMax
@@ -64,7 +70,7 @@ export class Handoff {
     if (owed.ids.size > 0) this.#owed.set(owner, owed)
   }
 
-  /** Ranges have other owners. */
+  /** Drops the hints for removed replicas and recomputes the foreign rows after ownership has changed. */
   moved(): void {
     const { ledger, placement } = this.#state
     for (const owner of this.#owed.keys())
@@ -78,7 +84,7 @@ export class Handoff {
     const { peers, isSettled } = this.#state
     for (const [owner, owed] of this.#owed)
       if (owed.sent === 0 && peers.isPresent(owner)) this.#deliver(owner, owed)
-    // owners that are being filled fetch by themselves
+    // Owners that are still taking over their ranges fetch the rows themselves.
     for (const foreign of this.#foreign.values()) {
       if (foreign.isSent || foreign.ids.size === 0 || !foreign.route.owners.every(isSettled)) continue
       foreign.isSent = true
@@ -109,7 +115,7 @@ export class Handoff {
       needed: 1,
       rows,
       brief: rows.map(([id, row]) => [id, row.isLarge ? row.head : row.bytes]),
-      onFailed: () => (owed.sent = 0), // they are hints again
+      onFailed: () => (owed.sent = 0), // the failed write recreates the hints
       onQuorum: () => {
         owed.sent = 0
         for (const cause of causes) counts.repaired[cause]++
@@ -144,7 +150,7 @@ export class Handoff {
     })
   }
 
-  /** The first ones, for one message. */
+  /** Returns the rows of as many leading `ids` as fit in one message. */
   #someOf(ids: Iterable<string>): ReadonlyArray<ActorRow> {
     const rows: Array<ActorRow> = []
     let size = 0

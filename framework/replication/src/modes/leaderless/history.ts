@@ -1,18 +1,21 @@
 import type { Dot, VersionVector } from "../../crdt/version.ts"
 import type { Delta } from "./update.ts"
 
-/** The approximate memory of a delta beside its operations. */
+/** Approximate memory overhead of a delta, excluding its operations. */
 const OVERHEAD_BYTES = 256
 
-/** An actor's recent deltas, as an immutable list that begins with the newest. A merged row leaves a gap. */
+/**
+ * An actor's recent deltas as an immutable linked list, newest first. Merging a full row leaves a gap in the
+ * list.
+ */
 export interface History {
   readonly delta: Delta
   readonly earlier: History | undefined
-  /** Of the whole list. */
+  /** Estimated memory of this entry and all earlier ones. */
   readonly bytes: number
 }
 
-/** Adds a delta. A full history first drops its older half. */
+/** Returns the history with `delta` added. A history above `bytesMax` first drops its older half. */
 export function extended(history: History | undefined, delta: Delta, bytesMax: number): History {
   if (history === undefined || history.bytes <= bytesMax) return linked(history, delta)
   const kept: Array<Delta> = []
@@ -21,7 +24,10 @@ export function extended(history: History | undefined, delta: Delta, bytesMax: n
   return linked(kept.reduceRight<History | undefined>(linked, undefined), delta)
 }
 
-/** The deltas that add `ours` to `theirs`, oldest first; undefined if the history cannot do that. */
+/**
+ * Returns the deltas in version `ours` that version `theirs` is missing, oldest first. Returns undefined if
+ * the history is incomplete or a delta would not apply.
+ */
 export function deltasBetween(
   history: History | undefined,
   { ours, theirs }: Readonly<Record<"ours" | "theirs", VersionVector>>,
@@ -43,7 +49,10 @@ export function dotOf({ writer, after }: Delta): Dot {
   return { writer, seq: after.last(writer) + 1 }
 }
 
-/** A delta needs all that it saw. Summing does not commute with removals, so it needs exactly that version. */
+/**
+ * Whether a delta can be applied at `version`, which must include the delta's causal dependencies. A delta
+ * that compacts counters needs exactly its base version, because compaction does not commute with removals.
+ */
 export function appliesTo({ after, stable }: Delta, version: VersionVector): boolean {
   return version.covers(after) && (stable === 0 || after.covers(version))
 }

@@ -1,4 +1,5 @@
-// What the simulator needs to run a replica with other limits, and to read its disk and its callers' requests.
+// Internals for the simulator, which runs replicas with custom limits and decodes their disks and client
+// requests.
 export { actorId } from "../../storage/row.ts"
 export { decode } from "../../wire/codec.ts"
 export { Header, JournalRecord } from "./record.ts"

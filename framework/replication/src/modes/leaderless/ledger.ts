@@ -11,22 +11,28 @@ import { RowCache } from "./row-cache.ts"
 import { type ActorRow, Row } from "./row.ts"
 import { Form, type Update } from "./update.ts"
 
-/** A checkpoint rewrites changed rows whole, so it waits until the journal has grown by this multiple of them. */
+/**
+ * A checkpoint rewrites changed rows in full, so it is deferred until the journal has grown by this multiple
+ * of their size.
+ */
 const JOURNAL_FACTOR = 2
 
-/** An actor's next row, and the update that makes it of the current one. */
+/** An actor's new row, and the update that produces it from the current row. */
 type Step = readonly [id: string, row: Row, update: Uint8Array]
 
-/** The actors that a replica holds, and what of that is on its disk: synced ≤ position. */
+/**
+ * Stores a leaderless replica's rows, backed by a journal and checkpoints. Tracks how much of the journal is
+ * on disk: synced ≤ position.
+ */
 export class Ledger {
   readonly tree = new DigestTree()
-  /** Is told of each actor that comes. */
+  /** Called when an actor is added to the store. */
   onNew: (id: string) => void = () => undefined
-  /** The journal does not continue the checkpoint: records are missing. */
+  /** True if records are missing between the checkpoint and the journal. */
   readonly hasGap: boolean
   readonly #rows: KeptRows
   readonly #cache: RowCache
-  /** Bytes that were journaled, or left the cache, since the last checkpoint. */
+  /** Bytes journaled or flushed from the cache since the last checkpoint. */
   #writtenBytes = 0
   readonly #say: (output: ReplicaOutput) => void
   readonly #waiting: Array<{ readonly position: number; readonly goOn: () => void }> = []
@@ -34,9 +40,9 @@ export class Ledger {
   #actors = 0
   #position = 0
   #synced: number
-  /** Where this run's first write stands, less one. */
+  /** Journal position at startup. This process numbers its journal writes relative to it. */
   readonly #begun: number
-  /** It is complete, and the journal is not on the disk as far as it reaches. */
+  /** A finished checkpoint that waits for the journal to be synced up to its position. */
   #complete: CheckpointChanges | undefined
 
   constructor(options: ReplicaOptions, say: (output: ReplicaOutput) => void) {
@@ -48,7 +54,7 @@ export class Ledger {
     let hasGap = false
     for (const bytes of options.journal ?? []) {
       const record = decode(JournalRecord, Buffer.from(bytes))
-      hasGap ||= record.position > this.#position + 1 // its checkpoint was damaged
+      hasGap ||= record.position > this.#position + 1 // the latest checkpoint was damaged
       if (record.position > this.#position) this.#apply(record, this.#replayed(record), bytes.length)
     }
     this.hasGap = hasGap
@@ -64,7 +70,7 @@ export class Ledger {
     return this.#actors
   }
 
-  /** As it was written down last. */
+  /** The most recently journaled roster state, which may not be synced yet. */
   get standing(): Standing {
     return this.#standing
   }
@@ -73,12 +79,12 @@ export class Ledger {
     return this.#rows.shelved.position
   }
 
-  /** How many callbacks wait for the disk. */
+  /** Number of callbacks waiting for a journal sync. */
   get backlog(): number {
     return this.#waiting.length
   }
 
-  /** Throws {@link StoreDamaged}. */
+  /** Returns an actor's row, or `Row.NONE` if there is none. Throws {@link StoreDamaged}. */
   row(id: string): Row {
     try {
       return this.tree.has(id) ? this.#cache.get(id) : Row.NONE
@@ -92,7 +98,7 @@ export class Ledger {
     return ids.map((id) => [id, this.row(id)])
   }
 
-  /** The encoded documents of one class. */
+  /** Iterates over the encoded documents of all actors of one type. */
   *documents(type: string): Iterable<Uint8Array> {
     this.#cache.flush()
     for (const [id, row] of this.#rows.all()) {
@@ -101,7 +107,10 @@ export class Ledger {
     }
   }
 
-  /** Takes all updates, or none: yields how many were news, or undefined where one needs something that is not here. */
+  /**
+   * Merges updates atomically and returns the number of rows that changed. Returns undefined and applies
+   * nothing if any update needs a base version that is missing here.
+   */
   join(updates: ReadonlyArray<Update>): number | undefined {
     const steps: Array<Step> = []
     for (const [id, update] of updates) {
@@ -114,7 +123,7 @@ export class Ledger {
     return steps.length
   }
 
-  /** Joins rows that this replica has made. */
+  /** Merges rows that this replica produced as a coordinator. */
   take(rows: ReadonlyArray<ActorRow>): void {
     const steps: Array<Step> = []
     for (const [id, made] of rows) {
@@ -137,23 +146,26 @@ export class Ledger {
   }
 
   stand(standing: Standing): void {
-    invariant(standing.roster.epoch >= this.#standing.roster.epoch, "a replica's epoch never goes back")
+    invariant(standing.roster.epoch >= this.#standing.roster.epoch, "a replica's epoch never decreases")
     this.#append({ _tag: "Standing", position: this.#position + 1, standing }, [])
   }
 
-  /** Goes on once all that is here now is on the disk. */
+  /** Calls `callback` once everything journaled so far is on disk. */
   whenSynced(goOn: () => void): void {
     if (this.#synced === this.#position) goOn()
     else this.#waiting.push({ position: this.#position, goOn })
   }
 
   journaled(write: number): void {
-    invariant(this.#begun + write <= this.#position, "only what was journaled is synced")
+    invariant(this.#begun + write <= this.#position, "only journaled records are synced")
     this.#synced = this.#begun + write
     while ((this.#waiting[0]?.position ?? Infinity) <= this.#synced) this.#waiting.shift()?.goOn()
   }
 
-  /** Begins one if it is time for that, and has one kept that is complete. */
+  /**
+   * Starts a checkpoint if one is due, and emits `Persist` for a finished one once the journal is synced up
+   * to it.
+   */
   checkpoint(): void {
     const [position, standing] = [this.#position, this.#standing]
     const isWorthwhile =
@@ -180,7 +192,7 @@ export class Ledger {
     this.#rows.tick()
   }
 
-  /** A checkpoint is on the disk. The journal before the one before it is not needed any more. */
+  /** Handles a checkpoint reaching the disk: trims the journal up to the previous checkpoint. */
   persisted(position: number): void {
     if (this.#rows.persisted(position)) this.#say({ _tag: "Trim", below: this.#rows.shelved.before + 1 })
   }
@@ -204,7 +216,10 @@ export class Ledger {
     })
   }
 
-  /** After a gap, deltas may lack their rows: recovery fetches those. */
+  /**
+   * Returns the rows that result from replaying a record. After a journal gap, deltas without a base row are
+   * skipped, and recovery fetches those rows.
+   */
   #replayed(record: JournalRecord): ReadonlyArray<ActorRow> {
     switch (record._tag) {
       case "Standing":
@@ -232,7 +247,7 @@ export class Ledger {
 
   #restore({ header, rows }: Checkpoint): void {
     const { position, standing, root } = decode(Header, header)
-    this.#rows.restore({ header, rows: this.#indexing(rows) }, root as Digest) // it is compared with one
+    this.#rows.restore({ header, rows: this.#indexing(rows) }, root as Digest) // only compared with a digest
     this.#rows.startAt({ position, log: 0 })
     this.#position = position
     this.#standing = standing

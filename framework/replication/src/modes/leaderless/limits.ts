@@ -1,12 +1,15 @@
-/** The bounds of a replica's buffers. The simulator also runs with tiny ones. */
+/** Size limits of a leaderless replica's buffers. The simulator also runs with very small values. */
 export interface Limits {
-  /** Batches that it coordinates at a time. */
+  /** Maximum number of batches that a replica coordinates concurrently. */
   readonly jobsMax: number
-  /** Replies that wait for a slow disk. */
+  /** Maximum number of replies waiting for a journal sync. */
   readonly syncsMax: number
-  /** Hints for one owner: anti-entropy finds the rest. Also actors that it holds in the place of others. */
+  /**
+   * Maximum number of hints per owner; anti-entropy repairs the rest. Also limits the actors held on behalf
+   * of other replicas.
+   */
   readonly hintsMax: number
-  /** Actors in one repair message. */
+  /** Maximum number of actors in one repair message. */
   readonly rowsMax: number
 }
 

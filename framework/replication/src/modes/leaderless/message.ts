@@ -14,14 +14,20 @@ import {
 } from "../../wire/codec.ts"
 import { attemptFields } from "./request.ts"
 
-/** By the ids of actors: see `update.ts`. */
+/** Pairs of actor id and encoded update. See `update.ts`. */
 const updates = list(pair(text, bytes))
-/** Those that are not empty, by the numbers of ranges or buckets. */
+/** Pairs of range or bucket number and digest. Empty ranges and buckets are omitted. */
 const digests = list(pair(whole, whole))
 
-/** What replicas tell each other. Over core NATS: anything may be lost, or come late. An answer repeats the `token` of its question. */
+/**
+ * Messages between leaderless replicas. Sent over core NATS, so any message may be lost or delayed. A reply
+ * carries its request's `token`.
+ */
 export const Message = union(0x51, {
-  /** To all, twice a second. `ahead`: whose clocks are too far ahead of the sender's. `foreign`: actors that it holds, and does not own. */
+  /**
+   * Broadcast twice a second. `ahead` lists the replicas whose clocks are too far ahead of the sender's.
+   * `foreign` counts the actors that the sender holds but does not own.
+   */
   Heartbeat: {
     run: text,
     roster,
@@ -31,32 +37,47 @@ export const Message = union(0x51, {
     wallMs: whole,
     ahead: list(replica),
   },
-  /** The sender has these versions. */
+  /** Requests the rows that contain changes beyond the sender's `versions`. */
   Read: { token: whole, versions: updates },
-  /** The rows that have something else in them, and the actors of which the sender lacks something. */
+  /**
+   * Reply to `Read`. `rows` has the changes that the requester is missing. `stale` lists the actors for which
+   * the sender is missing changes.
+   */
   Rows: { token: whole, epoch: whole, isReady: flag, isFilled: flag, rows: updates, stale: list(text) },
-  /** With a `proposal`, only a witness takes it whose caller has not fenced that attempt. */
+  /**
+   * Requests that the receiver persist `updates`. With a `proposal`, the receiver is a witness, and accepts
+   * only if the client has not fenced the attempt.
+   */
   Write: {
     token: whole,
     updates,
     proposal: optional(struct({ ...attemptFields, outcomes: bytes })),
     asksQuiet: flag,
   },
-  /** It is on the disk, and was taken in this epoch. `isQuiet`: nothing concurrent to it is here, or is being made. */
+  /**
+   * Reply to `Write`: the updates were accepted in `epoch` and are on disk. `isQuiet` means that the sender
+   * has no concurrent write, stored or in progress.
+   */
   Written: { token: whole, epoch: whole, isQuiet: flag },
-  /** Nothing was taken: the updates need something that is not here. */
+  /**
+   * Reply to `Write`: nothing was applied, because the updates need a base version that the sender is
+   * missing.
+   */
   Lacking: { token: whole },
-  /** Nothing was taken, and nothing will be. */
+  /** Reply to `Write`: nothing was applied, and nothing will be. */
   Rejected: { token: whole },
-  /** The top of the sender's digest tree. */
+  /** Starts an anti-entropy pass. Carries the sender's range digests. */
   Compare: { token: whole, digests },
-  /** The ranges in which the sender has something else. */
+  /** Reply to `Compare`: the ranges whose digests differ. */
   Compared: { token: whole, epoch: whole, isReady: flag, isFilled: flag, ranges: list(whole) },
-  /** The buckets of these ranges. */
+  /** Requests the actor digests of the differing buckets in `ranges`. Carries the sender's bucket digests. */
   List: { token: whole, ranges: list(whole), digests },
-  /** The digests of the actors in those buckets that differ, of the first so many ranges. */
+  /**
+   * Reply to `List`: the actor digests of the differing buckets. `ranges` is the number of requested ranges
+   * that the reply covers.
+   */
   Listed: { token: whole, ranges: whole, actors: list(pair(text, whole)) },
-  /** Like `Lacking`, with the versions that are here. Only to a replica that has sent updates of format 2. */
+  /** Like `Lacking`, but includes the sender's versions. Sent only in reply to updates in format 2. */
   Behind: { token: whole, versions: updates },
 })
 

@@ -6,12 +6,22 @@ import { LeaderlessReplica } from "./replica.ts"
 import { checkQuorum, hintOf, isOrdered, type LeaderlessOptions, rulesOf, warningOf } from "./rules.ts"
 
 /**
- * An actor lives on n of the group's replicas. One of them coordinates a call: a command is answered when w have it on their disks, a query when r have
- * answered. (DeCandia et al., Dynamo, 2007.) `hint` says in words what the numbers promise.
+ * Leaderless replication with read and write quorums (DeCandia et al., Dynamo, 2007). Each actor is stored on
+ * n of the group's replicas, one of which coordinates each call. A command completes when w replicas have it
+ * on disk, and a query when r replicas have replied. The mode's `hint` describes the resulting guarantees.
  *
- * A command that reads before it writes is not atomic: two may run at a time on the same state. Use `stateMachine` for compare-and-set.
+ * Read-modify-write commands are not atomic: two may run concurrently on the same state. Use `stateMachine`
+ * for compare-and-set.
  *
- * Throws RangeError for numbers that cannot be met.
+ * Throws RangeError if n, r or w is out of range.
+ *
+ * @example
+ * ```ts
+ * import { lastWriteWins, leaderless } from "lockstep"
+ *
+ * const mode = leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() })
+ * console.log(mode.hint)
+ * ```
  */
 export function leaderless<const Options extends LeaderlessOptions>(
   options: Options,
@@ -40,14 +50,14 @@ export function leaderless<const Options extends LeaderlessOptions>(
       checkQuorum("r", size, n)
       if (reads === "linearizable" && size < r)
         throw new RangeError(
-          `r is ${size}, and linearizable reads ask at least the ${r} of their class. Leave out \`r\` or \`reads\``,
+          `Linearizable reads need \`r\` to be at least the class's read quorum (${r}), but it is ${size}. Omit \`r\` or \`reads\``,
         )
     },
     defaultReads: "eventual",
     lacks: {
-      converged: `Its callers learn that ${w} of an actor's ${n} owners have a write, and nothing of the rest. Read with { r: ${n} } to ask them all`,
+      converged: `A client only learns that ${w} of an actor's ${n} owners have a write. Read with { r: ${n} } to query all owners`,
       ...(!isOrdered(rules) && {
-        linearizable: `That needs r + w > n, w > n/2 and no sloppy quorum, and it has n = ${n}, r = ${r}, w = ${w}${sloppy ? ", sloppy" : ""}`,
+        linearizable: `Linearizable reads need r + w > n, w > n/2 and no sloppy quorum, but the class has n = ${n}, r = ${r}, w = ${w}${sloppy ? ", sloppy" : ""}`,
       }),
     },
     moves: movesOf(rules),
@@ -55,14 +65,17 @@ export function leaderless<const Options extends LeaderlessOptions>(
     replica: (init) => new LeaderlessReplica(init, rules),
     client: <Call extends Submission>(init: ClientOptions) => new LeaderlessClient<Call>(init, rules),
   } satisfies LeaderlessMode)
-  return mode as LeaderlessMode<Options> // `Linearizable` says what `isOrdered` does
+  return mode as LeaderlessMode<Options> // `Linearizable` mirrors the runtime check
 }
 
-/** What `leaderless` makes. */
+/** The replication mode returned by {@link leaderless}. */
 export interface LeaderlessMode<
   Options extends LeaderlessOptions = LeaderlessOptions,
 > extends ReplicationMode {
-  /** What its numbers mean, in words: what overlaps, and what survives. */
+  /**
+   * Plain-language summary of the guarantees for this n, r and w: whether quorums overlap, and which failures
+   * are tolerated.
+   */
   readonly hint: string
   readonly traits: {
     readonly executes: "any"
@@ -72,7 +85,10 @@ export interface LeaderlessMode<
   checkReadQuorum(r: number, reads?: Reads): void
 }
 
-/** Offered where r + w > n, w > n/2, and quorums are not sloppy. Numbers that the compiler does not know are checked when the program runs. */
+/**
+ * Resolves to "linearizable" if r + w > n, w > n/2 and quorums are not sloppy. Values that are not literal
+ * types are checked at runtime instead.
+ */
 type Linearizable<Options extends LeaderlessOptions> = Options extends { readonly sloppy: true }
   ? never
   : number extends Options["n" | "r" | "w"]
@@ -83,7 +99,10 @@ type Linearizable<Options extends LeaderlessOptions> = Options extends { readonl
       ? "linearizable"
       : never
 
-/** A tuple of this length, up to that of a roster: the compiler adds and compares nothing else. */
+/**
+ * A tuple of the given length, capped at the maximum roster size. TypeScript can add and compare numbers only
+ * as tuple lengths.
+ */
 type Units<Length, Made extends Array<0> = []> = Made["length"] extends Length | 64
   ? Made
   : Units<Length, [...Made, 0]>

@@ -4,11 +4,14 @@ import { decode } from "../../wire/codec.ts"
 import { Message } from "./message.ts"
 import type { Rules } from "./rules.ts"
 
-/** An operator follows a move by the heartbeats of replicas. */
+/**
+ * Returns how many replicas may be unreachable during a rebalance, and how to read its progress from their
+ * heartbeats.
+ */
 export function movesOf({ n, r, w }: Rules): Moves {
   return {
     silentMax: n - w,
-    // all ranges of a removed one move, and are fetched from more former owners than this
+    // All ranges of a removed replica move, and each must be fetched from more former owners than this.
     silentWithRemovedMax: n - Math.min(r, w),
     reportIn(bytes) {
       try {

@@ -3,9 +3,9 @@ import type { Message } from "./message.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { Form, type Update, versionOf } from "./update.ts"
 
-// What a replica answers those who ask about its rows.
+// Handlers for peer requests that read, write or compare this replica's rows.
 
-/** No further range is listed in an answer that has so many actors. */
+/** A `Listed` reply takes no further ranges once it has this many actors. */
 const LISTED_MAX = 2048
 
 export function answerRead(state: ReplicaState, to: ReplicaId, { token, versions }: Message<"Read">): void {

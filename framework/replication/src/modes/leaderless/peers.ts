@@ -1,22 +1,25 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { Message } from "./message.ts"
 
-/** Who has said nothing for so long is away, milliseconds: all say something twice a second. */
+/** A peer that is silent for this long is considered away. Peers send a heartbeat twice a second. */
 const AWAY_MS = 1600
-/** And after so long it is gone: if it was removed, it is taken to be stopped. Its data is never given up for that. */
+/**
+ * A peer that is silent for this long is considered gone. If it was removed from the roster, it is assumed to
+ * be stopped. Silence alone never causes its data to be written off.
+ */
 const GONE_MS = 60_000
 
 interface Peer {
   heartbeat: Message<"Heartbeat">
   heardMs: number
-  /** It has left a question unanswered, and said nothing since. */
+  /** True if the peer missed a request and has sent nothing since. */
   isLate: boolean
 }
 
-/** Which other replicas are there, and what they said of themselves last. */
+/** Tracks which peers are reachable, and the latest heartbeat of each. */
 export class Peers {
   readonly #peers = new Map<ReplicaId, Peer>()
-  /** Counts ticks: a replica that was paused has not listened meanwhile. */
+  /** Time spent listening, accumulated per tick so that a local pause does not count as peer silence. */
   #listenedMs = 0
 
   get listenedMs(): number {
@@ -49,13 +52,13 @@ export class Peers {
   readonly isPresent = (replica: ReplicaId): boolean =>
     this.#listenedMs < (this.#peers.get(replica)?.heardMs ?? -Infinity) + AWAY_MS
 
-  /** Whether it can be expected to answer a read at once. */
+  /** Whether the peer is ready, reachable and likely to reply to a read immediately. */
   readonly isPrompt = (replica: ReplicaId): boolean => {
     const peer = this.#peers.get(replica)
     return peer !== undefined && !peer.isLate && peer.heartbeat.isReady && this.isPresent(replica)
   }
 
-  /** Unlike `!isPresent`, false until this replica has listened for long enough. */
+  /** Like `!isPresent`, but false until this replica has been listening for `AWAY_MS`. */
   isAway(replica: ReplicaId): boolean {
     return this.#listenedMs >= AWAY_MS && !this.isPresent(replica)
   }

@@ -2,25 +2,29 @@ import type { ReplicaId, Roster } from "@lockstep/core"
 import { Ring } from "./ring.ts"
 import { formerQuorum, type Rules } from "./rules.ts"
 
-/** Who has answered in this epoch, and whether it was filled then. */
+/**
+ * The replicas that have replied in this epoch, and whether each had finished taking over its ranges
+ * (`isFilled`).
+ */
 export type Answered = ReadonlyMap<ReplicaId, { readonly isFilled: boolean }>
 
-/** What a replica knows of peers that do not answer. */
+/** A replica's assessment of peers that do not reply. */
 interface Silence {
   isGone(replica: ReplicaId): boolean
   isWrittenOff(replica: ReplicaId): boolean
 }
 
 /**
- * Who owns what in one epoch, and who did in the one before. Writes go to the new owners at once. A replica is _filled_ once it holds what the former owners
- * of its ranges had acknowledged; until then, it asks them beside the new ones.
+ * Range ownership in one epoch and the previous one. Writes go to the new owners immediately. A replica is
+ * _filled_ once it holds every write that the former owners of its ranges acknowledged. Until then, its reads
+ * query both the former and the new owners.
  */
 export class Placement {
   readonly roster: Roster
   readonly ring: Ring
   readonly #former: Ring | undefined
   readonly #formerQuorum: number
-  /** So many former owners include one of each write quorum. */
+  /** Number of former owners needed to intersect every write quorum. */
   readonly #formerHolders: number
 
   constructor(roster: Roster, rules: Rules) {
@@ -31,20 +35,25 @@ export class Placement {
     this.#formerHolders = rules.n - rules.w + 1
   }
 
-  /** Nobody, where the range has not moved. */
+  /** Returns a range's owners in the previous epoch, or an empty list if the range has not moved. */
   formerOwners(range: number): ReadonlyArray<ReplicaId> {
     const former = this.#former?.route(range).owners ?? []
     const { owners } = this.ring.route(range)
     return former.every((replica) => owners.includes(replica)) ? [] : former
   }
 
-  /** Whether these have, between them, all that was acknowledged of a range in earlier epochs. */
+  /**
+   * Whether the responders together hold every write to the range that was acknowledged in earlier epochs.
+   */
   holdPast(range: number, answered: Answered): boolean {
     const former = this.formerOwners(range).filter((replica) => answered.has(replica))
     return former.length >= this.#formerHolders || this.#hasFilledOwner(range, answered)
   }
 
-  /** Whether these answers let the new owners serve a range: the other former owners form no quorum any more. */
+  /**
+   * Whether the responders are enough for the new owners to serve the range. The remaining former owners must
+   * be unable to form a quorum.
+   */
   coversPast(range: number, answered: Answered, silence: Silence): boolean {
     if (this.#hasFilledOwner(range, answered)) return true
     const former = this.formerOwners(range)

@@ -1,23 +1,26 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { Reply } from "./request.ts"
 
-/** Who leaves a probe unanswered for so long is away, milliseconds. */
+/** A replica that does not reply to a probe within this time is considered unreachable. */
 const SILENT_MS = 750
-/** What a replica said so long ago may be untrue: it is asked anew, and waited for so long. */
+/**
+ * A probe reply expires after this long. The client then probes again and waits up to `GRACE_MS` for the
+ * reply.
+ */
 const STALE_MS = 2000
 const GRACE_MS = 100
-/** One that has declined a batch comes last for so long. */
+/** A replica that declined a batch is the last choice as coordinator for this long. */
 const SHUNNED_MS = 3000
 
 interface Known {
   here: Reply<"Here"> | undefined
   heardMs: number
-  /** When the oldest probe was sent that it has not answered. */
+  /** Send time of the oldest unanswered probe. */
   askedMs: number | undefined
   declinedMs: number
 }
 
-/** Which replicas a client reaches, and its session at each. */
+/** Tracks which replicas a client can reach, and the client's session at each. */
 export class Presence {
   readonly #known = new Map<ReplicaId, Known>()
 
@@ -34,7 +37,7 @@ export class Presence {
     known.heardMs = nowMs
   }
 
-  /** Nobody listens in its name. */
+  /** Marks a replica as unreachable after NATS reported no responders for it. */
   unheard(replica: ReplicaId): void {
     Object.assign(this.#of(replica), { here: undefined, askedMs: Number.NEGATIVE_INFINITY })
   }
@@ -43,7 +46,7 @@ export class Presence {
     this.#of(replica).declinedMs = nowMs
   }
 
-  /** As it said last, however long ago. */
+  /** Returns the client's session from the replica's latest probe reply, even if that reply has expired. */
   sessionAt(replica: ReplicaId): string | undefined {
     return this.#of(replica).here?.session
   }
@@ -53,12 +56,15 @@ export class Presence {
     return here !== undefined && nowMs < heardMs + STALE_MS && nowMs < askedMs + SILENT_MS
   }
 
-  /** It was asked a moment ago, and may well be there. */
+  /** Whether the replica was probed so recently that its reply is still worth waiting for. */
   isAwaited(replica: ReplicaId, nowMs: number): boolean {
     return !this.isPresent(replica, nowMs) && nowMs < (this.#of(replica).askedMs ?? -Infinity) + GRACE_MS
   }
 
-  /** The first of these that serves; of those that have declined something lately, the one that did so first. */
+  /**
+   * Returns the first replica in `present` that serves calls. Replicas that recently declined a batch come
+   * last, ordered by when they declined.
+   */
   coordinator(present: ReadonlyArray<ReplicaId>, nowMs: number): ReplicaId | undefined {
     const rank = (replica: ReplicaId): number => Math.max(this.#of(replica).declinedMs, nowMs - SHUNNED_MS)
     const serving = present.filter((replica) => this.#of(replica).here?.serves === true)

@@ -6,11 +6,14 @@ import type { ReplicaState } from "./replica-state.ts"
 import { rangeOf, type Route } from "./ring.ts"
 import type { Update } from "./update.ts"
 
-/** As few are asked as will do. After so long all are, and then half as often each time; at last the round gives up. Milliseconds. */
+/**
+ * A read first queries only as many replicas as it needs. After this delay it queries all of them, and
+ * retries with exponential backoff until `TIMEOUT_MS`.
+ */
 const HEDGE_MS = 30
 const GIVE_UP_MS = 1500
 
-/** What is to be read into the coordinator's own rows. */
+/** A read that `needed` replicas must reply to. Their rows are merged into the coordinator's store. */
 export interface Read {
   readonly route: Route
   readonly ids: ReadonlyArray<string>
@@ -29,14 +32,19 @@ interface Round {
   readonly sinceMs: number
   readonly asked: Set<ReplicaId>
   readonly answered: Map<ReplicaId, Answer>
-  /** Those of the actors, while the coordinator lacks their past. */
+  /**
+   * Ranges of the actors being read. Empty if the coordinator already holds their writes from earlier epochs.
+   */
   readonly ranges: ReadonlyArray<number>
   readonly observed: ((end: RoundEnd) => void) | undefined
   versions: ReadonlyArray<Update> | undefined
   againMs: number
 }
 
-/** Read quorums: the coordinator says which versions it has, and joins what others have beyond them. */
+/**
+ * Runs quorum reads. The coordinator sends its row versions to the other owners and merges the newer changes
+ * that they return.
+ */
 export class Reads {
   readonly #state: ReplicaState
   readonly #onStale: (owner: ReplicaId, ids: ReadonlyArray<string>) => void
@@ -80,7 +88,8 @@ export class Reads {
     if (round === undefined || !answer.isReady || answer.epoch !== round.placement.roster.epoch) return
     const { ledger, counts } = this.#state
     const news = ledger.join(answer.rows)
-    if (news === undefined) return void (round.versions = undefined) // a row was handed over meanwhile: ask anew
+    // a row was handed off meanwhile, so resend current versions
+    if (news === undefined) return void (round.versions = undefined)
     counts.stale += news
     counts.repaired.read += news
     round.answered.set(from, answer)
@@ -131,7 +140,10 @@ export class Reads {
     else read.onFailed(this.#unanswered(round))
   }
 
-  /** Yields the owners that lacked something of what the coordinator had, or another one sent. */
+  /**
+   * Schedules read repair. Returns the owners that were missing changes held by the coordinator or another
+   * responder.
+   */
   #repair({ read, answered }: Round): ReadonlyArray<ReplicaId> {
     const news = [...answered.values()].flatMap(({ rows }) => rows)
     return read.route.owners.filter((owner) => {

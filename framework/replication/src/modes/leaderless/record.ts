@@ -12,21 +12,27 @@ import {
   whole,
 } from "../../wire/codec.ts"
 
-/** The roster that a replica follows, and whether it is filled: see `Placement`. */
+/**
+ * A replica's current roster, and whether the replica has finished taking over its ranges in it. See
+ * `Placement`.
+ */
 const standing = struct({ roster, isFilled: flag })
 
 export type Standing = ValueOf<typeof standing>
 
-/** What stands at a position of the journal. */
+/** One record of a leaderless replica's journal. */
 export const JournalRecord = union(0x71, {
-  /** Actors are like this from here on; one without a row was handed to its owners. */
+  /**
+   * Replaces the rows of these actors. A missing row means that the actor was handed off to its owners and
+   * deleted here.
+   */
   Rows: { position: whole, rows: list(pair(text, optional(bytes))) },
   Standing: { position: whole, standing },
-  /** Since format 2: updates to join with the rows before them. */
+  /** Updates to merge into the existing rows. Requires format 2. */
   Updates: { position: whole, updates: list(pair(text, bytes)) },
 })
 
 export type JournalRecord = ValueOf<typeof JournalRecord>
 
-/** What a checkpoint holds beside rows. `root`: their digest. */
+/** Checkpoint metadata stored alongside the rows. `root` is the digest of the rows. */
 export const Header = union(0x72, { Header: { position: whole, standing, root: text } })

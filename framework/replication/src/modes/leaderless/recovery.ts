@@ -4,17 +4,23 @@ import type { Answered } from "./placement.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { RANGES } from "./ring.ts"
 
-/** A replica with an intact disk first fetches what it has missed, for at most this long. No quorum needs that. */
+/**
+ * Maximum time that a replica with an intact disk spends fetching missed writes before it serves. Quorum
+ * correctness does not depend on this warm-up.
+ */
 const WARM_UP_MS = 10_000
 
 const ALL_RANGES = Array.from({ length: RANGES }, (_, range) => range)
 
-/** Decides when a replica is ready, and when it is filled, from the peers whose rows it has fetched. */
+/**
+ * Decides, from the completed anti-entropy passes, when a replica is ready to serve and when it has finished
+ * taking over its ranges (`isFilled`).
+ */
 export class Recovery {
   readonly #state: ReplicaState
   readonly #compared: ReadonlyMap<ReplicaId, Condition>
   readonly #onProgress: () => void
-  /** What it has recovered is on its way to the disk. */
+  /** True once the recovered rows are being synced to disk. */
   #isSyncing = false
   #waits: string | undefined
 
@@ -24,7 +30,7 @@ export class Recovery {
     this.#onProgress = onProgress
   }
 
-  /** Why the replica cannot serve until other replicas answer. */
+  /** Explanation for operators if the replica cannot serve until certain peers reply. */
   get waits(): string | undefined {
     return this.#waits
   }
@@ -50,7 +56,7 @@ export class Recovery {
     if (this.#isSyncing) return
     const awaited = this.#awaited().filter((peer) => !state.isWrittenOff(peer))
     if (awaited.length > 0) {
-      this.#waits = `its disk may have lost acknowledged writes, so it must first fetch from ${awaited.join(", ")}`
+      this.#waits = `the replica's disk may have lost acknowledged writes, so it must first fetch rows from ${awaited.join(", ")}`
       return
     }
     this.#isSyncing = true
@@ -64,8 +70,9 @@ export class Recovery {
   }
 
   /**
-   * A voter needs all other voters: any of them may be coordinating a write for which it has counted the lost
-   * disk. Another replica needs only so many that one would know of a later roster, in which it might vote.
+   * Returns the peers that a replica with a lost disk must still fetch from. A voter needs all other voters,
+   * because any of them may be coordinating a write that counted the lost disk. A non-voter needs only enough
+   * voters that one would know of a later roster in which it is a voter.
    */
   #awaited(): ReadonlyArray<ReplicaId> {
     const { placement, replica, rules } = this.#state
@@ -93,7 +100,7 @@ export class Recovery {
       const former = new Set(open.flatMap((range) => placement.formerOwners(range)))
       const gone = [...former].filter((peer) => !answered.has(peer) && peers.isGone(peer))
       if (gone.length > 0)
-        this.#waits = `acknowledged writes of its actors may exist only on their former owners, so it must first fetch from ${gone.join(", ")} (starting one with an empty folder gives up the writes that only it held)`
+        this.#waits = `acknowledged writes to the replica's actors may exist only on their former owners, so it must first fetch rows from ${gone.join(", ")} (starting a former owner with an empty data folder gives up the writes that only it held)`
       return
     }
     ledger.stand({ roster: placement.roster, isFilled: true })

@@ -12,33 +12,36 @@ import type { Route } from "./ring.ts"
 import type { Rules } from "./rules.ts"
 import { Sessions } from "./sessions.ts"
 
-/** So long a replica that begins waits to hear the others, milliseconds. */
+/** Time that a starting replica waits for its peers' first heartbeats. */
 const ALONE_MS = 250
 
-/** What the parts of one replica share. */
+/** State shared by the components of one leaderless replica. */
 export class ReplicaState {
   readonly options: ReplicaOptions
   readonly rules: Rules
   readonly limits: Limits
   readonly replica: ReplicaId
-  /** Tells this run of its process from all others. */
+  /** Unique id of this process incarnation. */
   readonly run: string
   readonly ledger: Ledger
   readonly peers = new Peers()
   readonly sessions: Sessions
-  /** The actors of each batch that is coordinated here now. */
+  /** The actor ids of each batch that this replica is currently coordinating. */
   readonly inUse = new Set<ReadonlyArray<string>>()
   readonly counts = { executed: 0, malformed: 0, stale: 0, repaired: { read: 0, hint: 0, "anti-entropy": 0 } }
-  /** Both as the disk has them: a replica that has answered in an epoch never goes back to the one before. */
+  /**
+   * `placement` and `isFilled` change only after they are on disk, so a replica that has replied in an epoch
+   * never returns to an earlier one.
+   */
   placement: Placement
   isFilled: boolean
-  /** It coordinates calls and counts in reads. Never while `isLost`. */
+  /** True if the replica coordinates calls and counts towards read quorums. Never true while `isLost`. */
   isReady = false
-  /** Its disk may lack what it has acknowledged: it counts in no quorum. */
+  /** True if the disk may have lost acknowledged writes. The replica then counts towards no quorum. */
   isLost: boolean
-  /** Why its disk refuses writes. */
+  /** The error message while the disk refuses writes. */
   diskError: string | undefined
-  /** The name in the dots that it makes. */
+  /** Writer id for the dots that this replica creates. */
   writer: Writer
   nowMs = 0
   wallMs = 0
@@ -53,7 +56,8 @@ export class ReplicaState {
     this.limits = limits
     this.replica = options.replica
     this.run = drawn.slice(0, 8)
-    this.#token = Number.parseInt(drawn.slice(8, 20), 16) // an answer to an earlier run fits nothing
+    // so replies to an earlier incarnation match no token
+    this.#token = Number.parseInt(drawn.slice(8, 20), 16)
     this.writer = Writer(this.replica, this.run)
     this.sessions = new Sessions(this.run)
     this.ledger = new Ledger(options, (output) => this.say(output))
@@ -67,7 +71,7 @@ export class ReplicaState {
     return this.placement.roster.epoch
   }
 
-  /** It has only just begun, and not heard all who own something, or did. */
+  /** True just after startup, while some current or former voter has not yet sent a heartbeat. */
   get isListening(): boolean {
     const { peers, placement, replica } = this
     if (peers.listenedMs >= ALONE_MS) return false
@@ -75,7 +79,7 @@ export class ReplicaState {
     return [...voters, ...previous].some((other) => other !== replica && !peers.isPresent(other))
   }
 
-  /** Whether this peer is there, and filled in this epoch. */
+  /** Whether the peer is reachable and has finished taking over its ranges in this epoch. */
   readonly isSettled = (peer: ReplicaId): boolean => {
     const heartbeat = this.peers.heartbeatOf(peer)
     return this.peers.isPresent(peer) && heartbeat?.roster.epoch === this.epoch && heartbeat.isFilled
@@ -89,7 +93,7 @@ export class ReplicaState {
     return this.peers.isGone(peer)
   }
 
-  /** Whether the operator has given up what only this peer holds. */
+  /** Whether the operator has accepted losing the writes that only this unreachable peer holds. */
   isWrittenOff(peer: ReplicaId): boolean {
     return this.options.acceptsDataLoss === true && this.peers.isAway(peer)
   }
@@ -98,7 +102,10 @@ export class ReplicaState {
     return ++this.#token
   }
 
-  /** Others may hold a dot of this replica's that it does not hold itself: under the same name, it would make that dot again. */
+  /**
+   * Switches to a new writer id. Needed when peers may hold one of this replica's dots that it does not hold
+   * itself, because the old id would issue that dot again.
+   */
   rename(): void {
     this.writer = Writer(this.replica, `${this.run}${(this.#lives++).toString(36)}`)
   }
@@ -107,14 +114,17 @@ export class ReplicaState {
     return this.placement.ring.route(range).owners.includes(this.replica)
   }
 
-  /** Whose answers count: the owners, and in a sloppy quorum one who stands in for each that is away. */
+  /**
+   * Returns the replicas that count towards a quorum: the owners and, in a sloppy quorum, one substitute for
+   * each unreachable owner.
+   */
   membersOf({ owners, preferred }: Route): ReadonlyArray<ReplicaId> {
     if (preferred.length === owners.length) return owners
     const there = preferred.filter((other) => other === this.replica || this.peers.isPresent(other))
     return [...new Set([...owners, ...there.slice(0, owners.length)])]
   }
 
-  /** The actors that batches are at. */
+  /** Returns the ids of all actors in batches that this replica is coordinating. */
   used(): ReadonlySet<string> {
     return new Set([...this.inUse].flat())
   }

@@ -25,9 +25,11 @@ import type { Rules } from "./rules.ts"
 import { Writes } from "./writes.ts"
 
 const HEARTBEAT_MS = 500
-const CLOCK_AHEAD = "has a clock that is ahead of the others' by more than clockErrorMs"
+const CLOCK_AHEAD = "has a clock that is more than clockErrorMs ahead of its peers"
 
-/** One replica: it coordinates calls, keeps the actors that it owns, and repairs them. */
+/**
+ * Replica protocol of the leaderless mode: coordinates calls, and stores and repairs the actors that it owns.
+ */
 export class LeaderlessReplica implements ReplicaProtocol {
   readonly #state: ReplicaState
   readonly #reads: Reads
@@ -37,9 +39,9 @@ export class LeaderlessReplica implements ReplicaProtocol {
   readonly #recovery: Recovery
   readonly #coordinator: Coordinator
   readonly #initial: ReplicaStatus
-  /** Whose clocks are too far ahead of this one's. */
+  /** Peers whose clocks are too far ahead of this replica's. */
   readonly #ahead = new Set<ReplicaId>()
-  /** Most peers say so of this one's. */
+  /** True if a majority reports that this replica's clock is too far ahead. */
   #isAhead = false
   #isLeaving = false
   #halted: HaltReport | undefined
@@ -134,7 +136,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
         return
       case "Tick":
         return this.#tick()
-      default: // it uses nothing else
+      default: // this mode uses no other inputs
     }
   }
 
@@ -143,7 +145,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
     switch (question._tag) {
       case "Execute":
         return this.#coordinator.execute(question, (id) =>
-          this.#handoff.hasRoomFor(id) ? this.#objection : "holds too much for others",
+          this.#handoff.hasRoomFor(id) ? this.#objection : "holds too much data for other replicas",
         )
       case "Fence":
         return this.#coordinator.fence(question)
@@ -155,9 +157,9 @@ export class LeaderlessReplica implements ReplicaProtocol {
     }
   }
 
-  /** Why it coordinates nothing. */
+  /** The reason why this replica declines to coordinate calls, or undefined if it serves them. */
   get #objection(): string | undefined {
-    if (this.#isLeaving) return "is ending"
+    if (this.#isLeaving) return "is shutting down"
     if (this.#isAhead) return CLOCK_AHEAD
     if (this.#state.diskError !== undefined) return `cannot write to its disk (${this.#state.diskError})`
     return this.#state.isReady ? undefined : "is catching up"
@@ -169,8 +171,8 @@ export class LeaderlessReplica implements ReplicaProtocol {
     state.peers.hear(from, message)
     switch (message._tag) {
       case "Heartbeat":
-        if (before?.run !== message.run) this.#beat() // it waits to hear who is there
-        // rows may have moved from the peer's lost disk to a replica that was compared before
+        if (before?.run !== message.run) this.#beat() // a starting peer waits for heartbeats
+        // Rows may have moved from the restarted peer's lost disk to a replica that was already compared.
         if (state.isLost && before !== undefined && before.run !== message.run) this.#antiEntropy.restart()
         this.#compareClocks(from, message)
         return this.#follow(message.roster)
@@ -225,7 +227,10 @@ export class LeaderlessReplica implements ReplicaProtocol {
     this.#state.say({ _tag: "Tell", bytes })
   }
 
-  /** A message that takes long makes a clock seem behind, and never ahead. */
+  /**
+   * Checks whether a peer's clock is too far ahead. Network delay can only make a clock appear behind, so it
+   * causes no false alarms.
+   */
   #compareClocks(replica: ReplicaId, { wallMs }: Message<"Heartbeat">): void {
     const aheadMs = wallMs - this.#state.wallMs
     if (aheadMs <= this.#state.rules.conflicts.clockErrorMs) return void this.#ahead.delete(replica)
@@ -254,7 +259,10 @@ export class LeaderlessReplica implements ReplicaProtocol {
     return placement.roster.standbys.includes(replica) ? "standby" : "unlisted"
   }
 
-  /** It begins anew with what the others have; but not where something acknowledged may be on this disk only. */
+  /**
+   * Handles a damaged store by rejoining with the peers' data. Halts instead if w = 1, because acknowledged
+   * writes may exist only on this disk.
+   */
   #damaged(detail: string): ReplicaOutput {
     const { ledger, rules } = this.#state
     this.#halted = { reason: "store-damaged", detail, applied: ledger.position, chain: this.#initial.chain }
@@ -262,11 +270,14 @@ export class LeaderlessReplica implements ReplicaProtocol {
   }
 }
 
-/** Throws {@link Malformed}: where nothing is forbidden, anybody may write on the subjects of replicas. */
+/**
+ * Validates a sender's name, because without NATS permissions any client can publish on replica subjects.
+ * Throws {@link Malformed}.
+ */
 function peerOf(name: string): ReplicaId {
   try {
     return ReplicaId(name)
   } catch (cause) {
-    throw new Malformed("no name of a replica", { cause })
+    throw new Malformed("invalid replica name in a peer message", { cause })
   }
 }

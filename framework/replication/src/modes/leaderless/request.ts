@@ -15,7 +15,9 @@ import {
 
 const client: Codec<ClientId> = { ...text, read: (from) => from.name(ClientId) }
 
-/** One try to have a batch executed, in the session that its client has at the receiver. */
+/**
+ * Fields that identify one attempt to execute a batch, within the client's session at the receiving replica.
+ */
 export const attemptFields = { client, session: text, attempt: whole }
 
 export interface AttemptId {
@@ -24,11 +26,16 @@ export interface AttemptId {
   readonly attempt: number
 }
 
-/** What clients ask. Over core NATS: anything may be lost, or come late. */
+/**
+ * Requests from clients to leaderless replicas. Sent over core NATS, so any request may be lost or delayed.
+ */
 export const Question = union(0x58, {
-  /** Who is there? Attempts below the number of the `probe` are over, but for those that are `open`. */
+  /** Liveness probe. Also declares all attempts numbered below `probe` finished, except those in `open`. */
   Probe: { client, probe: whole, open: list(whole) },
-  /** Coordinate this batch, if you have not yet. `witnesses`: with their sessions; a later copy without any waives them. Nothing carries a `copy` twice. */
+  /**
+   * Asks the receiver to coordinate a batch, unless it already does. `witnesses` lists each witness with the
+   * client's session there. A resend with no witnesses waives them. `copy` is unique for each transmission.
+   */
   Execute: {
     ...attemptFields,
     copy: whole,
@@ -37,23 +44,26 @@ export const Question = union(0x58, {
     witnesses: list(pair(replica, text)),
     envelope: bytes,
   },
-  /** To a witness: bring the attempt to its end if you have it, and never take it otherwise. */
+  /** Asks a witness to complete the attempt if it has accepted it, and otherwise never to accept it. */
   Fence: attemptFields,
 })
 
 export type Question<Tag = string> = Extract<ValueOf<typeof Question>, { readonly _tag: Tag }>
 
-/** What replicas answer. */
+/** Replies from leaderless replicas to clients. */
 export const Reply = union(0x58, {
-  /** `serves`: it would coordinate a call. */
+  /** Reply to `Probe`. `serves` is true if the replica is willing to coordinate calls. */
   Here: { probe: whole, session: text, serves: flag, roster },
-  /** The outcomes travel beside it. */
+  /** The attempt completed. Its outcomes are attached to the message. */
   Answered: { attempt: whole },
-  /** It was executed, and only these are known to have it on their disks. */
+  /** The attempt was executed but has no write quorum yet. `holders` are known to have it on disk. */
   Held: { attempt: whole, holders: list(replica) },
-  /** The sender has not executed or taken it, and never will. `missing`: who did not answer it. */
+  /**
+   * The sender has not executed or accepted the attempt, and never will. `missing` lists the replicas that
+   * did not reply to the sender.
+   */
   Declined: { attempt: whole, detail: text, missing: list(replica) },
-  /** The sender does not know the session, and has done nothing with this copy. */
+  /** The sender does not know the client's session and ignored this copy of the request. */
   Stranger: { attempt: whole, copy: whole },
 })
 

@@ -1,21 +1,27 @@
 import { digest, type ReplicaId } from "@lockstep/core"
 import type { Rules } from "./rules.ts"
 
-/** Actors are spread over so many ranges, and each range over so many buckets. Callers and replicas of all releases must agree on all of this file. */
+/**
+ * Actors are hashed into this many ranges, each with `BUCKETS_PER_RANGE` buckets. Clients and replicas of all
+ * releases must agree on everything in this file.
+ */
 export const RANGES = 256
 export const RANGE_BUCKETS = 16
 
-/** Where the actors of a range live. */
+/** The replicas responsible for one range of actors. */
 export interface Route {
-  /** The n replicas that keep them, the preferred coordinator first. */
+  /** The n replicas that store the range, with the preferred coordinator first. */
   readonly owners: ReadonlyArray<ReplicaId>
-  /** The preference list: the owners, and in a sloppy quorum as many who may stand in for them. */
+  /** The preference list: the owners and, in a sloppy quorum, up to n substitutes. */
   readonly preferred: ReadonlyArray<ReplicaId>
-  /** Actors whose routes have one name can share a batch. */
+  /** Key of the route. Actors whose routes have the same name can share a batch. */
   readonly name: string
 }
 
-/** Rendezvous hashing (Thaler and Ravishankar 1998): a replica that comes or goes changes the owners of its own ranges only. */
+/**
+ * Assigns ranges to replicas by rendezvous hashing (Thaler and Ravishankar 1998). Adding or removing a
+ * replica moves only the ranges that it owns.
+ */
 export class Ring {
   readonly #seeds: ReadonlyArray<readonly [ReplicaId, number]>
   readonly #rules: Rules
@@ -30,7 +36,7 @@ export class Ring {
     return (this.#routes[range] ??= this.#rank(range))
   }
 
-  /** Of the actor with this id. */
+  /** Returns the route for an actor id. */
   routeOf(id: string): Route {
     return this.route(rangeOf(id))
   }
@@ -48,14 +54,17 @@ export function rangeOf(id: string): number {
   return Math.floor(bucketOf(id) / RANGE_BUCKETS)
 }
 
-/** By FNV-1a: each call needs it, at its caller and at each owner. */
+/**
+ * Hashes an actor id to its bucket. Uses the fast FNV-1a hash, because every call needs it on the client and
+ * on each owner.
+ */
 export function bucketOf(id: string): number {
   let hash = 0x81_1c_9d_c5
   for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01_00_01_93)
   return mixed(hash) % (RANGES * RANGE_BUCKETS)
 }
 
-/** Each bit depends on all that were given (the last step of MurmurHash3). */
+/** The MurmurHash3 finaliser: makes each output bit depend on all input bits. */
 function mixed(bits: number): number {
   const once = Math.imul(bits ^ (bits >>> 16), 0x85_eb_ca_6b)
   const twice = Math.imul(once ^ (once >>> 13), 0xc2_b2_ae_35)

@@ -5,12 +5,15 @@ import { Row } from "./row.ts"
 /** A decoded row with its history takes about this multiple of its encoded size. */
 const MEMORY_FACTOR = 16
 
-/** A write-back cache of large rows: one that changes often is neither decoded nor encoded for each change. */
+/**
+ * A write-back cache of large rows, so that a frequently changed row is not decoded and encoded for every
+ * change.
+ */
 export class RowCache {
   readonly #store: KeptRows
   readonly #bytesMax: number
   readonly #clean: RecentMap<string, Row>
-  /** Rows that are ahead of the store. */
+  /** Changed rows that are not yet written to the store. */
   readonly #dirty = new Map<string, { readonly row: Row; readonly position: number; readonly size: number }>()
   #dirtyBytes = 0
 
@@ -20,12 +23,12 @@ export class RowCache {
     this.#clean = new RecentMap(this.#bytesMax, ({ size }) => size)
   }
 
-  /** What `flush` would encode. */
+  /** Estimated number of bytes that `flush` would encode. */
   get dirtyBytes(): number {
     return this.#dirtyBytes
   }
 
-  /** One row always fits. */
+  /** Whether the dirty rows exceed the size limit. A single row always fits. */
   get isFull(): boolean {
     return this.#dirty.size > 1 && this.#dirtyBytes > this.#bytesMax
   }
@@ -40,7 +43,7 @@ export class RowCache {
     return row
   }
 
-  /** `Row.NONE` deletes. */
+  /** Stores a row. `Row.NONE` deletes the actor. */
   set(id: string, row: Row, position: number): void {
     this.#dirtyBytes -= this.#dirty.get(id)?.size ?? 0
     if (row.isLarge) {
@@ -53,7 +56,7 @@ export class RowCache {
     this.#store.change(id, row === Row.NONE ? undefined : row.bytes, position)
   }
 
-  /** Brings the store up to date. */
+  /** Writes all dirty rows to the store. */
   flush(): void {
     for (const [id, { row, position }] of this.#dirty) {
       this.#store.change(id, row.bytes, position)

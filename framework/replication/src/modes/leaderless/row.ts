@@ -16,11 +16,14 @@ import {
   versionOf,
 } from "./update.ts"
 
-/** From this size on, a row stays decoded in memory, and is journaled and sent as deltas. */
+/** A row of at least this size stays decoded in memory, and is journaled and sent as deltas. */
 const LARGE_BYTES = 512
 /** A row's history may take this multiple of its size in memory. */
 const HISTORY_FACTOR = 4
-/** Counters are summed once in `size / FOLD_BYTES` writes: beside a concurrent write, that sends the row. */
+/**
+ * Counters are compacted about once every `size / COMPACTION_UNIT_BYTES` writes, because a compaction that
+ * meets a concurrent write forces the whole row to be sent.
+ */
 const FOLD_BYTES = 256
 
 interface Content {
@@ -30,28 +33,32 @@ interface Content {
   readonly document: Document
 }
 
-/** What a batch did to the row that it ran on. */
+/** The change that one batch made to a row. */
 export interface Change {
   readonly writer: Writer
   readonly wallMs: number
-  /** All owners have the writer's changes up to this number, and nothing concurrent to them will come. */
+  /**
+   * Sequence number up to which the writer's changes are stable: all owners have them, and no concurrent
+   * write can arrive.
+   */
   readonly stable: number
   readonly operations: Uint8Array
 }
 
 export type ActorRow = readonly [id: string, row: Row]
 
-/** One version of an actor. It is immutable, and is encoded or decoded only on demand. */
+/** One immutable version of an actor's state. Encoded and decoded only on demand. */
 export class Row {
-  /** Of an actor that nobody has written. */
-  static readonly NONE: Row = new this(encodeDeltas(new VersionVector(), [])) // compiled, `Row` is not bound yet
+  /** The row of an actor that has never been written. */
+  // in compiled code, `Row` is not bound yet
+  static readonly NONE: Row = new this(encodeDeltas(new VersionVector(), []))
 
-  /** The encoded row; until that is needed, only its version. */
+  /** The encoded row. Holds only the version until the full encoding is needed. */
   #update: Uint8Array
   #version: VersionVector | undefined
   #content: Content | undefined
   #history: History | undefined
-  /** Its size when it was last encoded, and that of the operations since. */
+  /** Size of the row when it was last encoded. `#addedBytes` is the size of the operations applied since. */
   #encodedBytes: number
   #addedBytes = 0
 
@@ -60,17 +67,17 @@ export class Row {
     this.#encodedBytes = encoded.length
   }
 
-  /** Not to be changed. */
+  /** The row's version vector. Callers must not mutate it. */
   get version(): VersionVector {
     return (this.#version ??= versionOf(this.#update))
   }
 
-  /** An update that only states its version. */
+  /** An update that contains only the row's version. */
   get head(): Uint8Array {
     return encodeVersion(this.#update)
   }
 
-  /** An update that any replica can join. */
+  /** The full encoded row, which any replica can merge regardless of its own version. */
   get bytes(): Uint8Array {
     if (this.#update[0] !== Form.Row && this !== Row.NONE) this.#encode()
     return this.#update
@@ -94,27 +101,36 @@ export class Row {
     return isSameVersion(this.#update, update)
   }
 
-  /** The actor for an execution, which may change it. */
+  /** Returns the actor with a private copy of its document, which an execution may modify. */
   lend(name: ActorName): ExecutedActor {
     return new LentActor(name, this, this.#decoded.document.copy())
   }
 
-  /** The next version. Its time is later than all that the commands saw, whatever the wall clock says. */
+  /**
+   * Returns the next version of the row. Its timestamp is later than everything the commands saw, regardless
+   * of the wall clock.
+   */
   changed({ writer, wallMs, stable, operations }: Change): Row {
     const [time, after] = [this.#decoded, this.version]
-    invariant(stable <= after.last(writer), "only changes that a row holds are stable")
+    invariant(stable <= after.last(writer), "a row holds all changes that are stable")
     const [ms, count] = wallMs > time.ms ? [wallMs, 0] : [time.ms, time.count + 1]
     const folds = stable > 0 && this.#isFoldDue(writer, stable)
     return this.#applied({ after, writer, ms, count, stable: folds ? stable : 0, operations })
   }
 
-  /** The smallest update at hand that adds this row to that version. */
+  /**
+   * Returns the update for a replica at version `theirs`: the missing deltas if the history has them,
+   * otherwise the full row.
+   */
   since(theirs: VersionVector): Uint8Array {
     const deltas = this.isLarge ? deltasBetween(this.#history, { ours: this.version, theirs }) : undefined
     return deltas === undefined ? this.bytes : encodeDeltas(this.version, deltas)
   }
 
-  /** Returns this very row if the update is no news, and undefined if it needs more. Throws Malformed. */
+  /**
+   * Merges an update. Returns this same row if the update has nothing new, and undefined if the update needs
+   * a base version that this row does not have. Throws Malformed.
+   */
   joined(update: Uint8Array): Row | undefined {
     if (update[0] === Form.OldDelta) return undefined
     if (this.hasVersionOf(update)) return this
@@ -153,7 +169,8 @@ export class Row {
     const row = this.#successor(version, document, delta)
     row.#encodedBytes = this.#encodedBytes
     row.#addedBytes = this.#addedBytes + operations.length
-    // encoding corrects the estimated size, at a cost proportional to the operations since the last time
+    // Re-encoding corrects the size estimate. Its cost is proportional to the operations applied since the
+    // last encoding.
     if (!this.isLarge || row.#addedBytes > row.#encodedBytes) row.#encode()
     if (row.isLarge) row.#history = extended(this.#history, delta, HISTORY_FACTOR * row.size)
     return row
@@ -192,7 +209,10 @@ export class Row {
   }
 }
 
-/** Only counters: an assignment keeps its time, because an unacknowledged write may turn up beside it any day. */
+/**
+ * Compacts a writer's stable increments. Assignments keep their timestamps, because an unacknowledged
+ * concurrent write can still appear at any time.
+ */
 function fold(document: Document, writer: Writer, stable: number): void {
   document.foldCounters({ has: (part) => part.writer === writer && part.seq <= stable })
 }

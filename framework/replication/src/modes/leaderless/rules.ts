@@ -1,83 +1,92 @@
 import { ROSTER_NAMES_MAX } from "@lockstep/core"
 import type { Conflicts } from "../../crdt/rules.ts"
 
-/** How to make the mode of a class that is read and written by quorums. */
+/** Options of {@link leaderless}: the replication factor, the quorum sizes and the conflict policy. */
 export interface LeaderlessOptions {
-  /** On how many of the group's replicas an actor lives: its owners. */
+  /** Replication factor: the number of replicas that store each actor, called its owners. */
   readonly n: number
-  /** How many of them a query asks. */
+  /** Read quorum: the number of owners that must reply to a query. */
   readonly r: number
-  /** How many of them have a command on their disks before it is answered. */
+  /** Write quorum: the number of owners that must have a command on disk before it completes. */
   readonly w: number
-  /** `lastWriteWins()` or `crdt()`. */
+  /** Policy for concurrent writes: `lastWriteWins()` or `crdt()`. */
   readonly conflicts: Conflicts
   /**
-   * A sloppy quorum: other replicas stand in for owners that are away, and count towards r and w. More calls are answered then, and a query may miss an
-   * acknowledged write, whatever r and w are. Default: false.
+   * Enables sloppy quorums: other replicas substitute for unreachable owners and count towards r and w. This
+   * improves availability, but a query may miss an acknowledged write even if r + w > n. Default: false.
    */
   readonly sloppy?: boolean
 }
 
-/** 1 ≤ r ≤ n, and 1 ≤ w ≤ n. */
+/** Validated leaderless options, with 1 ≤ r ≤ n and 1 ≤ w ≤ n. */
 export type Rules = Required<LeaderlessOptions>
 
-/** Throws RangeError. */
+/** Validates the options and applies defaults. Throws RangeError if n, r or w is out of range. */
 export function rulesOf({ n, r, w, conflicts, sloppy = false }: LeaderlessOptions): Rules {
   if (!Number.isInteger(n) || n < 1 || n > ROSTER_NAMES_MAX)
     throw new RangeError(
-      `n is ${JSON.stringify(n)}, and must be a whole number from 1 to ${ROSTER_NAMES_MAX}`,
+      `\`n\` must be an integer from 1 to ${ROSTER_NAMES_MAX}, but is ${JSON.stringify(n)}.`,
     )
   checkQuorum("r", r, n)
   checkQuorum("w", w, n)
-  if (conflicts?.kind === undefined) throw new TypeError("conflicts must be lastWriteWins() or crdt()")
+  if (conflicts?.kind === undefined) throw new TypeError("`conflicts` must be lastWriteWins() or crdt().")
   return { n, r, w, conflicts, sloppy }
 }
 
-/** Throws RangeError. */
+/** Throws RangeError unless `size` is an integer from 1 to n. */
 export function checkQuorum(name: "r" | "w", size: number, n: number): void {
   if (Number.isInteger(size) && size >= 1 && size <= n) return
   throw new RangeError(
-    `${name} is ${JSON.stringify(size)}, and must be a whole number from 1 to n: an actor lives on ${n} replicas, so no more can answer for it`,
+    `\`${name}\` must be an integer from 1 to \`n\` (${n}), the number of replicas that store an actor, but is ${JSON.stringify(size)}.`,
   )
 }
 
-/** Whether every read quorum has a replica in common with every write quorum. */
+/** Whether every read quorum intersects every write quorum. */
 export function overlaps({ n, r, w, sloppy }: Rules): boolean {
   return r + w > n && !sloppy
 }
 
-/** Whether, beside that, every command sees those that were acknowledged before it: then their order owes nothing to clocks. */
+/**
+ * Whether quorums overlap and w > n/2. Every command then sees all previously acknowledged commands, so their
+ * order does not depend on clocks.
+ */
 export function isOrdered(rules: Rules): boolean {
   return overlaps(rules) && rules.w > rules.n / 2
 }
 
-/** How many owners a command reads before it runs. It never needs more than its write does; fewer might all be former owners that nobody has waited for. */
+/**
+ * Returns the number of owners that a command reads before it executes. The read never needs more owners than
+ * the write. A smaller quorum could consist entirely of former owners that a rebalance did not wait for.
+ */
 export function commandReads({ w }: Rules, r: number): number {
   return Math.min(r, w)
 }
 
-/** How many former owners must follow a new roster: then one of them has each acknowledged write, and the others are no quorum any more. */
+/**
+ * Returns the number of former owners that must adopt a new roster. With overlapping quorums, they then hold
+ * every acknowledged write between them, and the rest cannot form a quorum.
+ */
 export function formerQuorum(rules: Rules): number {
   return overlaps(rules) ? rules.n - Math.min(rules.r, rules.w) + 1 : 1
 }
 
-/** What the numbers mean, in words. */
+/** Describes the guarantees of the quorum sizes in plain language, for the mode's `hint`. */
 export function hintOf(rules: Rules): string {
   const { n, r, w } = rules
   return [
-    `An actor lives on ${n} of the group's replicas.`,
-    `A command waits for the disks of ${w}, so ${n - w} may be away, and what was acknowledged survives the loss of ${w - 1}.`,
-    `A query asks ${r}, so ${n - r} may be away.`,
+    `Each actor is stored on ${n} of the group's replicas.`,
+    `A command waits until ${w} of them have it on disk, so ${n - w} may be down, and acknowledged writes survive the loss of ${w - 1}.`,
+    `A query reads from ${r} of them, so ${n - r} may be down.`,
     overlaps(rules)
       ? `These quorums overlap (${r} + ${w} > ${n}): a query sees every write that was acknowledged before it began.`
       : (warningOf(rules) ??
-        "They are sloppy quorums: a query may miss an acknowledged write while others stand in for its owners."),
-    "A command that reads before it writes is not atomic: use stateMachine for compare-and-set.",
+        "With sloppy quorums, a query may miss an acknowledged write while other replicas substitute for the actor's owners."),
+    "Read-modify-write commands are not atomic: use stateMachine for compare-and-set.",
   ].join(" ")
 }
 
-/** What whoever chose these numbers may not have meant. */
+/** Returns a warning if r + w ≤ n, which allows stale reads and may be unintended. */
 export function warningOf({ n, r, w }: Rules): string | undefined {
   if (r + w > n) return undefined
-  return `These quorums need not overlap (r + w = ${r + w} is not above n = ${n}): a query may miss a write that was acknowledged. Raise r or w if it must not.`
+  return `Read and write quorums may not overlap (r + w = ${r + w} is not above n = ${n}), so a query may miss an acknowledged write. Raise r or w to prevent this.`
 }

@@ -5,40 +5,46 @@ import { Parts } from "../../wire/parts.ts"
 import { actorId } from "../../storage/row.ts"
 import { rangeOf } from "./ring.ts"
 
-/** One try to have a batch executed. Of a command, the next one begins only when this one can never take effect. */
+/**
+ * A client's attempt to execute a batch through one coordinator. For a command, the next attempt starts only
+ * when this one can never take effect.
+ */
 export interface Attempt {
   readonly number: number
   readonly coordinator: ReplicaId
   readonly session: string
-  /** With their sessions. */
+  /** Each witness, with the client's session there. */
   readonly witnesses: ReadonlyArray<readonly [ReplicaId, string]>
   readonly sinceMs: number
-  /** Those that the coordinator may have received. */
+  /** Numbers of the request copies that the coordinator may have received. */
   readonly copies: Set<number>
-  /** Witnesses that will never take it. */
+  /** Witnesses that have promised never to accept this attempt. */
   readonly fenced: Set<ReplicaId>
-  /** A witness is lost, so fences cannot end it: the coordinator may take it without one. */
+  /**
+   * True if the coordinator may proceed without a witness. Set when a witness is lost, because fencing can
+   * then never end the attempt.
+   */
   isWaived: boolean
-  /** Who is known to have it on disk; undefined while it is not known to be executed. */
+  /** Replicas known to have the write on disk. Undefined until the attempt is known to have executed. */
   holders: ReadonlySet<ReplicaId> | undefined
-  /** What is here of an answer that comes in several messages. */
+  /** The fragments received so far of a reply that spans several messages. */
   parts: Parts | undefined
   sends: number
 }
 
-/** A batch that is not answered. */
+/** A batch for which the leaderless client is awaiting a result. */
 export class Sent<Call extends Submission> extends Batch<Call> {
-  /** Of its actors. */
+  /** The hash ranges of the batch's actors. */
   readonly ranges = new Set<number>()
   readonly r: number | undefined
-  /** It may use the outside world. */
+  /** True for an asynchronous command, which may have external side effects. */
   readonly isLong: boolean
   attempt: Attempt | undefined
   attempts = 0
   againAtMs = 0
-  /** The caller has asked for it again. */
+  /** True once the caller has retried the batch with `client.retry`. */
   isRetried = false
-  /** Why the last attempt came to nothing. */
+  /** The reason why a coordinator last declined the batch. */
   declined: { readonly detail: string; readonly missing: ReadonlyArray<ReplicaId> } | undefined
 
   constructor(batch: Sealed<Call>) {
@@ -54,7 +60,7 @@ export class Sent<Call extends Submission> extends Batch<Call> {
   }
 }
 
-/** The outcomes, once all their parts are here. */
+/** Adds a reply fragment to the attempt. Returns the encoded outcomes once all fragments have arrived. */
 export function outcomesOf(attempt: Attempt, { part, parts, bytes }: Vote): Buffer | undefined {
   if (parts <= 1) return Buffer.from(bytes)
   if (attempt.parts?.count !== parts) attempt.parts = new Parts(parts)

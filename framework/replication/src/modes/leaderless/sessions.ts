@@ -2,21 +2,26 @@ import type { ClientId, ReplicaId } from "@lockstep/core"
 import type { AttemptId, Question } from "./request.ts"
 import type { ActorRow } from "./row.ts"
 
-/** Bytes of all sessions, about; and what one of them, an attempt, and an actor of it take beside outcomes. */
+/**
+ * Approximate memory limit for all sessions. The constants below estimate the overhead of a session, an
+ * attempt and an actor id, excluding outcomes.
+ */
 const BYTES_MAX = 128 * 1024 * 1024
 const SESSION_BYTES = 1024
 const ATTEMPT_BYTES = 256
 const ACTOR_BYTES = 64
 
-/** What a replica knows of an attempt, as its coordinator or as a witness. */
+/** The state of a client's attempt at a replica that is its coordinator or a witness. */
 export type Attempt =
-  /** It waits for a read quorum, for its turn, or for its commands. */
+  /** Waiting for a read quorum, for the actor locks or for execution. */
   | { readonly _tag: "Begun" }
-  /** It will not be executed or taken here. */
+  /** This replica will never execute or accept the attempt. */
   | { readonly _tag: "Fenced" }
-  /** It was executed here, and no witness is known to have taken it. */
+  /** Executed here, but not yet confirmed by any witness. */
   | { readonly _tag: "Proposed"; waive?: () => void }
-  /** No witness has confirmed it in time. These rows are taken only if its caller waives the witnesses. */
+  /**
+   * No witness confirmed the attempt in time. The rows are applied only if the client waives the witnesses.
+   */
   | {
       readonly _tag: "Withheld"
       readonly rows: ReadonlyArray<ActorRow>
@@ -25,12 +30,12 @@ export type Attempt =
     }
   | Taken
 
-/** What it did is in these actors. */
+/** An attempt whose changes this replica has applied to the actors in `ids`. */
 export interface Taken {
   readonly _tag: "Taken"
   readonly ids: ReadonlyArray<string>
   readonly outcomes: Uint8Array
-  /** Who is known to have it on disk. */
+  /** Replicas known to have the write on disk. */
   holders: ReadonlySet<ReplicaId>
   stage: "idle" | "writing" | "acknowledged"
 }
@@ -38,18 +43,18 @@ export interface Taken {
 interface Session {
   readonly name: string
   readonly attempts: Map<number, Attempt>
-  /** The last one. */
+  /** Number of the client's latest probe. */
   probe: number
   open: ReadonlySet<number>
 }
 
 /**
- * The attempts of each client, in memory only. A session that was forgotten, for want of room or by a restart, never comes back under its name: so whoever
- * finds no attempt in a session knows that there was none.
+ * Tracks each client's attempts, in memory only. The name of a session that was evicted or lost in a restart
+ * is never reused. An attempt that is absent from a live session has therefore never been seen.
  */
 export class Sessions {
   readonly #run: string
-  /** The one that probed last stands last. */
+  /** Sessions by client, least recently probed first. */
   readonly #sessions = new Map<ClientId, Session>()
   #opened = 0
   #bytes = 0
@@ -62,7 +67,7 @@ export class Sessions {
     return this.#sessions.size
   }
 
-  /** Forgets what is over. Yields the name of the client's session. */
+  /** Opens or refreshes the client's session and drops its finished attempts. Returns the session name. */
   probed({ client, probe, open }: Question<"Probe">): string {
     const session = this.#sessions.get(client) ?? this.#open()
     this.#sessions.delete(client)
@@ -74,7 +79,10 @@ export class Sessions {
     return session.name
   }
 
-  /** `"over"`: its client does not want it any more. */
+  /**
+   * Returns an attempt's state, or `"new"` if it is unknown, `"over"` if the client has finished with it, or
+   * `"stranger"` if the session is unknown.
+   */
   find({ client, session: name, attempt }: AttemptId): Attempt | "new" | "over" | "stranger" {
     const session = this.#sessions.get(client)
     if (session?.name !== name) return "stranger"

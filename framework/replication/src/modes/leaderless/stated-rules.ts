@@ -3,8 +3,9 @@ import { mostCommon } from "../../protocol/stated-contracts.ts"
 import type { Rules } from "./rules.ts"
 
 /**
- * The rules that a caller follows: those that most replicas state, the larger quorums in a tie, and its own if
- * none has stated any. A caller's copy of the class may raise r, and never lowers it.
+ * Returns the quorum rules that a client uses: those that most replicas publish in their contracts,
+ * preferring larger quorums in a tie. Falls back to the client's own rules if none are published. The
+ * client's copy of the class can raise r but never lower it.
  */
 export function statedRules(own: Rules, modes: ReadonlyArray<ModeContract>): Rules {
   const stated = modes.flatMap(({ rules: { n, r, w, sloppy } }) =>

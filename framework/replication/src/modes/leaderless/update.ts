@@ -2,19 +2,20 @@ import { ByteReader, ByteWriter } from "@lockstep/core"
 import { readWriter, VersionVector, type Writer } from "../../crdt/version.ts"
 import { bytes, type Codec, list, struct, text, type ValueOf, whole } from "../../wire/codec.ts"
 
-// An update is what is stored or sent of one actor: a byte for its form, a version vector, and a body. The
-// vector is the actor's own, because replicas hold different actors. Rows of one version are the same bytes.
+// An update is the stored or transmitted form of one actor: a form byte, a version vector and a body. Each
+// actor has its own vector, because replicas hold different actors. Rows with the same version have the same
+// bytes.
 
 export const Form = {
-  /** No body: the sender has this version, and reads format 1 only. */
+  /** A version with no body, from a sender that reads only format 1. */
   Version: 0,
-  /** The actor's clock, and its document. */
+  /** A full row: the actor's clock and its document. */
   Row: 1,
-  /** Format 1's change to the row of this version. Its sender is asked for the row instead. */
+  /** A format 1 delta against this version. Never applied: the receiver requests the full row instead. */
   OldDelta: 2,
   /**
-   * Deltas that lead to this version; none if the sender only states its version. A replica of format 1
-   * reads this form as `Version`, and so asks for the row.
+   * The deltas that lead to this version, or none if the sender only announces its version. A format 1
+   * replica reads this form as `Version`, and so requests the full row.
    */
   Deltas: 3,
 } as const
@@ -35,17 +36,17 @@ const delta = struct({
   /** The actor's hybrid logical clock. */
   ms: whole,
   count: whole,
-  /** The writer's increments up to this number are summed; 0 for none. */
+  /** The writer's increments up to this sequence number are compacted into one. 0 means no compaction. */
   stable: whole,
-  /** A copy, because deltas outlive their messages. */
+  /** The encoded CRDT changes. Copied when read, because deltas outlive their messages. */
   operations: { ...bytes, read: (from): Uint8Array => Buffer.from(from.bytes()) },
 })
 const deltas = list(delta)
 
-/** What one batch did to an actor. */
+/** One batch's change to an actor, with its causal context and timestamp. */
 export type Delta = ValueOf<typeof delta>
 
-/** The body of a row. */
+/** The body of a full row: the actor's hybrid logical clock and its encoded document. */
 export interface RowBody {
   readonly ms: number
   readonly count: number
@@ -66,7 +67,7 @@ export function encodeDeltas(version: VersionVector, all: ReadonlyArray<Delta>):
   return scratch.take()
 }
 
-/** States the version of an update, without its body. */
+/** Returns an update with the same version and no deltas. */
 export function encodeVersion(update: Uint8Array): Uint8Array {
   scratch.reset()
   scratch.byte(Form.Deltas)
@@ -75,7 +76,7 @@ export function encodeVersion(update: Uint8Array): Uint8Array {
   return scratch.take()
 }
 
-/** Throws Malformed, like all that read an update. */
+/** Decodes an update's version vector. Throws Malformed, like every function that reads an update. */
 export function versionOf(update: Uint8Array): VersionVector {
   const reader = new ByteReader(update, 1)
   reader.varint()

@@ -7,38 +7,50 @@ import type { Route } from "./ring.ts"
 import type { ActorRow } from "./row.ts"
 import { type Update, versionOf } from "./update.ts"
 
-/** Who has not answered is asked again after so long, and then half as often each time; at last the round gives up. Milliseconds. */
+/**
+ * Initial retry backoff for replicas that have not replied. Doubles until the round fails at `TIMEOUT_MS`.
+ */
 const AGAIN_MS = 150
 const GIVE_UP_MS = 3000
-/** So long the other owners are waited for, once there is a quorum. */
+/** A round that has its quorum waits for the remaining owners until it is this old. */
 const LINGER_MS = 500
 
-/** What is to be on the disks of so many. */
+/** A write that `needed` replicas must persist. */
 export interface Write {
   readonly route: Route
-  /** Of the route. What is taken in another one does not count: the next owners may have read there already. */
+  /**
+   * Epoch of `route`. Confirmations from other epochs do not count, because the next owners may already have
+   * fetched from that replica.
+   */
   readonly epoch: number
   readonly needed: number
   readonly rows: ReadonlyArray<ActorRow>
-  /** What is sent first, in their place: small rows, deltas, or versions of what the others are likely to have. */
+  /**
+   * Compact updates that are sent first instead of `rows`: small rows, deltas, or just the versions of rows
+   * that the peers probably have.
+   */
   readonly brief: ReadonlyArray<Update>
   readonly proposal?: Proposal
   readonly observed?: ((end: RoundEnd) => void) | undefined
-  /** The rows are in the coordinator's own. `holders` grows as they reach disks. */
+  /**
+   * Called when the coordinator has applied the rows to its own store. `holders` grows as replicas persist
+   * them.
+   */
   readonly onTaken?: (holders: ReadonlySet<ReplicaId>) => void
   readonly onQuorum: () => void
   readonly onFailed: () => void
-  /** All owners have the rows, and nothing concurrent to them. */
+  /** Called if all owners have the rows and none has a concurrent write. */
   readonly onQuiet?: (() => void) | undefined
 }
 
 /**
- * Rows that nobody takes, the coordinator included, before one of these witnesses has. So a caller who has fenced all witnesses knows that the attempt never
- * takes effect, and need not hear its coordinator again.
+ * A write that no replica applies, not even the coordinator, until one of its witnesses has. A client that
+ * has fenced all witnesses therefore knows that the attempt will never take effect, without contacting the
+ * coordinator.
  */
 interface Proposal extends Omit<AttemptId, "session"> {
   readonly outcomes: Uint8Array
-  /** With their sessions. */
+  /** Each witness, with the client's session there. */
   readonly witnesses: ReadonlyMap<ReplicaId, string>
 }
 
@@ -51,13 +63,13 @@ interface Round {
   readonly rejected: Set<ReplicaId>
   readonly repaired: Set<ReplicaId>
   stage: "proposed" | "taken" | "acknowledged"
-  /** A witness may have confirmed the proposal, lost its disk, and recovered without it. */
+  /** True if a witness may have confirmed the proposal, lost its disk and recovered without it. */
   isDoubted: boolean
   isQuiet: boolean
   againMs: number
 }
 
-/** Write quorums. */
+/** Runs quorum writes: sends rows to their owners, retries, and reports the owners that missed them. */
 export class Writes {
   readonly #state: ReplicaState
   readonly #onMissed: (owner: ReplicaId, ids: ReadonlyArray<string>) => void
@@ -72,7 +84,7 @@ export class Writes {
     return this.#rounds.size === 0
   }
 
-  /** Yields how to go on without its witnesses. */
+  /** Starts a write round. Returns a function that makes the round proceed without its witnesses. */
   begin(write: Write): () => void {
     const round: Round = {
       write,
@@ -94,7 +106,10 @@ export class Writes {
     return () => this.#waive(token)
   }
 
-  /** A peer begins to fetch this replica's rows, perhaps after losing its disk. Proposals are not among them. */
+  /**
+   * Handles a peer starting to fetch this replica's rows, perhaps after losing its disk. The fetch excludes
+   * proposals, so that peer's earlier confirmations cannot be trusted.
+   */
   compared(peer: ReplicaId): void {
     for (const round of this.#rounds.values())
       if (round.stage === "proposed" && round.asked.has(peer)) round.isDoubted = true
@@ -147,10 +162,10 @@ export class Writes {
   #take(round: Round): void {
     const { ledger, replica, epoch } = this.#state
     const { write, asked, rejected } = round
-    invariant(round.stage === "proposed", "a write is taken once")
+    invariant(round.stage === "proposed", "a write is applied locally only once")
     round.stage = "taken"
     if (round.isDoubted) {
-      // under a new token, only confirmations from now on count
+      // A new token invalidates all earlier confirmations.
       this.#rounds.delete(round.token)
       round.token = this.#state.nextToken()
       this.#rounds.set(round.token, round)
@@ -174,7 +189,7 @@ export class Writes {
   #held(round: Round, by: ReplicaId, epoch: number): void {
     const { write, holders } = round
     if (epoch !== write.epoch || !write.route.preferred.includes(by)) return
-    invariant(round.stage !== "proposed", "a write has holders only after its coordinator took it")
+    invariant(round.stage !== "proposed", "a write has holders only after its coordinator has applied it")
     holders.add(by)
     if (round.stage === "taken" && holders.size >= write.needed) {
       round.stage = "acknowledged"
@@ -208,7 +223,7 @@ export class Writes {
   }
 }
 
-/** What a replica with these versions needs of the rows: all of a row whose version it has not stated. */
+/** Returns the updates that a replica at `versions` needs. Rows without a listed version are sent in full. */
 function missingOf(rows: ReadonlyArray<ActorRow>, versions: ReadonlyArray<Update>): ReadonlyArray<Update> {
   const stated = new Map(versions)
   return rows.map(([id, row]) => {

@@ -6,7 +6,10 @@ import type { Join } from "./join.ts"
 import type { Ledger } from "./ledger.ts"
 import { decodeSnapshot, type Snapshot } from "./snapshot.ts"
 
-/** Fetches those rows of a peer's checkpoint that differ from this replica's, to join them with its own. */
+/**
+ * Fetches the rows of a peer's checkpoint that differ from this replica's, so that they can be merged into
+ * the local state.
+ */
 export class CheckpointFetch {
   readonly from: ReplicaId
   readonly #fetch: Fetch
@@ -34,7 +37,10 @@ export class CheckpointFetch {
     return this.#fetch.isIdle(nowMs)
   }
 
-  /** What to ask next. `"gone"`: the peer does not have it any more. */
+  /**
+   * Handles a transfer reply and returns the next requests to send, or `"gone"` if the peer has deleted the
+   * checkpoint.
+   */
   answered(answer: TransferAnswer, nowMs: number): ReadonlyArray<ReplicaOutput> | "gone" {
     const outputs = this.#fetch.answered(answer, nowMs)
     if (outputs === "gone") return outputs
@@ -45,7 +51,7 @@ export class CheckpointFetch {
     })
   }
 
-  /** What the peer had, once all of it is here. */
+  /** The fetched state, or undefined while the transfer is incomplete. */
   get complete(): Omit<Join, "position"> | undefined {
     if (this.#fetch.complete === undefined || this.#snapshot === undefined) return undefined
     const { seen, ms } = this.#snapshot

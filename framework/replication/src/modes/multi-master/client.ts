@@ -25,21 +25,30 @@ import { Nearest } from "./nearest.ts"
 import { decodeReply, encodeQuestion, type Reply, sessionNamed } from "./request.ts"
 import { Sent } from "./sent.ts"
 
-/** What is not answered is sent again after this long, then half as often each time, milliseconds. */
+/** Initial retry backoff; doubles up to `RETRY_MS_MAX`. */
 const AGAIN_MS = 250
 const AGAIN_MS_MAX = 2000
 
-/** The caller's side of a partition whose replicas all take writes: asks the nearest, and the next one when that is gone. */
+/**
+ * Client protocol of the multi-master mode for one partition. Sends batches to the nearest replica, and fails
+ * over to another when that replica is unreachable.
+ */
 export class MultiMasterClient<Call extends Submission> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
   readonly #nearest: Nearest
   readonly #session: ClientSession<Call, Sent<Call>>
   readonly #answers = new Answers()
-  /** What this caller was told of: whoever answers it has seen that, too. */
+  /**
+   * The writes that this client has observed. A replica must have applied them all before it serves the
+   * client.
+   */
   #seen: History
-  /** What replicas have on their disks, as they said last. */
+  /** The history that each replica last reported as persisted. */
   readonly #durable = new Map<ReplicaId, History>()
-  /** What was seen when a replica lacked some of it; and who has said since what it has. */
+  /**
+   * A running check for lost writes, started by a `Behind` reply: the first request id of the check, the
+   * writes that the client had observed by then, and the histories that replicas have reported since.
+   */
   #doubted:
     | {
         readonly since: number
@@ -111,12 +120,12 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
         this.#session.close(input.nowMs)
         this.#tick(input.nowMs)
         break
-      default: // nothing is appended here
+      default: // this mode does not append to the log
     }
     return this.#session.take()
   }
 
-  /** Sends what waits, as far as the window allows. */
+  /** Sends queued batches, up to the in-flight limit. */
   #dispatch(nowMs: number): void {
     if (!this.busy) return
     if (this.#session.inFlight.size === 0) this.#nearest.reconsider(nowMs)
@@ -125,12 +134,15 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     const session = this.#session
     const next = (): Sent<Call> | undefined => session.next(nowMs, "oldest-first")
     for (let batch = next(); batch !== undefined; batch = next())
-      // a replica knows a session by its client, so nobody has to open it
+      // the session id is derived from the client id, so opening a session needs no round trip
       if (batch.kind === "opening") session.opened(batch, sessionNamed(this.#options.client, batch.number))
       else this.#send(batch, nowMs)
   }
 
-  /** To the nearest replica. What another one may have executed is looked up there, and asked of that one as well. */
+  /**
+   * Sends a batch to the selected replica. If another replica may already have executed the batch, it is
+   * resent to that replica, and the selected one only looks up its result.
+   */
   #send(batch: Sent<Call>, nowMs: number): void {
     batch.againAtMs = nowMs + Math.min(AGAIN_MS * 2 ** Math.min(batch.sends, 8), AGAIN_MS_MAX)
     const { place } = this.#nearest
@@ -155,13 +167,13 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     if (whom.needsRoster) this.#session.say({ _tag: "Refresh" })
   }
 
-  /** Asks all voters, and checks whether sites were added or retired. */
+  /** Polls all voters, and checks whether sites were added or retired. */
   #survey(nowMs: number): void {
     this.#askAll(this.#nearest.voters)
     if (this.#nearest.isRosterDue(nowMs)) this.#session.say({ _tag: "Refresh" })
   }
 
-  /** Who is there, and how far? */
+  /** Sends `Locate` to the voters, to learn which are ready and which writes they have persisted. */
   #askAll(voters: ReadonlyArray<ReplicaId>): void {
     const bytes = encodeQuestion({
       _tag: "Locate",
@@ -177,7 +189,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     try {
       const vote = decodeVote(bytes)
       const reply = decodeReply(Buffer.from(vote.statement, "latin1"))
-      if (vote.replica !== from) throw new Malformed("a vote in another name")
+      if (vote.replica !== from) throw new Malformed("reply names a replica other than its sender")
       if (reply._tag === "Here") this.#learn(vote.replica, reply)
       this.#take(reply, vote, nowMs)
       if (this.#nearest.hear(vote.replica, reply, nowMs)) this.#turnTo(nowMs)
@@ -188,13 +200,19 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     }
   }
 
-  /** A replica lacks something that this client has seen. Perhaps nobody has it any more. */
+  /**
+   * Starts checking whether writes that this client has observed are lost on every replica. Called when a
+   * replica reports that it is missing some.
+   */
   #doubt(nowMs: number): void {
     this.#doubted ??= { since: this.#questions, seen: this.#seen.vector.copy(), found: new Map() }
     this.#survey(nowMs)
   }
 
-  /** A replica says what it has. What no replica has is lost for good, so nobody need have seen it. */
+  /**
+   * Records a replica's persisted history. Once all voters have replied to a loss check, writes that none of
+   * them has are permanently lost, and are removed from the client's session.
+   */
   #learn(replica: ReplicaId, { question, durable }: Reply & { readonly _tag: "Here" }): void {
     this.#durable.set(replica, durable)
     const doubted = this.#doubted
@@ -209,7 +227,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     this.#doubted = undefined
   }
 
-  /** Another replica is asked from here on: also for what is not answered. */
+  /** Resends all in-flight batches after another replica was selected. */
   #turnTo(nowMs: number): void {
     for (const batch of this.#session.inFlight.values()) {
       if (batch.kind === "query") batch.sentTo = undefined
@@ -254,13 +272,19 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     if (batch.calls.includes(undefined)) this.#session.undecided.add(batch)
   }
 
-  /** The process that it was sent to has ended, and nobody has a record of it. */
+  /**
+   * Handles a batch whose target incarnation has ended and that no replica has recorded. The batch is
+   * executed again only if the caller has retried it.
+   */
   #lost(batch: Sent<Call>): void {
     if (!batch.isRetried) return this.#session.giveUp(batch, this.#unknown(UNRECORDED))
     batch.spare()
   }
 
-  /** Where all copies of a batch reached nobody, it can be sent to another replica. */
+  /**
+   * Handles a copy that reached no replica. If that is true of all its copies, the batch can go to another
+   * replica.
+   */
   #unheard(copy: number, nowMs: number): void {
     for (const batch of this.#session.inFlight.values()) {
       if (!batch.copies.has(copy)) continue
@@ -274,7 +298,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     for (const batch of this.#session.inFlight.values()) {
       if (nowMs >= batch.deadlineMs) this.#expire(batch)
       else if (nowMs >= batch.againAtMs) {
-        if (batch.sends > 0) this.#locate(nowMs) // the replica may be gone
+        if (batch.sends > 0) this.#locate(nowMs) // the replica may be down
         this.#send(batch, nowMs)
       }
     }
@@ -288,7 +312,10 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     else this.#session.abandon(batch, () => this.#nearest.unreachable())
   }
 
-  /** Nobody can say whether it was executed. */
+  /**
+   * Returns a factory of `OutcomeUnknown` errors for the commands of a batch that may or may not have
+   * executed.
+   */
   #unknown(detail: string) {
     return ({ session, number, sentTo }: Sent<Call>, index: number): OutcomeUnknown => {
       const command = { partition: this.#options.partition, session, number: number + index }
@@ -297,7 +324,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
     }
   }
 
-  /** From here on the caller wants it executed, if nobody has recorded it. */
+  /** Handles `retry(error)`: from now on the batch may be executed again if no replica has recorded it. */
   #retry(number: number, call: Call, nowMs: number): void {
     const batch = this.#session.retry(number, call, nowMs, this.#unknown(ASKED_AGAIN))
     if (batch === undefined) return
@@ -308,7 +335,7 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
   }
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes the history in a session token. Throws {@link Malformed} if the bytes are invalid. */
 function historyOf(session: Uint8Array): History {
   const reader = new ByteReader(session)
   const history = History.decode(reader)
@@ -316,10 +343,10 @@ function historyOf(session: Uint8Array): History {
   return history
 }
 
-const BEHIND = "the replica lacks something that this client has seen at another one"
-const UNRECORDED = "The replica that the command was sent to has restarted, and has no record of it."
+const BEHIND = "the replica is missing writes that this client has already observed"
+const UNRECORDED = "The replica that the command was sent to has restarted and has no record of the command."
 const TOO_LATE =
-  "The replica that the command was sent to did not answer in time, and no other has a record of it."
-const ASKED_AGAIN = "The caller has asked for its outcome once more."
+  "The replica that the command was sent to did not reply before the deadline, and no other replica reported a result."
+const ASKED_AGAIN = "This call was superseded by another retry of the same command."
 const ADVICE =
-  "It may or may not take effect; retry(error) finds its answer, and executes it only where it is certain that no replica has recorded it."
+  "The command may or may not take effect. `retry(error)` returns its result, and executes it again only if it is certain that no replica has recorded it."

@@ -3,17 +3,20 @@ import { RecentMap } from "@lockstep/core"
 import { Document } from "../../crdt/document.ts"
 import type { ActorName } from "../../replica/work.ts"
 
-/** What an actor takes in memory beside its row, about. */
+/** Estimated memory per cached actor, in addition to its encoded row. */
 const OVERHEAD_BYTES = 512
-/** Bytes of documents that are ahead of their rows, at most, about: they are encoded in one go. */
+/** Approximate limit on the bytes of dirty documents. A flush encodes them all at once. */
 const DIRTY_BYTES_MAX = 4 * 1024 * 1024
-/** A document counts towards that with no more than this, or large ones would be encoded for each change. */
+/**
+ * The most that one document counts towards `DIRTY_BYTES_MAX`. Without this cap, a large document would be
+ * encoded on every change.
+ */
 const COUNTED_BYTES_MAX = 4096
-/** Bytes of large documents that a routine checkpoint may write for each change since the last one. */
+/** Write budget of a routine checkpoint for large documents, per change since the last checkpoint. */
 const CHECKPOINT_BYTES_PER_CHANGE = 256
 const LARGE_BYTES = 64 * 1024
 
-/** Where documents are as bytes. */
+/** Storage for encoded documents, by actor id. */
 export interface RowStore {
   read(id: string): Uint8Array | undefined
   write(id: string, row: Uint8Array): void
@@ -21,13 +24,16 @@ export interface RowStore {
 
 interface Cached {
   readonly document: Document
-  /** What it took in memory when it was encoded last, about. */
+  /** Estimated memory use at the time the document was last encoded. */
   bytes: number
-  /** It is ahead of its row. */
+  /** Whether the document has changes that are not yet written to its row. */
   isDirty: boolean
 }
 
-/** A write-back cache of the actors that were used lately: one that changes often is neither decoded nor encoded for each record. */
+/**
+ * A write-back cache of recently used actor documents. Avoids decoding and encoding a busy actor for every
+ * record.
+ */
 export class Documents {
   readonly #rows: RowStore
   readonly #recent: RecentMap<string, Cached>
@@ -37,7 +43,9 @@ export class Documents {
   #dirtyBytes = 0
   /** The full size of the dirty documents, which cannot be evicted. */
   #heldBytes = 0
-  /** Bytes of large dirty documents that changes have not paid for yet. */
+  /**
+   * Bytes of large dirty documents that exceed the budget earned so far (see `CHECKPOINT_BYTES_PER_CHANGE`).
+   */
   #unpaidBytes = 0
 
   constructor(rows: RowStore, bytesMax: number) {
@@ -47,22 +55,30 @@ export class Documents {
     this.#heldBytesMax = bytesMax / 2
   }
 
-  /** A checkpoint writes documents whole, so large ones stay in the journal for proportionally more changes. */
+  /**
+   * Whether enough changes have accumulated to justify a checkpoint. A checkpoint writes whole documents, so
+   * larger documents wait for proportionally more changes.
+   */
   get isWorthCheckpoint(): boolean {
     return this.#unpaidBytes <= 0
   }
 
-  /** The actor as it is now, for an execution: what that does to it changes nothing here. */
+  /**
+   * Returns a copy of the actor's current state, which an execution can modify without affecting the cache.
+   */
   lend(name: ActorName): ExecutedActor {
     return new DecodedActor(name, this.read(name.id).copy())
   }
 
-  /** The document, which is not to be changed. */
+  /** Returns the cached document, or an empty one. The caller must not modify it. */
   read(id: string): Document {
     return this.#find(id)?.document ?? Document.empty()
   }
 
-  /** Changes a document, which grows by about so many bytes at most. A new one has its row at once. */
+  /**
+   * Applies `change` to a document. `bytes` is a rough upper bound on how much the document grows. A new
+   * document is written to its row immediately.
+   */
   change(id: string, bytes: number, change: (document: Document) => void): void {
     this.#unpaidBytes -= CHECKPOINT_BYTES_PER_CHANGE
     const cached = this.#find(id)
@@ -84,7 +100,7 @@ export class Documents {
     if (holdsTooMuch || this.#dirtyBytes > this.#dirtyBytesMax) this.flush()
   }
 
-  /** Brings all rows up to date. */
+  /** Writes all dirty documents to their rows. */
   flush(): void {
     for (const [id, cached] of this.#dirty) this.#write(id, cached)
     this.#dirty.clear()
@@ -112,7 +128,10 @@ export class Documents {
   }
 }
 
-/** Its row is encoded only for whoever asks, before the execution begins. */
+/**
+ * An actor that is passed to an execution in decoded form. `row` is encoded on demand, and must be read
+ * before the execution starts.
+ */
 class DecodedActor implements ExecutedActor {
   readonly type: string
   readonly key: string

@@ -1,12 +1,15 @@
 import type { Dot, VersionVector, Writer } from "../../crdt/version.ts"
 import type { Written } from "./record.ts"
 
-/** How far a buffered record may be ahead of its writer's last applied one. The rest is requested again. */
+/**
+ * How many records ahead of its writer's last applied record a buffered record may be. Later records are
+ * dropped and requested again.
+ */
 const WINDOW = 16_384
 
 /**
- * The causal buffer: records that arrived before their causes. Each writer has its own window, so the record
- * that can be applied next always fits, whatever else waits.
+ * Buffers records that arrived before their causal dependencies. Each writer has its own window, so the next
+ * applicable record always fits, however many others are waiting.
  */
 export class Early {
   readonly #records = new Map<Writer, Map<number, Written>>()
@@ -21,7 +24,7 @@ export class Early {
     return this.#size === 0
   }
 
-  /** What is applied, and up to the last record of each writer that waits here. */
+  /** Returns `applied`, raised to the last buffered record of each writer. */
   received(applied: VersionVector): VersionVector {
     const received = applied.copy()
     for (const records of this.#records.values())
@@ -29,7 +32,9 @@ export class Early {
     return received
   }
 
-  /** What is applied, or will be even if nothing else comes. */
+  /**
+   * Returns `applied`, advanced by the buffered records that can be applied without receiving anything else.
+   */
   due(applied: VersionVector): VersionVector {
     const due = applied.copy()
     for (let next = this.#next(due); next !== undefined; next = this.#next(due)) due.advance(next.record.dot)
@@ -48,7 +53,7 @@ export class Early {
     this.#size++
   }
 
-  /** Takes out a record that can be applied now, if there is one. */
+  /** Removes and returns a record that can be applied now, if there is one. */
   take(applied: VersionVector): Written | undefined {
     const written = this.#next(applied)
     if (written === undefined) return undefined
@@ -68,7 +73,7 @@ export class Early {
     return undefined
   }
 
-  /** Lets go of what has come another way meanwhile. */
+  /** Drops buffered records that were already applied by another route, such as a checkpoint merge. */
   drop(applied: VersionVector): void {
     for (const [writer, records] of this.#records) {
       for (const seq of records.keys()) if (seq <= applied.last(writer) && records.delete(seq)) this.#size--
@@ -77,7 +82,10 @@ export class Early {
   }
 }
 
-/** Whether all that a record has seen is applied, and nothing of its writer is missing before it. */
+/**
+ * Whether a record can be applied: it is its writer's next record, and all its causal dependencies are
+ * applied.
+ */
 export function isNext({ record: { dot, after } }: Written, applied: VersionVector): boolean {
   return dot.seq === applied.last(dot.writer) + 1 && applied.covers(after)
 }

@@ -8,42 +8,51 @@ import { encodeRecord, type OperationRecord, type Written } from "./record.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { type BatchQuestion, encodeReply, type Reply } from "./request.ts"
 
-/** Batches that are executed, or wait for something, at most. */
+/** Maximum number of batches that are executing or waiting. */
 const EXECUTING_MAX = 4096
-/** Records say what is stable no more often than this, milliseconds. */
+/** Minimum interval between records that carry the stable vector. */
 const STABLE_MS = 1000
-/** So long a caller's batch waits until what it has seen is here, milliseconds. */
+/** How long a batch waits for this replica to catch up with the client's session. */
 const BEHIND_MS = 1000
-/** Refusals that are remembered, at least. */
+/** Minimum number of recent refusals that are remembered. */
 const REFUSALS = 4 * EXECUTING_MAX
 
-/** A batch that cannot be begun yet. */
+/** A request that cannot start yet. */
 interface Held {
   readonly question: BatchQuestion
   readonly sinceMs: number
 }
 
-/** An answer that makes no record. It goes out once all that it has seen is on the disk: only that is in its caller's session. */
+/**
+ * A result that creates no record. It is sent once the journal is synced up to `position`, because the
+ * client's session covers only persisted records.
+ */
 interface Read {
   readonly position: number
   readonly batch: Batch
   readonly outcomes: Buffer
 }
 
-/** Executes what clients ask of this replica, each batch once, and answers when that is on the disk. */
+/** Executes client batches at this replica, each at most once, and replies when the result is persisted. */
 export class Executions {
   readonly #state: ReplicaState
   readonly #clock: HybridClock
   readonly #turns = new Turns()
-  /** What is executed, by token: what to do with what it comes to. */
+  /** Completion callbacks of running executions, by token. */
   readonly #executing = new Map<number, (executed: Executed) => void>()
-  /** Batches that are not answered, by client, session and number. */
+  /** Keys (client, session, number) of the command batches that await a reply. */
   readonly #underway = new Set<string>()
-  /** What commands had seen when they began whose records are not on the disk: the oldest first, which had seen least. */
+  /**
+   * The causal dependencies of each started batch whose record is not yet persisted. Oldest first, so the
+   * first vector is the smallest.
+   */
   readonly #begun = new Map<string, VersionVector>()
-  /** What callers were told instead of an answer: all other copies of such a batch are told the same. */
+  /** Recent refusals by batch key. Every other copy of a refused batch gets the same reply. */
   readonly #refusals = new RecentMap<string, Reply>(2 * REFUSALS, () => 1)
-  /** The last copy of each batch that was sent elsewhere: no copy up to it is executed here. */
+  /**
+   * For each redirected batch, the last copy number that was redirected. Copies up to that number are never
+   * executed here.
+   */
   readonly #redirected = new RecentMap<string, { readonly copy: number }>(2 * REFUSALS, () => 1)
   #toldStable = NOTHING_SEEN
   #toldStableMs = Number.NEGATIVE_INFINITY
@@ -56,7 +65,7 @@ export class Executions {
     this.#clock = clock
   }
 
-  /** Nobody waits for an answer. */
+  /** Whether no client is waiting for a reply. */
   get isIdle(): boolean {
     return this.#executing.size + this.#underway.size + this.#held.length + this.#reads.length === 0
   }
@@ -65,7 +74,10 @@ export class Executions {
     return this.#executing.size + this.#held.length + this.#reads.length >= EXECUTING_MAX
   }
 
-  /** Of what is here: what everything has seen that is yet to be written. */
+  /**
+   * Returns the part of `seen` that every record yet to be persisted will depend on. Smaller than `seen`
+   * while older commands are still running.
+   */
   since(seen: VersionVector): VersionVector {
     const [oldest] = this.#begun.values()
     return oldest === undefined ? seen : seen.meet(oldest)
@@ -85,7 +97,8 @@ export class Executions {
     const isBehind = !ledger.history.covers(question.seen)
     if (isBehind && nowMs >= sinceMs + BEHIND_MS)
       return this.#decline(batch, { _tag: "Behind", run: identity.run, number: batch.number })
-    if (this.#isFull) return this.#refuse(batch, "the replica has too much to do")
+    if (this.#isFull)
+      return this.#refuse(batch, `the replica is at its limit of ${EXECUTING_MAX} pending batches`)
     if (!readiness.isReady || isBehind || (!isRead && identity.writer(ledger.applied, nowMs) === undefined))
       this.#held.push({ question, sinceMs })
     else if (isRead) this.#read(batch)
@@ -98,7 +111,7 @@ export class Executions {
     then?.(executed)
   }
 
-  /** These records are on the disk: whoever waits for one of this replica's is answered. */
+  /** Handles newly persisted records, and replies to the clients that wait for them. */
   journaled(written: ReadonlyArray<Written>): void {
     for (const { record } of written) {
       this.#begun.delete(keyOf(record))
@@ -107,7 +120,7 @@ export class Executions {
     this.#answerReads()
   }
 
-  /** Time has passed, or something came: what waited for that may go on. */
+  /** Retries the held requests. Call after a tick or any change that may unblock them. */
   goOn(): void {
     const held = this.#held
     if (held.length === 0) return
@@ -115,13 +128,17 @@ export class Executions {
     for (const { question, sinceMs } of held) this.ask(question, sinceMs)
   }
 
-  /** Whether there is nothing to execute, because it was done, is being done, or is not this replica's to do. */
+  /**
+   * Handles a batch that must not be executed because it is finished, in progress, or addressed to another
+   * incarnation. Returns false if the batch should be executed.
+   */
   #isKnown(batch: Batch, question: BatchQuestion): boolean {
-    if (this.#underway.has(keyOf(batch))) return true // its answer comes
+    if (this.#underway.has(keyOf(batch))) return true // the reply follows when the record is persisted
     const found = this.#state.ledger.look(batch)
     switch (found._tag) {
       case "Answered":
-        if (!this.#isFull) this.#answerOnceDurable(batch, found.answer.outcomes) // else its caller asks again
+        // otherwise the client resends
+        if (!this.#isFull) this.#answerOnceDurable(batch, found.answer.outcomes)
         return true
       case "Settled":
         return true
@@ -138,7 +155,10 @@ export class Executions {
 
   #execute(batch: Batch): void {
     const { ledger, readiness } = this.#state
-    invariant(readiness.isRecovered && readiness.role === "voter", "only a recovered voter executes commands")
+    invariant(
+      readiness.isRecovered && readiness.role === "voter",
+      "only a recovered voter may execute commands",
+    )
     this.#underway.add(keyOf(batch))
     let [after, stable] = [ledger.applied, NOTHING_SEEN]
     let folds: ReadonlyArray<Uint8Array> = []
@@ -152,8 +172,8 @@ export class Executions {
       end: ({ outcomes, rows }, actors) => {
         const { identity, nowMs, wallMs, say } = this.#state
         const writer = identity.writer(ledger.applied, nowMs)
-        invariant(writer !== undefined, "a replica that executes commands has a name to write under")
-        invariant(after.covers(stable), "a record folds only what its commands saw")
+        invariant(writer !== undefined, "a replica must have a writer name before it executes commands")
+        invariant(after.covers(stable), "a record may compact only writes that its commands observed")
         const { client, session, number, settledBelow, commands } = batch
         const record: OperationRecord = {
           dot: { writer, seq: ledger.applied.last(writer) + 1 },
@@ -176,7 +196,10 @@ export class Executions {
     })
   }
 
-  /** What has become stable since it was told last: that is told now and then, because it takes room in a record. */
+  /**
+   * Returns the stable vector to put in the next record, or an empty vector if it is unchanged or was
+   * included recently. Rate-limited because it makes records larger.
+   */
   #newlyStable(): VersionVector {
     const { stable, nowMs } = this.#state
     if (nowMs < this.#toldStableMs + STABLE_MS || this.#toldStable.covers(stable)) return NOTHING_SEEN
@@ -196,7 +219,7 @@ export class Executions {
     this.#answerReads()
   }
 
-  /** Runs the batch when its turn has come, on what the actors are then. */
+  /** Runs the batch once it holds the locks on its actors, against their state at that time. */
   #launch(
     batch: Batch,
     kind: "command" | "query",
@@ -209,7 +232,7 @@ export class Executions {
     const token = ++this.#tokens
     const { client, session, number } = batch
     let turn: ReturnType<Turns["add"]> | undefined
-    // an execution that ends at once ends after it has begun
+    // Register the callback first: the execution may start as soon as the locks are requested.
     this.#executing.set(token, (executed) => {
       this.#state.executed += batch.commands.length
       then.end(executed, actors)
@@ -257,7 +280,8 @@ export class Executions {
     this.#redirected.set(keyOf(batch), {
       copy: Math.max(copy, this.#redirected.get(keyOf(batch))?.copy ?? 0),
     })
-    // Clients that do not know `Unavailable` resend after this, until the process has stopped.
+    // Older clients do not understand `Unavailable`. This reply makes them resend until the process has
+    // stopped.
     if (readiness.leavingSinceMs !== undefined)
       this.#tell(batch.client, { _tag: "Unrecorded", ...about, isFinal: false })
     this.#tell(batch.client, { _tag: "Unavailable", ...about })
@@ -267,7 +291,7 @@ export class Executions {
     this.#decline(batch, { _tag: "Refused", run: this.#state.identity.run, number: batch.number, detail })
   }
 
-  /** Promises that no copy of the batch is executed in this run. */
+  /** Sends a refusal, and guarantees that this incarnation executes no copy of the batch. */
   #decline(batch: Batch, refusal: Reply): void {
     this.#refusals.set(keyOf(batch), refusal)
     this.#tell(batch.client, refusal)

@@ -2,29 +2,32 @@ import type { ByteReader, ByteWriter } from "@lockstep/core"
 import { type Dot, VersionVector, type Writer } from "../../crdt/version.ts"
 import type { Run } from "./message.ts"
 
-/** Runs of one writer that are remembered. Records from before these are known by their numbers alone. */
+/** Incarnations remembered per writer. Older records are compared by sequence number only. */
 const RUNS_MAX = 16
 
-/** From this record on, a writer's records were made in this run. */
+/** Marks that a writer's records from `seq` onwards were created by incarnation `run`. */
 interface Start {
   readonly seq: number
   readonly run: Run
 }
 
 /**
- * A version vector that also says in which runs its records were made. Where every disk has lost a record, its writer gives the number to another one, in a later
- * run; a caller who remembers the first must not take the second for it. (Raft tells entries of one index apart by their terms.)
+ * A version vector that also tracks which incarnation created each record.
+ *
+ * If a record is lost from every disk, a later incarnation of its writer reuses the sequence number. A client
+ * that observed the lost record must not mistake the new one for it. Raft uses terms in the same way to
+ * distinguish entries at one index.
  */
 export class History {
   readonly vector: VersionVector
-  /** In ascending order. */
+  /** The first record of each incarnation, per writer, in ascending order. */
   readonly #starts = new Map<Writer, ReadonlyArray<Start>>()
 
   constructor(vector = new VersionVector()) {
     this.vector = vector
   }
 
-  /** Throws {@link Malformed}. */
+  /** Reads a history written by `encode()`. Throws {@link Malformed} if the bytes are invalid. */
   static decode(reader: ByteReader): History {
     const history = new History(VersionVector.decode(reader))
     for (const [name] of history.vector.entries()) {
@@ -48,7 +51,7 @@ export class History {
     }
   }
 
-  /** The next record of its writer has been seen. */
+  /** Adds a writer's next record, which incarnation `run` created. */
   advance(dot: Dot, run: Run): void {
     this.vector.advance(dot)
     const starts = this.#starts.get(dot.writer) ?? []
@@ -56,7 +59,7 @@ export class History {
       this.#starts.set(dot.writer, [...starts, { seq: dot.seq, run }].slice(-RUNS_MAX))
   }
 
-  /** Whether it has the very records that the other has. */
+  /** Whether this history contains every record of `other`, created by the same incarnations. */
   covers(other: History): boolean {
     if (!this.vector.covers(other.vector)) return false
     for (const [writer, starts] of other.#starts) {
@@ -66,14 +69,14 @@ export class History {
     return true
   }
 
-  /** Of each writer, it takes the longer history. */
+  /** Merges `other` into this history, keeping the longer history of each writer. */
   merge(other: History): void {
     for (const [writer, starts] of other.#starts)
       if (other.vector.last(writer) > this.vector.last(writer)) this.#starts.set(writer, starts)
     this.vector.merge(other.vector)
   }
 
-  /** A copy that goes no further than this vector. */
+  /** Returns a copy truncated to `vector`. */
   upTo(vector: VersionVector, runsMax = RUNS_MAX): History {
     const part = new History(this.vector.meet(vector))
     for (const [writer, starts] of this.#starts) {
@@ -83,7 +86,10 @@ export class History {
     return part
   }
 
-  /** Likewise, with no more than a caller's session needs: the run of each writer's last record. */
+  /**
+   * Returns a copy truncated to `vector` for use in a client session. Keeps only the incarnation of each
+   * writer's last record.
+   */
   sessionAt(vector: VersionVector): History {
     return this.upTo(vector, 1)
   }

@@ -2,22 +2,32 @@ import { digest, ReplicaId } from "@lockstep/core"
 import { type VersionVector, Writer } from "../../crdt/version.ts"
 import type { Message, Run } from "./message.ts"
 
-/** So long from its start a replica waits for the others to say that its disk has lost nothing, milliseconds. */
+/**
+ * How long after startup a replica waits for its peers to confirm that its disk has lost none of its own
+ * records.
+ */
 const PROOF_MS = 250
 
 type Seen = Message & { readonly _tag: "Seen" }
 
 /**
- * Under which name a replica writes. A disk may be an older copy of itself: then peers have records that it has made and does not know, and would take its next ones
- * for these. So it goes on under its name only where every other replica has heard this run, and has nothing of that name that is missing here. Otherwise it takes a new life.
+ * Chooses the writer name under which this replica creates records.
+ *
+ * The disk may have been restored from an older copy. Peers then hold records that this replica created but
+ * has forgotten, and would mistake its new records for them. The previous name is therefore reused only if
+ * every peer has acknowledged this incarnation and holds no record of that name that is missing here.
+ * Otherwise the replica takes a new name.
  */
 export class Identity {
   readonly run: Run
   readonly #replica: ReplicaId
-  /** The name that is on the disk. */
+  /** The writer name found on disk, if any. */
   readonly #former: Writer | undefined
   readonly #peers: () => ReadonlyArray<ReplicaId>
-  /** What peers said when they had heard this run, and what they said last. What an earlier one has sent does not reach them any more. */
+  /**
+   * Each peer's first and latest `Seen` message since it acknowledged this incarnation. From then on the peer
+   * ignores messages of earlier incarnations.
+   */
   readonly #said = new Map<ReplicaId, { readonly first: Seen; readonly last: Seen }>()
   #writer: Writer | undefined
   #beganAtMs: number | undefined
@@ -34,20 +44,24 @@ export class Identity {
     this.#peers = of.peers
   }
 
-  /** Time passes: the wait for the others counts from the first tick. */
+  /** Starts the confirmation timeout on the first tick. */
   tick(nowMs: number): void {
     this.#beganAtMs ??= nowMs
   }
 
-  /** A peer says what it has seen, and which runs it has heard. */
+  /** Records a peer's `Seen` message. Ignores it unless it acknowledges this incarnation. */
   hear(from: ReplicaId, last: Seen): void {
     if (last.heard.get(this.#replica) !== this.run) return
-    // A restarted peer may have lost what it reported, perhaps after passing it on: all must report again.
+    // A restarted peer may have lost records that it reported, perhaps after forwarding them, so all peers
+    // must report again.
     if ((this.#said.get(from)?.last.run ?? last.run) !== last.run) this.#said.clear()
     this.#said.set(from, { first: this.#said.get(from)?.first ?? last, last })
   }
 
-  /** Whether all that this replica has ever told anybody is here, but for records that nobody can apply because their causes are lost. */
+  /**
+   * Whether every record that this replica ever sent to a peer is applied here. Records that no replica can
+   * apply, because their dependencies are lost, do not count.
+   */
   isWhole(applied: VersionVector): boolean {
     const isHere = (vector: VersionVector): boolean =>
       vector.entries().every(([writer, seq]) => !isOf(writer, this.#replica) || seq <= applied.last(writer))
@@ -64,7 +78,10 @@ export class Identity {
     )
   }
 
-  /** Whether nobody has a record with one of the numbers that would come next. */
+  /**
+   * Whether the previous writer name is safe to reuse: no peer holds a record with a sequence number that
+   * would be assigned next.
+   */
   #mayGoOn(former: Writer, applied: VersionVector): boolean {
     const isLast = [...this.#said.values()].every(
       ({ first }) => first.pending.last(former) <= applied.last(former),
@@ -72,7 +89,10 @@ export class Identity {
     return isLast && this.isWhole(applied)
   }
 
-  /** The name, which is needed now; undefined while that is not known. */
+  /**
+   * Returns the writer name, choosing it on first use. Returns undefined while peers have yet to confirm the
+   * previous name.
+   */
   writer(applied: VersionVector, nowMs: number): Writer | undefined {
     if (this.#writer !== undefined) return this.#writer
     this.#beganAtMs ??= nowMs
@@ -83,12 +103,12 @@ export class Identity {
   }
 }
 
-/** Who writes under this name. */
+/** Returns the replica that owns a writer name. */
 export function replicaOf(writer: Writer): ReplicaId {
   return ReplicaId(writer.slice(0, writer.lastIndexOf("~")))
 }
 
-/** Whether it is a name that this replica has written under. */
+/** Whether the writer name belongs to `replica`. */
 export function isOf(writer: Writer, replica: string): boolean {
   return writer.startsWith(`${replica}~`)
 }

@@ -1,14 +1,17 @@
 import { ByteReader, ByteWriter, Malformed } from "@lockstep/core"
 import { History } from "./history.ts"
 
-/** What a replica has taken from the state of another one, because records did not reach back so far. It is written down at once, or not at all. */
+/**
+ * A journal entry with state merged from a peer's checkpoint, used when the peer has discarded the records
+ * that this replica is missing. A single entry makes the merge atomic.
+ */
 export interface Join {
-  /** Where it stands in the journal. */
+  /** Position of this entry in the journal. */
   readonly position: number
-  /** What the other one had seen. */
+  /** The records that the peer's checkpoint includes. */
   readonly seen: History
   readonly ms: number
-  /** Rows that differed, as the other one had them. */
+  /** The peer's version of each row that differed. */
   readonly rows: ReadonlyArray<readonly [id: string, bytes: Uint8Array]>
 }
 
@@ -26,7 +29,10 @@ export function encodeJoin({ position, seen, ms, rows }: Join): Buffer {
   return writer.take()
 }
 
-/** Undefined for an entry of the journal that is a record. Throws {@link Malformed}. */
+/**
+ * Decodes a join entry. Returns undefined if the journal entry is an ordinary record. Throws
+ * {@link Malformed} if the bytes are invalid.
+ */
 export function decodeJoin(bytes: Uint8Array): Join | undefined {
   if (bytes[0] !== JOIN) return undefined
   const reader = new ByteReader(bytes, 1)
@@ -39,7 +45,7 @@ export function decodeJoin(bytes: Uint8Array): Join | undefined {
       () => [reader.string(), Buffer.from(reader.bytes())] as const,
     ),
   }
-  if (join.position === 0) throw new Malformed("the journal begins at 1")
+  if (join.position === 0) throw new Malformed("join entry has position 0, but journal positions start at 1")
   reader.end()
   return join
 }

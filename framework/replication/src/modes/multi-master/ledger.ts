@@ -27,13 +27,13 @@ import { Recent } from "./recent.ts"
 import { decodeRecord, type OperationRecord, type Written } from "./record.ts"
 import { decodeSnapshot, sealing, type Snapshot } from "./snapshot.ts"
 
-/** An assignment that lost against one that had not seen it. */
+/** A field assignment that was overwritten by a concurrent one, with the actor that it belongs to. */
 export interface Overwritten extends Lost {
   readonly type: string
   readonly key: string
 }
 
-/** A write of the journal that is not on the disk. */
+/** A journal write that is not yet synced to disk. */
 interface Write {
   readonly write: number
   readonly written: ReadonlyArray<Written>
@@ -41,17 +41,20 @@ interface Write {
 }
 
 /**
- * What a replica holds: the actors, what commands came to, and the records that peers may yet ask for. Each record is applied once, behind all that its commands have
- * seen.
+ * The state of a multi-master replica: actors, command outcomes, and the recent records that peers may still
+ * request. Applies each record once, after its causal dependencies.
  */
 export class Ledger {
-  /** What the actors have in them. */
+  /** The records applied to the actors. */
   readonly history = new History()
   readonly applied = this.history.vector
-  /** What of that is on this replica's disk: durable ≤ applied. */
+  /** The applied records that are also on this replica's disk: durable ≤ applied. */
   readonly durable = new VersionVector()
   readonly recent: Recent
-  /** Records of the journal that follow on a checkpoint which is damaged: they can be applied once others have sent what is missing. */
+  /**
+   * Journal records that could not be replayed because the checkpoint before them is damaged. They are
+   * applied once peers have sent their dependencies.
+   */
   readonly early: Array<Written> = []
   readonly #replica: string
   readonly #sessions: SessionTable
@@ -61,15 +64,18 @@ export class Ledger {
   #write = 0
   #position = 0
   #synced = 0
-  /** The name that this replica has written under last. */
+  /** The writer name of this replica's latest record. */
   #writer: Writer | undefined
-  /** The latest time that was heard of. */
+  /** The latest timestamp of any applied record or merged checkpoint, in Unix milliseconds. */
   #ms = 0
-  /** What the last checkpoint that was begun has in it; and those on the way to the disk, and on it. */
+  /**
+   * Version vectors of checkpoints: the last one started, those not yet persisted (by position), and the last
+   * one persisted.
+   */
   #taken = new VersionVector()
   #takenBy = new Map<number, VersionVector>()
   #kept = new VersionVector()
-  /** It is complete, and the journal is not on the disk as far as it reaches. */
+  /** A finished checkpoint, held back until the journal is synced up to its position. */
   #complete: CheckpointChanges | undefined
 
   constructor(options: ReplicaOptions) {
@@ -88,12 +94,12 @@ export class Ledger {
     this.durable.merge(this.applied)
   }
 
-  /** Entries that are in the journal, or on their way there. */
+  /** Number of journal entries, including those not yet synced. */
   get position(): number {
     return this.#position
   }
 
-  /** How many of them are on the disk. */
+  /** Number of journal entries that are synced to disk. */
   get synced(): number {
     return this.#synced
   }
@@ -114,12 +120,15 @@ export class Ledger {
     return this.#ms
   }
 
-  /** Where the last checkpoint on the disk stands; 0 before the first. */
+  /** Journal position of the last persisted checkpoint, or 0 if there is none. */
   get checkpointed(): number {
     return this.#rows.shelved.position
   }
 
-  /** Applies records that can be applied, in this order, and writes them down. Yields what concurrent assignments lost. */
+  /**
+   * Applies the records in order and emits their journal write. Each must be causally ready. Returns the
+   * assignments that concurrent ones overwrote.
+   */
   append(records: ReadonlyArray<Written>, say: (output: ReplicaOutput) => void): ReadonlyArray<Overwritten> {
     const from = this.#position + 1
     const lost = records.flatMap((written) => this.#apply(written))
@@ -128,14 +137,14 @@ export class Ledger {
     return lost
   }
 
-  /** Takes in what another replica had when it had seen this. */
+  /** Merges the state from a peer's checkpoint and emits its journal write. */
   join(state: Omit<Join, "position">, say: (output: ReplicaOutput) => void): void {
     const join = { ...state, position: this.#position + 1 }
     this.#join(join)
     say(this.#journal(join.position, [encodeJoin(join)], { written: [], joined: join.seen.vector }))
   }
 
-  /** All writes up to this one are on the disk. Yields the records in them. */
+  /** Marks all journal writes up to `write` as synced, and returns their records. */
   journaled(write: number): ReadonlyArray<Written> {
     const open = this.#writes.findIndex((other) => other.write > write)
     const done = this.#writes.splice(0, open < 0 ? this.#writes.length : open)
@@ -147,27 +156,33 @@ export class Ledger {
       }
       this.#synced += written.length + (joined === undefined ? 0 : 1)
     }
-    invariant(this.#synced <= this.#position, "only what was journaled is synced")
-    invariant(this.applied.covers(this.durable), "what is durable has been applied")
+    invariant(this.#synced <= this.#position, "the synced position must not exceed the journal position")
+    invariant(this.applied.covers(this.durable), "every durable record must be applied")
     return done.flatMap(({ written }) => written)
   }
 
-  /** What is known of a batch. Changes nothing. */
+  /** Looks up a batch in the session table without modifying it. */
   look(batch: Batch): Admission {
     return this.#sessions.isOpen(batch.client, batch.session) ? this.#sessions.look(batch) : FRESH
   }
 
-  /** Bytes of outcomes after which the rest of this batch is to be postponed. */
+  /** Byte budget for the outcomes of a batch. Once it is used up, the remaining commands are postponed. */
   room(batch: Batch, kind: "command" | "query"): number {
     return kind === "query" ? BATCH_OUTCOME_BYTES : this.#sessions.room(batch)
   }
 
-  /** The actor as it is now, for an execution. Throws {@link StoreDamaged}. */
+  /**
+   * Returns a copy of the actor's current state for an execution. Throws {@link StoreDamaged} if its row is
+   * corrupt.
+   */
   lend(name: ActorName): ExecutedActor {
     return this.#documents.lend(name)
   }
 
-  /** Throws {@link StoreDamaged}. */
+  /**
+   * Returns an encoded plan for compacting an actor's CRDT metadata up to `stable`. Throws
+   * {@link StoreDamaged} if its row is corrupt.
+   */
   planFolds(id: string, stable: VersionVector): Uint8Array {
     return this.#documents.read(id).planFolds(stable)
   }
@@ -181,7 +196,10 @@ export class Ledger {
     }
   }
 
-  /** Of all actors: the same at replicas that have seen the same. (Which sessions and answers there is no room for, each replica decides by itself.) */
+  /**
+   * Digest of all actors. Equal on replicas that have applied the same records. Sessions are excluded,
+   * because each replica evicts sessions and outcomes independently.
+   */
   digest(): Digest {
     this.#documents.flush()
     const tree = new StateTree()
@@ -201,9 +219,12 @@ export class Ledger {
     return this.#rows.tree().bucketDigests()
   }
 
-  /** A checkpoint that is complete, and may be kept. One is begun if it is time for that. */
+  /**
+   * Returns a checkpoint that is ready to persist, if there is one. Starts a new checkpoint if one is due.
+   */
   checkpoint(clockMs: number): CheckpointChanges | undefined {
-    // The number of batches alone does not make a large actor due; the limits on bytes and commands still do.
+    // The batch count alone does not trigger a checkpoint of a large actor. The byte and command limits still
+    // do.
     const position = this.#documents.isWorthCheckpoint ? this.#position : 0
     if (this.#complete === undefined && this.#rows.isDue({ position, log: 0 })) this.#begin(clockMs)
     this.#complete ??= this.#rows.complete()
@@ -225,13 +246,18 @@ export class Ledger {
     this.#rows.tick()
   }
 
-  /** Whether the checkpoint on the disk has news for a peer. What was joined since is in no record either: then another one is taken. */
+  /**
+   * Whether the persisted checkpoint includes records that a peer at `seen` is missing. Also schedules a new
+   * checkpoint if state was merged since the last one, because no record carries that state.
+   */
   offers(seen: VersionVector): boolean {
     if (!this.recent.reaches(this.#taken)) this.#rows.wantsCheckpoint = true
     return !seen.covers(this.#kept)
   }
 
-  /** A checkpoint is on the disk. Entries of the journal before the one before it are not needed any more. */
+  /**
+   * Handles a persisted checkpoint. Returns the output that trims the journal up to the previous checkpoint.
+   */
   persisted(position: number): ReadonlyArray<ReplicaOutput> {
     if (!this.#rows.persisted(position)) return []
     this.#kept = this.#takenBy.get(position) ?? this.#kept
@@ -239,9 +265,9 @@ export class Ledger {
     return [{ _tag: "Trim", below: this.#rows.shelved.before + 1 }]
   }
 
-  /** Lets go of records that all peers have, or that are too many. */
+  /** Discards recent records that all peers have, or that exceed the retention limit. */
   trim(stable: VersionVector): void {
-    invariant(this.durable.covers(stable), "what is stable is on this replica's disk")
+    invariant(this.durable.covers(stable), "every stable record must be on this replica's disk")
     this.recent.trim(this.#kept, stable)
   }
 
@@ -259,14 +285,14 @@ export class Ledger {
     return snapshot
   }
 
-  /** An entry of the journal, which a checkpoint may have in it already. */
+  /** Replays one journal entry at startup. The restored checkpoint may already include it. */
   #replay(bytes: Uint8Array, snapshot: Snapshot | undefined): void {
     const join = decodeJoin(bytes)
     if (join !== undefined) {
       if (join.position <= (snapshot?.position ?? 0)) return this.recent.startAfter(this.applied)
-      if (join.position !== this.#position + 1) return // it had other rows than there are now
+      if (join.position !== this.#position + 1) return // the entry was based on rows that were not restored
       this.#join(join)
-      return this.recent.startAfter(this.applied) // others may lack what was joined, too
+      return this.recent.startAfter(this.applied) // peers may be missing the merged state too
     }
     const written = { record: decodeRecord(bytes), bytes: Buffer.from(bytes) }
     if (!this.applied.has(written.record.dot)) {
@@ -277,7 +303,7 @@ export class Ledger {
   }
 
   #apply({ record, bytes }: Written): ReadonlyArray<Overwritten> {
-    invariant(this.applied.covers(record.after), "a record is applied after its causes")
+    invariant(this.applied.covers(record.after), "a record must be applied after its causal dependencies")
     this.#position++
     const lost: Array<Overwritten> = []
     for (const [i, { type, key, id, bytes: operations }] of record.rows.entries())
@@ -308,7 +334,10 @@ export class Ledger {
     this.#ms = Math.max(this.#ms, ms)
   }
 
-  /** Whoever asks for this batch again is answered. Sessions are told apart by the times of their records, which are the same on all replicas. */
+  /**
+   * Stores a record's outcomes in the session table, so that a resent batch gets the same result. Sessions
+   * are ordered by record timestamps, which are equal on all replicas.
+   */
   #remember({ client, session, number, count, settledBelow, outcomes, stamp }: OperationRecord): void {
     if (!this.#sessions.isOpen(client, session)) this.#sessions.open(session, client)
     const batch = { client, session, number, settledBelow, commands: { length: count } }
@@ -330,7 +359,7 @@ export class Ledger {
     return { _tag: "Journal", write: this.#write, from, records }
   }
 
-  /** What was applied up to now is to be in a checkpoint. */
+  /** Starts a checkpoint of everything applied so far. */
   #begin(ms: number): void {
     this.#flush()
     const [position, seen, before] = [this.#position, this.applied.copy(), this.#taken]
@@ -340,7 +369,7 @@ export class Ledger {
     this.#rows.begin({ position, log: 0 }, seal)
   }
 
-  /** Brings the rows of actors and sessions up to date. */
+  /** Writes pending changes of actors and sessions to their rows. */
   #flush(): void {
     this.#documents.flush()
     for (const [session, bytes] of this.#sessions.takeChanges())
@@ -349,5 +378,5 @@ export class Ledger {
 }
 
 const FRESH: Admission = { _tag: "Fresh" }
-/** Records have no chain: they are not voted on. */
-const NO_CHAIN = digest("") // any digest has the length that a kept answer needs
+/** Placeholder for the session table. Records are not voted on, so they have no hash chain. */
+const NO_CHAIN = digest("") // a stored result only needs a digest of the right length

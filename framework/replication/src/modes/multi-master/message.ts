@@ -1,38 +1,50 @@
 import { ByteReader, ByteWriter, Malformed, ReplicaId } from "@lockstep/core"
 import { VersionVector } from "../../crdt/version.ts"
 
-// What replicas tell each other. Over core NATS: anything may be lost, or come late.
+// Messages between multi-master replicas. They travel over core NATS, so any of them may be lost or delayed.
 
-/** One run of a replica's process. What an earlier run has sent is not taken any more, once a later one was heard. */
+/**
+ * Identifies one incarnation of a replica, from process start to exit. Fields named `run` hold this id. Once
+ * a peer knows a later incarnation, it ignores messages from earlier ones.
+ */
 export type Run = string
 
 export type Message =
-  /** Records, in an order in which they can be applied. */
+  /** Carries records in causal order. */
   | {
       readonly _tag: "Records"
       readonly run: Run
       readonly records: ReadonlyArray<Uint8Array>
-      /** They were asked for, and there are more. */
+      /** True if this replies to `Missing` and the sender has more records to send. */
       readonly isMore: boolean
     }
-  /** What this replica has on its disk, and which runs of the roster's members it has heard last. */
+  /**
+   * Reports the records on the sender's disk (`seen`) and the latest incarnation that it knows of each roster
+   * member (`heard`).
+   */
   | {
       readonly _tag: "Seen"
       readonly run: Run
       readonly seen: VersionVector
-      /** What it writes from here on has seen at least this: commands that take long may have begun before the rest came. */
+      /**
+       * Lower bound on the dependencies of the sender's future records. May be less than `seen`, because a
+       * long command may have started before the other records arrived.
+       */
       readonly since: VersionVector
-      /** The last records that it has received, of writers whose last one is not on its disk yet. */
+      /** The last record received from each writer, listed only if it is not yet on the sender's disk. */
       readonly pending: VersionVector
-      /** Likewise, without those that wait for a record which it lacks. */
+      /** Like `pending`, but excludes records that are blocked by a missing dependency. */
       readonly due: VersionVector
       readonly heard: ReadonlyMap<ReplicaId, Run>
     }
-  /** What was asked for is not in any record any more, but in the checkpoint at this position. */
+  /**
+   * Replies to `Missing` if the requested records were discarded: the checkpoint at this position includes
+   * them.
+   */
   | { readonly _tag: "Offer"; readonly checkpoint: number }
-  /** The replica has seen this, and asks for what else there is. */
+  /** Requests all records that `seen` does not cover. */
   | { readonly _tag: "Missing"; readonly seen: VersionVector }
-  /** Asks which run of the replica is alive now. */
+  /** Requests an `Echo` that names the recipient's current incarnation. */
   | { readonly _tag: "Probe"; readonly nonce: string }
   | { readonly _tag: "Echo"; readonly nonce: string; readonly run: Run }
 
@@ -75,7 +87,10 @@ export function encodeMessage(message: Message): Buffer {
   return writer.take()
 }
 
-/** Undefined for what is none of these, such as a report to operators. Throws {@link Malformed}. */
+/**
+ * Decodes a peer message. Returns undefined for other traffic on the subject, such as status reports. Throws
+ * {@link Malformed} if the message is invalid.
+ */
 export function decodeMessage(bytes: Uint8Array): Message | undefined {
   if (bytes[0] !== VERSION) return undefined
   const reader = new ByteReader(bytes, 1)
@@ -109,7 +124,7 @@ function readMessage(_tag: Message["_tag"] | undefined, reader: ByteReader): Mes
     case "Echo":
       return { _tag, nonce: reader.string(), run: reader.string() }
     default:
-      throw new Malformed("no such message")
+      throw new Malformed("unknown peer message type")
   }
 }
 

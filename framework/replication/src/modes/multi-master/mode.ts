@@ -4,24 +4,35 @@ import { MultiMasterClient } from "./client.ts"
 import { MultiMasterReplica } from "./replica.ts"
 import type { Conflicts } from "../../crdt/rules.ts"
 
-/** How to make the mode of a class whose replicas all take writes. */
+/** Options for {@link multiMaster}. */
 export interface MultiMasterOptions {
-  /** `lastWriteWins()` or `crdt()`. */
+  /** How concurrent writes are merged: `lastWriteWins()` or `crdt()`. */
   readonly conflicts: Conflicts
-  /** Replicas of a group that hosts such a class, at least. Default: 2. */
+  /** Minimum number of replicas in a group that hosts the class. Default: 2. */
   readonly replicas?: number
 }
 
 /**
- * Every replica executes commands, and answers without asking the others, also while it is cut off from all of them; what it did reaches them as soon as it can, and
- * all come to the same state. A command may be asynchronous and use the outside world: it runs once, at one replica. (Shapiro et al., Conflict-free replicated data
- * types, 2011.)
+ * Creates the multi-master replication mode. Every replica executes commands and replies without waiting for
+ * the others, even during a network partition. Changes propagate asynchronously, and all replicas converge to
+ * the same state.
  *
- * Throws RangeError for numbers that cannot be met.
+ * A command runs once, on one replica, so it may be asynchronous and have external side effects. See Shapiro
+ * et al., Conflict-free replicated data types, 2011.
+ *
+ * Throws `RangeError` if `replicas` is not a positive integer.
+ *
+ * @example
+ * ```ts
+ * import { crdt, multiMaster } from "lockstep"
+ *
+ * // Pass this as the `mode` option of the Replicated decorator.
+ * const mode = multiMaster({ conflicts: crdt(), replicas: 3 })
+ * ```
  */
 export function multiMaster({ conflicts, replicas = 2 }: MultiMasterOptions): MultiMasterMode {
   if (!Number.isSafeInteger(replicas) || replicas < 1)
-    throw new RangeError(`replicas is ${replicas}, and must be a whole number from 1`)
+    throw new RangeError(`\`replicas\` (${replicas}) must be an integer of at least 1.`)
   return Object.freeze({
     kind: "multi-master",
     clientKey: "multi-master",
@@ -42,7 +53,7 @@ export function multiMaster({ conflicts, replicas = 2 }: MultiMasterOptions): Mu
 
 const TRAITS = { executes: "any", decides: "quorum", reads: ["eventual"] } as const
 
-/** What `multiMaster` makes. */
+/** The replication mode returned by {@link multiMaster}. */
 export interface MultiMasterMode extends ReplicationMode {
   readonly traits: typeof TRAITS
 }

@@ -3,37 +3,44 @@ import { RosterNews } from "../../client/roster-news.ts"
 import type { Reply } from "./request.ts"
 import type { Place } from "./sent.ts"
 
-/** Everybody is asked who is there, so often where nobody is known, and so often where the known one is silent, milliseconds. */
+/**
+ * Interval between `Locate` rounds: `LOCATE_MS` while no replica is selected, `SUSPECT_MS` while the selected
+ * one is unresponsive.
+ */
 const LOCATE_MS = 100
 const DOUBT_MS = 250
-/** A client that was idle for so long, or has asked a remote replica for so long, asks anew who is there, milliseconds. */
+/** A client sends `Locate` again after being idle, or after using a remote replica, for this long. */
 const STALE_MS = 3000
-/** After so many questions nobody who is known may be in the group any more. */
+/** After this many `Locate` rounds without a reply, the roster may be outdated and is read again. */
 const FRUITLESS = 5
-/** Where a local replica may be there, remote ones count from this question on. */
+/**
+ * Remote replicas are eligible from this `Locate` round onwards, which gives a local replica time to reply
+ * first.
+ */
 const PATIENCE = 2
 
 /**
- * The replica that a client asks, until it is gone. A _local_ one, which is connected to the client's server, goes before others: no cut between sites
- * parts the two. Among equals it is the one that answered first.
+ * Selects the replica that a client sends to, and keeps it until it becomes unreachable. Prefers a _local_
+ * replica, one connected to the same NATS server as the client, because a partition between sites cannot
+ * separate the two. Otherwise the first replica to reply wins.
  */
 export class Nearest {
-  /** The one that the client is connected to. */
+  /** The NATS server that the client is connected to. */
   server = ""
-  /** Those of replicas, as they said last. */
+  /** The NATS server that each replica last reported. */
   readonly #servers = new Map<ReplicaId, string>()
   readonly #rosterNews = new RosterNews()
   #roster: Roster
   #place: Place | undefined
   #askAtMs = Number.NEGATIVE_INFINITY
-  /** Since when somebody was asked who is there, and the one that is asked otherwise has said nothing. */
+  /** Time of the first `Locate` round since the selected replica last replied. */
   #doubtedAtMs: number | undefined
   #asked = 0
   #heardAtMs = 0
-  /** A local replica that was heard while a remote one is asked. */
+  /** A local replica that replied while a remote one was selected. */
   #local: { readonly place: Place; readonly heardAtMs: number } | undefined
   #lookAtMs = 0
-  /** Remote replicas are passed over until everybody was asked so many more times. */
+  /** Number of `Locate` rounds left before remote replicas become eligible. */
   #patience = PATIENCE
 
   constructor(roster: Roster) {
@@ -48,7 +55,7 @@ export class Nearest {
     return this.#roster.voters
   }
 
-  /** Whether this is a later roster. */
+  /** Adopts the roster if its epoch is newer, and returns whether it did. */
   adopt(roster: Roster): boolean {
     if (roster.epoch <= this.#roster.epoch) return false
     this.#roster = roster
@@ -63,29 +70,38 @@ export class Nearest {
     return this.#rosterNews.heard(nowMs)
   }
 
-  /** Nothing is under way, so no call overtakes another if it goes elsewhere. */
+  /**
+   * Switches to a local replica if one was found, and drops a stale selection. Call only while nothing is in
+   * flight, so that a switch cannot reorder calls.
+   */
   reconsider(nowMs: number): void {
     if (this.#local !== undefined) this.#choose(this.#local.place, this.#local.heardAtMs)
     if (this.#place === undefined || nowMs < this.#heardAtMs + STALE_MS) return
-    // it may be gone: what is sent to it now could be in doubt later
+    // the replica may be down, and a command sent to it could end with an unknown outcome
     if (this.#isLocal(this.#place.replica)) this.#patience = PATIENCE
     this.leave()
   }
 
-  /** Whether to ask now if a local replica has come. */
+  /**
+   * Whether to check now for a local replica. True at most once per `STALE_MS`, while a remote replica is
+   * selected.
+   */
   looksForLocal(nowMs: number): boolean {
     if (this.#place === undefined || nowMs < this.#lookAtMs) return false
     this.#lookAtMs = nowMs + STALE_MS
     return !this.#isLocal(this.#place.replica)
   }
 
-  /** It is not to be asked any more. */
+  /** Clears the selection, and allows a `Locate` round immediately. */
   leave(): void {
     this.#place = this.#doubtedAtMs = undefined
     this.#askAtMs = Number.NEGATIVE_INFINITY
   }
 
-  /** Whom to ask whether they are there, and whether to look who votes; nothing where that was done just now. */
+  /**
+   * Returns the voters to send `Locate` to, and whether to read the roster again. Returns undefined if the
+   * last round was too recent.
+   */
   ask(
     nowMs: number,
   ): { readonly voters: ReadonlyArray<ReplicaId>; readonly needsRoster: boolean } | undefined {
@@ -97,7 +113,7 @@ export class Nearest {
     return { voters: this.voters, needsRoster }
   }
 
-  /** A replica says something. Yields whether another place is asked from here on. */
+  /** Updates the selection from a reply. Returns whether a different replica or incarnation was selected. */
   hear(replica: ReplicaId, reply: Reply, nowMs: number): boolean {
     if (reply._tag === "Unavailable") {
       if (this.#local?.place.replica === replica) this.#local = undefined
@@ -133,9 +149,9 @@ export class Nearest {
     return this.#servers.get(replica) === this.server
   }
 
-  /** What to tell callers whose commands no replica took: nothing was executed. */
+  /** Creates the error for commands that no replica accepted before the deadline. They were not executed. */
   unreachable(): NoQuorum {
-    const [missing, detail] = [this.voters, "No replica answered before the deadline."]
+    const [missing, detail] = [this.voters, "No replica replied before the deadline."]
     return new NoQuorum({ needed: 1, testimonies: [], missing, command: undefined, seq: undefined, detail })
   }
 }

@@ -2,36 +2,47 @@ import { invariant, type ReplicaId, type Roster } from "@lockstep/core"
 import { VersionVector } from "../../crdt/version.ts"
 import type { Message, Run } from "./message.ts"
 
-/** Superseded runs that are remembered per peer. */
+/** Superseded incarnations remembered per peer. */
 const FORMER_MAX = 16
-/** Who has said nothing for so long cannot be reached, milliseconds: all say something each second. */
+/**
+ * A peer that is silent for this long counts as unreachable. Every replica sends a message at least once a
+ * second.
+ */
 export const PRESENT_MS = 3000
-/** What somebody has, and was not received, is asked for after so long, and again after so long, milliseconds. */
+/**
+ * Delay before requesting missing records from a peer that has them, and the interval between such requests.
+ */
 const MISSED_MS = 50
 const AGAIN_MS = 250
 
 interface Peer {
   run: Run
-  /** Runs that this one has superseded. */
+  /** Earlier incarnations of the peer, which `run` has superseded. */
   former: ReadonlyArray<Run>
-  /** Counts the changes of its run. */
+  /** How often the peer's incarnation has changed. */
   changes: number
-  /** What it had on its disk when it first acknowledged this replica's run as a member's. */
+  /** The records on the peer's disk when it first acknowledged this incarnation as a roster member. */
   baseline: VersionVector | undefined
   heardAtMs: number
-  /** What it has on its disk, as it said last. */
+  /** The records on the peer's disk, as last reported. */
   seen: VersionVector | undefined
-  /** What all that it writes is known to have seen, where all that it had by then is here, too; and what may be that next. */
+  /**
+   * Lower bound on the dependencies of any record still to arrive from the peer. The report in `next`
+   * replaces it once all records that the peer had at that time are applied here.
+   */
   known: VersionVector | undefined
   next: Pick<Seen, "seen" | "since"> | undefined
-  /** Since when it has something that is missing here. */
+  /** Time since which the peer has had records that are missing here. */
   missedSinceMs: number | undefined
   askedAtMs: number
 }
 
 type Seen = Message & { readonly _tag: "Seen" }
 
-/** What the other replicas of the partition are known to have. */
+/**
+ * Tracks the other replicas of the partition: their incarnations, their reachability, and the records that
+ * they have.
+ */
 export class Peers {
   readonly #peers = new Map<ReplicaId, Peer>()
   readonly #replica: ReplicaId
@@ -55,7 +66,10 @@ export class Peers {
     return this.#members
   }
 
-  /** The last run heard of each member. Naming a run promises that nothing becomes stable without it. */
+  /**
+   * The latest known incarnation of each member. Reporting an incarnation promises that no record becomes
+   * stable without it.
+   */
   get heard(): ReadonlyMap<ReplicaId, Run> {
     const members = [...this.#peers].filter(([replica]) => this.#members.includes(replica))
     return new Map(members.map(([replica, { run }]) => [replica, run]))
@@ -66,7 +80,7 @@ export class Peers {
     this.#members = [...voters, ...standbys].filter((other) => other !== this.#replica)
   }
 
-  /** The members, and running replicas that are about to be added or were just removed. */
+  /** The other members, plus reachable replicas that are about to be added or were just removed. */
   participants(nowMs: number): ReadonlyArray<ReplicaId> {
     const all = [...this.#members]
     for (const replica of this.#peers.keys())
@@ -87,7 +101,10 @@ export class Peers {
     return this.#peers.get(replica)?.seen
   }
 
-  /** Somebody says something in this run. `"former"`: another run of it has begun since. */
+  /**
+   * Records a message from incarnation `run` of a peer. Returns `"former"` if a later incarnation has
+   * superseded it.
+   */
   hear(from: ReplicaId, run: Run, nowMs: number): "new" | "known" | "former" {
     const peer = this.#peers.get(from)
     if (peer?.run === run) {
@@ -111,8 +128,9 @@ export class Peers {
   }
 
   /**
-   * Runs have no order, so a late message can make a dead run supersede the live one. A run that echoes this
-   * nonce was alive after the last change, and so is the later one.
+   * Returns the nonce for a `Probe`. Incarnation ids are unordered, so a delayed message can make a dead
+   * incarnation supersede the live one. An incarnation that echoes this nonce was alive after the last
+   * change, so it is the later one.
    */
   nonceFor(replica: ReplicaId): string {
     return `${this.#run}.${this.#peers.get(replica)?.changes ?? 0}`
@@ -126,27 +144,28 @@ export class Peers {
 
   saw(from: ReplicaId, { run, seen, since, heard }: Seen): void {
     const peer = this.#peers.get(from)
-    invariant(peer?.run === run, "only a peer's current run is believed")
+    invariant(peer?.run === run, "a Seen message must come from the peer's current incarnation")
     peer.baseline = heard.get(this.#replica) === this.#run ? (peer.baseline ?? seen) : undefined
     peer.seen = seen
     peer.next ??= { seen, since }
   }
 
-  /** Whether somebody who is there has something that is missing here. */
+  /** Whether a reachable peer has records that are missing here. */
   isAhead(applied: VersionVector, nowMs: number): boolean {
     return [...this.#peers.values()].some(
       ({ seen, heardAtMs }) => seen !== undefined && !applied.covers(seen) && nowMs < heardAtMs + PRESENT_MS,
     )
   }
 
-  /** Whether another voter has all of this. */
+  /** Whether at least one other voter has persisted every record in `seen`. */
   holds(seen: VersionVector): boolean {
     return this.#voters.some((voter) => this.seenBy(voter)?.covers(seen) === true)
   }
 
   /**
-   * What all participants have, and everything that was written without having seen it is here: nothing will come that is concurrent to it. (Baquero, Almeida and Shoker,
-   * Pure operation-based replicated data types, 2017: causal stability.)
+   * Returns the causally stable vector: the records that all participants have, and for which every
+   * concurrent record is already applied here. See Baquero, Almeida and Shoker, Pure operation-based
+   * replicated data types, 2017.
    */
   stable(applied: VersionVector, since: VersionVector, nowMs: number): VersionVector {
     let stable = since.copy()
@@ -163,7 +182,7 @@ export class Peers {
     return stable
   }
 
-  /** Whom to ask for what is missing here, if it has been for a while. */
+  /** Returns a peer to request missing records from, once they have been missing for `REPAIR_DELAY_MS`. */
   toAsk(applied: VersionVector, nowMs: number): ReplicaId | undefined {
     let found: ReplicaId | undefined
     for (const [replica, peer] of this.#peers) {

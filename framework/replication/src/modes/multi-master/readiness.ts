@@ -4,18 +4,22 @@ import type { ReplicaRole } from "../../protocol/status.ts"
 import type { Ledger } from "./ledger.ts"
 import { type Peers, PRESENT_MS } from "./peers.ts"
 
-/** With an intact disk: how long to wait for silent peers, and to catch up. Only freshness depends on these. */
+/**
+ * How long a replica with an intact disk waits at startup for silent peers, and to catch up. These limits
+ * affect only freshness, not safety.
+ */
 const ALONE_MS = 250
 const CATCH_UP_MS = 30_000
 
 /**
- * Decides whether a replica may serve callers. One that lost its disk, or is new to the roster, first recovers:
- * it stores all that each other voter had when that voter acknowledged this run. No timeout ends that wait.
+ * Decides whether a replica may serve clients. A replica that lost its disk, or is new to the roster, must
+ * first recover: it persists every record that each other voter had when that voter acknowledged this
+ * incarnation. Recovery has no timeout.
  */
 export class Readiness {
-  /** Set while the disk refuses writes. */
+  /** The error message while journal writes are failing. */
   journalError: string | undefined
-  /** When the process was told to stop. */
+  /** Time at which shutdown was requested. */
   leavingSinceMs: number | undefined
   readonly #options: ReplicaOptions
   readonly #peers: Peers
@@ -43,25 +47,25 @@ export class Readiness {
     return this.#isRecovered
   }
 
-  /** A voter can serve; any other replica can be made a voter. */
+  /** Whether a voter is ready to serve, or a non-voter is ready to become a voter. */
   get isReady(): boolean {
     return (
       this.#hasCaughtUp && this.journalError === undefined && (this.#isRecovered || this.#role !== "voter")
     )
   }
 
-  /** Callers should use another replica, instead of waiting for this one. */
+  /** Whether clients should use another replica instead of waiting for this one. */
   get isUnavailable(): boolean {
     return !this.#isRecovered || this.journalError !== undefined || this.leavingSinceMs !== undefined
   }
 
-  /** Why it is not ready, if that may need an operator. */
+  /** Why the replica is not ready, if the cause may need an operator. */
   get waits(): string | undefined {
-    if (this.journalError !== undefined) return `Its journal cannot be written: ${this.journalError}.`
+    if (this.journalError !== undefined) return `The replica cannot write its journal: ${this.journalError}.`
     if (this.#isRecovered || this.#role !== "voter") return undefined
     const awaited = this.#awaited()
     if (awaited.length === 0) return undefined
-    return `Its disk may lack acknowledged writes, and it waits to recover them from ${awaited.join(", ")}.`
+    return `The replica's disk may be missing acknowledged writes. It is waiting to recover them from ${awaited.join(", ")}.`
   }
 
   follow({ voters, standbys }: Roster): void {
@@ -88,7 +92,7 @@ export class Readiness {
     return this.#role === "voter" ? isLevel || waitedMs >= CATCH_UP_MS : isLevel && peers.voters.some(isHeard)
   }
 
-  /** The voters that may hold something which this replica has yet to recover. */
+  /** Returns the voters that may hold records which this replica has yet to recover. */
   #awaited(): ReadonlyArray<ReplicaId> {
     return this.#peers.voters.filter((voter) => {
       const baseline = this.#peers.baselineOf(voter)

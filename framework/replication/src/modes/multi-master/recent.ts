@@ -1,20 +1,25 @@
 import { VersionVector } from "../../crdt/version.ts"
 import type { Written } from "./record.ts"
 
-/** Bytes of one answer to whoever asks for records, about. */
+/** Approximate size limit of one reply to a request for missing records. */
 const ANSWER_BYTES = 512 * 1024
-/** Bytes of records that are kept for peers that are away, at most, about. */
+/** Approximate limit on the bytes of records retained for unreachable peers. */
 const RECENT_BYTES_MAX = 64 * 1024 * 1024
 
-/** The records that peers may yet ask for, whoever made them, in the order in which they were applied here. */
+/**
+ * The records, from all writers, that peers may still request. Kept in the order in which this replica
+ * applied them.
+ */
 export class Recent {
-  /** What is not here any more. */
+  /** The records that are not available from this buffer. */
   #before = new VersionVector()
   #records: Array<Written> = []
   #bytes = 0
   readonly #bytesMax: number
 
-  /** Where a checkpoint is taken after so many bytes, peers that are away for two of them fetch one. */
+  /**
+   * Retains up to two checkpoint intervals of records. A peer that is further behind must fetch a checkpoint.
+   */
   constructor(checkpointEveryBytes = RECENT_BYTES_MAX) {
     this.#bytesMax = Math.min(RECENT_BYTES_MAX, 2 * checkpointEveryBytes)
   }
@@ -23,7 +28,7 @@ export class Recent {
     return this.#records.length
   }
 
-  /** Nothing is here of what this vector has seen. */
+  /** Clears the buffer, and marks all records in `seen` as discarded. */
   startAfter(seen: VersionVector): void {
     this.#before = seen.copy()
     this.#records = []
@@ -36,12 +41,15 @@ export class Recent {
     this.#bytes += written.bytes.length
   }
 
-  /** Whether all that this vector lacks is still here. */
+  /** Whether the buffer still holds every record that a peer at `seen` is missing. */
   reaches(seen: VersionVector): boolean {
     return seen.covers(this.#before)
   }
 
-  /** What this vector lacks, in an order in which it can be applied. Undefined where that is not here any more. */
+  /**
+   * Returns the records that a peer at `seen` is missing, in causal order. Returns undefined if some were
+   * discarded.
+   */
   since(
     seen: VersionVector,
   ): { readonly records: ReadonlyArray<Uint8Array>; readonly isMore: boolean } | undefined {
@@ -57,12 +65,15 @@ export class Recent {
     return { records, isMore: false }
   }
 
-  /** The first record that this vector lacks, of those that are still here. */
+  /** Returns the first retained record that `seen` does not cover. */
   firstAfter(seen: VersionVector): Written | undefined {
     return this.#records.find(({ record }) => !seen.has(record.dot))
   }
 
-  /** Lets go of what all have, and of the oldest where there is too much; never of what no checkpoint on the disk holds: whoever lacks it could not get it at all. */
+  /**
+   * Discards records that all peers have, and the oldest records while over the size limit. Never discards a
+   * record that is not in the persisted checkpoint (`kept`), because a peer would then have no way to get it.
+   */
   trim(kept: VersionVector, stable: VersionVector): void {
     let count = 0
     for (const { record, bytes } of this.#records) {

@@ -4,26 +4,32 @@ import type { Origin } from "../../crdt/document.ts"
 import { readWriter, VersionVector } from "../../crdt/version.ts"
 import type { Run } from "./message.ts"
 
-/** What one batch came to at the replica that executed it, as it travels to the others, and as all of them keep it. */
+/**
+ * The outcomes and CRDT operations of one batch. The executing replica sends the record to its peers, and
+ * every replica journals it.
+ */
 export interface OperationRecord extends Origin {
-  /** In which its writer made it. */
+  /** The incarnation that created the record. */
   readonly run: Run
-  /** What all replicas have, as its writer knows: the actors that it changes need not tell that apart any more. So all of them fold alike. */
+  /**
+   * The records that the writer knew all replicas to have. The changed actors are compacted up to this
+   * vector, so all replicas compact identically.
+   */
   readonly stable: VersionVector
-  /** How each of `rows` is folded, in their order; none where `stable` is empty. */
+  /** One compaction plan per element of `rows`. Empty if `stable` is empty. */
   readonly folds: ReadonlyArray<Uint8Array>
   readonly client: ClientId
   readonly session: SessionId
-  /** Of the first command. */
+  /** Sequence number of the batch's first command within its session. */
   readonly number: number
   readonly count: number
   readonly settledBelow: number
   readonly outcomes: Buffer
-  /** The operations on each actor that was changed. */
+  /** The operations on each changed actor. */
   readonly rows: ReadonlyArray<ChangedRow>
 }
 
-/** A record, and its bytes as they travel and are kept. */
+/** A record together with its encoding, as sent to peers and stored in the journal. */
 export interface Written {
   readonly record: OperationRecord
   readonly bytes: Buffer
@@ -52,10 +58,10 @@ export function encodeRecord(record: OperationRecord): Buffer {
   return writer.take()
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes a record. Throws {@link Malformed} if the bytes are invalid. */
 export function decodeRecord(bytes: Uint8Array): OperationRecord {
   const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("not a record of this version")
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported record format version")
   const dot = { writer: readWriter(reader), seq: reader.varint() }
   const record = {
     dot,

@@ -6,21 +6,21 @@ import type { Peers } from "./peers.ts"
 import type { Readiness } from "./readiness.ts"
 import type { Shipments } from "./shipments.ts"
 
-/** What the parts of one replica share. */
+/** State shared by the components of one multi-master replica. */
 export interface ReplicaState {
   readonly options: ReplicaOptions
   readonly identity: Identity
   readonly ledger: Ledger
   readonly peers: Peers
   readonly shipments: Shipments
-  /** What all replicas have, as far as is known. */
+  /** The causally stable vector: the records that all replicas are known to have. */
   stable: VersionVector
   readonly readiness: Readiness
-  /** By a clock that never goes back. */
+  /** Monotonic time of the current step. */
   nowMs: number
-  /** By the machine's clock. */
+  /** Wall-clock time of the current step. */
   wallMs: number
-  /** Commands and queries. */
+  /** Number of commands and queries executed by this incarnation. */
   executed: number
   readonly say: (...outputs: ReadonlyArray<ReplicaOutput>) => void
 }

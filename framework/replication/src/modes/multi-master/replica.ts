@@ -25,15 +25,21 @@ import { decodeQuestion, encodeReply } from "./request.ts"
 import type { Conflicts } from "../../crdt/rules.ts"
 import { Shipments } from "./shipments.ts"
 
-/** A replica that is told to stop gives its callers this long to move, and its peers this long to catch up. */
+/**
+ * On shutdown, how long a replica waits for its clients to move (`REDIRECT_MS`) and for its peers to catch up
+ * (`HAND_OVER_MS`).
+ */
 const REDIRECT_MS = 50
 const HAND_OVER_MS = 300
-/** A replica tells what it has seen at least this often, milliseconds. */
+/** Maximum interval between `Seen` broadcasts. */
 const SEEN_MS = 1000
-/** So many bytes of peers' records are gathered for one write of the journal, about. */
+/** Approximate limit on the bytes of peers' records that are grouped into one journal write. */
 const GATHERED_BYTES_MAX = 64 * 1024
 
-/** A replica that takes writes, as all others of its partition do, and joins theirs with its own. */
+/**
+ * Replica protocol of the multi-master mode for one partition. Executes client writes locally, and merges the
+ * writes of its peers.
+ */
 export class MultiMasterReplica implements ReplicaProtocol {
   readonly #options: ReplicaOptions
   readonly #state: ReplicaState
@@ -44,21 +50,23 @@ export class MultiMasterReplica implements ReplicaProtocol {
   readonly #peers: Peers
   readonly #readiness: Readiness
   readonly #early: Early
-  /** Whose clocks are too far ahead, as operators were told. */
+  /** Writers already reported to operators for a clock that is too far ahead. */
   readonly #ahead = new Set<Writer>()
   #roster: Roster
   #fetch: CheckpointFetch | undefined
-  /** Until `Recovered` is emitted. */
+  /** True from a start with a lost disk until `Recovered` is emitted. */
   #isDiskLost: boolean
   #halted: HaltReport | undefined
   #outputs: Array<ReplicaOutput> = []
   #malformed = 0
-  /** Of records that peers had missed. */
+  /** Total bytes of records resent to peers that had missed them. */
   #repairedBytes = 0
-  /** Of records that wait for the next tick; undefined where none has come since the last one. */
+  /**
+   * Bytes of received records that wait for the next tick. Undefined if none has arrived since the last tick.
+   */
   #gatheredBytes: number | undefined
   #toldAtMs = Number.NEGATIVE_INFINITY
-  /** How many records were on the disk when the others were told last. */
+  /** The synced journal position at the last `Seen` broadcast. */
   #told = 0
 
   constructor(options: ReplicaOptions, conflicts: Conflicts) {
@@ -156,7 +164,10 @@ export class MultiMasterReplica implements ReplicaProtocol {
     return this.#outputs
   }
 
-  /** It begins anew with what the others have; but not while something is on this disk only. */
+  /**
+   * Handles a corrupt store. Rejoins from the peers' state if another voter has all local records. Otherwise
+   * halts, because some records may exist only on this disk.
+   */
   #damaged(detail: string): void {
     const { position: applied } = this.#ledger
     const { chain } = initialStatus(this.#options)
@@ -195,7 +206,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
         return this.#follow(input.roster)
       case "Tick":
         return this.#tick()
-      default: // it uses nothing else
+      default: // this mode uses no other input
     }
   }
 
@@ -243,7 +254,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       this.#catchUp()
       this.#executions.goOn()
     }
-    if (standing === "new") this.#tellSeen() // it may wait to be heard
+    if (standing === "new") this.#tellSeen() // the peer may be waiting for its incarnation to be acknowledged
   }
 
   #share(to: ReplicaId, { seen }: Message & { readonly _tag: "Missing" }): void {
@@ -258,7 +269,10 @@ export class MultiMasterReplica implements ReplicaProtocol {
     this.#state.say({ _tag: "Tell", to, bytes })
   }
 
-  /** Records do not reach back to what is missing here: the rows that differ are fetched. */
+  /**
+   * Starts fetching the differing rows of a peer's checkpoint, because the peer has discarded the records
+   * that are missing here.
+   */
   #begin(from: ReplicaId, checkpoint: number): void {
     if (this.#fetch !== undefined || checkpoint === 0) return
     this.#fetch = new CheckpointFetch(from, { checkpoint, ledger: this.#ledger, nowMs: this.#state.nowMs })
@@ -278,7 +292,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
       this.#clock.hear({ ms: state.ms + 1, count: 0 })
     this.#applyEarly()
     this.#executions.goOn()
-    this.#askFor(from) // for what came since then
+    this.#askFor(from) // get the records after the checkpoint
   }
 
   #checkpoint(): void {
@@ -287,7 +301,10 @@ export class MultiMasterReplica implements ReplicaProtocol {
     if (this.#ledger.asks()) this.#state.say({ _tag: "Continue" })
   }
 
-  /** Records that follow each other closely share one write of the journal (group commit), unless a caller asks for something meanwhile. */
+  /**
+   * Buffers a peer's records. Records that arrive close together share one journal write (group commit),
+   * unless a client request arrives in between.
+   */
   #receive(from: ReplicaId, { records, isMore }: Message & { readonly _tag: "Records" }): void {
     const { applied, position } = this.#ledger
     for (const bytes of records) {
@@ -299,11 +316,11 @@ export class MultiMasterReplica implements ReplicaProtocol {
     }
     const isAwaited = isMore || !this.#readiness.isReady || !this.#executions.isIdle
     if (isAwaited || (this.#gatheredBytes ?? GATHERED_BYTES_MAX) >= GATHERED_BYTES_MAX) this.#applyEarly()
-    // A duplicate answer must not start a second stream of requests.
+    // A duplicate reply must not start a second stream of requests.
     if (isMore && this.#ledger.position > position) this.#askFor(from)
   }
 
-  /** Applies what waits, as far as nothing is missing before it. */
+  /** Applies the buffered records whose dependencies are satisfied. */
   #applyEarly(): void {
     if (this.#readiness.journalError !== undefined) return // unwritten records would pile up in memory
     const { applied } = this.#ledger
@@ -322,7 +339,10 @@ export class MultiMasterReplica implements ReplicaProtocol {
     this.#executions.goOn()
   }
 
-  /** A stamp from too far ahead is reported and not followed, so that one wrong clock moves no other. */
+  /**
+   * Advances the local clock to a record's timestamp. A timestamp too far in the future is reported and
+   * ignored, so that one wrong clock cannot skew the others.
+   */
   #observe(stamp: Stamp): void {
     const { wallMs, say } = this.#state
     if (!this.#clock.isTooFarAhead(stamp, wallMs)) {
@@ -335,7 +355,10 @@ export class MultiMasterReplica implements ReplicaProtocol {
     }
   }
 
-  /** Each is told once: by whoever made the assignment that is gone. */
+  /**
+   * Reports overwritten assignments. Only the replica that made an assignment reports it, so each is reported
+   * once.
+   */
   #report(lost: ReadonlyArray<Overwritten>): void {
     for (const { type, key, field, value, writer, to } of lost) {
       if (!isOf(writer, this.#options.replica)) continue
@@ -407,11 +430,14 @@ export class MultiMasterReplica implements ReplicaProtocol {
   }
 }
 
-/** Throws {@link Malformed}: where nothing is forbidden, anybody may write on the subjects of replicas. */
+/**
+ * Parses a sender name. Throws {@link Malformed} if it is invalid: without NATS permissions, anyone can
+ * publish on replica subjects.
+ */
 function peerOf(name: string): ReplicaId {
   try {
     return ReplicaId(name)
   } catch (cause) {
-    throw new Malformed("no name of a replica", { cause })
+    throw new Malformed("invalid replica id", { cause })
   }
 }

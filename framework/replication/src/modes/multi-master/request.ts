@@ -2,31 +2,46 @@ import { ByteReader, ByteWriter, ClientId, digest, Malformed, ReplicaId, Session
 import { History } from "./history.ts"
 import type { Run } from "./message.ts"
 
-// What clients ask replicas that all take writes, and what those answer. Over core NATS: anything may be lost.
+// Requests from clients to multi-master replicas, and their replies. They travel over core NATS, so any of
+// them may be lost.
 
-/** Execute this batch, if you are this replica in this run, and have not yet. It was sent to nobody else for that: whoever is another one says whether it was executed. */
+/**
+ * A request to execute a batch at most once. Only the incarnation named by `replica` and `run` may execute
+ * it. Any other recipient only reports whether the batch was executed.
+ */
 export interface BatchQuestion {
   readonly _tag: "Execute"
   readonly client: ClientId
   readonly replica: ReplicaId
   readonly run: Run
-  /** Of all that the client sends to be executed, this one. Nothing carries a copy twice. */
+  /**
+   * Identifies this transmission among all that the client sends. The transport never delivers a copy twice.
+   */
   readonly copy: number
-  /** What the client has seen: whoever has not is to wait until it has. */
+  /** The writes that the client has observed. The replica waits until it has applied them. */
   readonly seen: History
   readonly envelope: Uint8Array
 }
 
 export type Question =
   | BatchQuestion
-  /** Who is there? */
+  /** Requests a `Here` reply from each replica that is ready to serve. */
   | { readonly _tag: "Locate"; readonly client: ClientId; readonly question: number }
 
-/** What a replica answers. `number` is that of the batch's first command. */
+/**
+ * A replica's reply to a client. `number` identifies the batch by the sequence number of its first command.
+ */
 export type Reply =
-  /** The outcomes travel beside it. `seen`: what this replica has seen by then. */
+  /**
+   * The batch was executed, and its outcomes accompany this reply. `seen` is the replica's persisted history
+   * at that time.
+   */
   | { readonly _tag: "Answered"; readonly run: Run; readonly number: number; readonly seen: History }
-  /** It has no record of the batch, and will not execute this copy. `isFinal`: nobody has, or will, unless it is sent anew. But it may have been begun, and have used the outside world. */
+  /**
+   * The replica has no record of the batch and will not execute this copy. With `isFinal`, no replica has a
+   * record or will get one unless the batch is sent as new. The batch may still have started and had external
+   * side effects.
+   */
   | {
       readonly _tag: "Unrecorded"
       readonly run: Run
@@ -34,13 +49,19 @@ export type Reply =
       readonly copy: number
       readonly isFinal: boolean
     }
-  /** No copy of the batch was executed in this run, and none will be. */
+  /** This incarnation has executed no copy of the batch, and never will. */
   | { readonly _tag: "Refused"; readonly run: Run; readonly number: number; readonly detail: string }
-  /** Likewise: it lacks something that the client has seen, and has waited for that. Perhaps nobody has it any more. */
+  /**
+   * Like `Refused`: the replica timed out waiting for writes that the client has observed. Those writes may
+   * be lost on every replica.
+   */
   | { readonly _tag: "Behind"; readonly run: Run; readonly number: number }
-  /** It cannot serve now. It has not executed the batch, and will execute no copy up to this one. */
+  /** The replica cannot serve now. It has not executed the batch, and will execute no copy up to `copy`. */
   | { readonly _tag: "Unavailable"; readonly run: Run; readonly number: number; readonly copy: number }
-  /** `durable`: what it has on its disk. `server`: the one that it is connected to. */
+  /**
+   * Reply to `Locate`. `durable` is the replica's persisted history, and `server` is the NATS server that it
+   * is connected to.
+   */
   | {
       readonly _tag: "Here"
       readonly run: Run
@@ -66,13 +87,13 @@ export function encodeQuestion(question: Question): Buffer {
   return writer.take()
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes a client request. Throws {@link Malformed} if the bytes are invalid. */
 export function decodeQuestion(bytes: Uint8Array): Question {
   const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("not a question of this version")
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported request format version")
   const _tag = QUESTIONS[reader.byte()]
   const client = reader.name(ClientId)
-  if (_tag === undefined) throw new Malformed("no such question")
+  if (_tag === undefined) throw new Malformed("unknown request type")
   if (_tag === "Locate") {
     const question = reader.varint()
     reader.end()
@@ -109,12 +130,12 @@ export function encodeReply(reply: Reply): Buffer {
   return writer.take()
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes a replica's reply. Throws {@link Malformed} if the bytes are invalid. */
 export function decodeReply(bytes: Uint8Array): Reply {
   const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("not a reply of this version")
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported reply format version")
   const _tag = REPLIES[reader.byte()]
-  if (_tag === undefined) throw new Malformed("no such reply")
+  if (_tag === undefined) throw new Malformed("unknown reply type")
   const reply = readReply(_tag, reader.string(), reader)
   reader.end()
   return reply
@@ -143,7 +164,10 @@ function readReply(_tag: Reply["_tag"], run: Run, reader: ByteReader): Reply {
   }
 }
 
-/** The session of a client that names it like this: nobody has to open it. Two have the same with the chance of a broken memory. */
+/**
+ * Derives a session id by hashing the client id and `number`, so that opening a session needs no round trip.
+ * A collision is about as unlikely as a memory fault.
+ */
 export function sessionNamed(client: string, number: number): SessionId {
   return SessionId(Number.parseInt(digest(`${client}/${number}`).slice(0, 13), 16)) // 52 bits
 }

@@ -3,28 +3,30 @@ import { Batch } from "../../client/batch.ts"
 import { Parts } from "../../wire/parts.ts"
 import type { Run } from "./message.ts"
 
-/** A replica in one run of its process. */
+/** A replica and the id of one of its incarnations. */
 export interface Place {
   readonly replica: ReplicaId
   readonly run: Run
 }
 
-/** A batch that is not answered. */
+/** A batch that the client is sending and that awaits a reply. */
 export class Sent<Call> extends Batch<Call> {
   againAtMs = 0
   sends = 0
-  /** The only one that may execute it; undefined: nobody can have. */
+  /** The only incarnation that may execute the batch. Undefined if no replica can have executed it. */
   sentTo: Place | undefined
-  /** The copies of it that somebody may have received. */
+  /** Numbers of the copies that a replica may have received. */
   readonly copies = new Set<number>()
-  /** The caller has asked for it again: it is to be executed, if nobody has recorded it. */
+  /**
+   * Whether the caller has retried the batch, which allows executing it again if no replica has recorded it.
+   */
   isRetried = false
-  /** Why it was refused. Its other callers are told the same when they retry. */
+  /** The reason, if the batch was refused. Other callers in the batch get the same error when they retry. */
   refusal: string | undefined
-  /** What is here of an answer that comes in several messages. */
+  /** The fragments received so far of a reply that spans several messages. */
   #answer: { readonly statement: string; readonly parts: Parts } | undefined
 
-  /** Whether it is a command that was sent once, not long ago: its answer is to come soon. */
+  /** Whether this is a command batch on its first attempt, so that a reply is expected soon. */
   get isPrompt(): boolean {
     return this.kind === "command" && !this.isRetried && this.sends <= 1
   }
@@ -33,21 +35,27 @@ export class Sent<Call> extends Batch<Call> {
     return this.refusal !== undefined
   }
 
-  /** A copy of it reached nobody who would execute it. Yields whether none did: then it can be sent to another replica. */
+  /**
+   * Forgets a copy that will never be executed. Returns true if it was the last copy, so that the batch can
+   * go to another replica.
+   */
   takeBack(copy: number): boolean {
     if (!this.copies.delete(copy) || this.copies.size > 0) return false
     this.spare()
     return true
   }
 
-  /** Nobody has executed it, or will: it is sent anew at the next opportunity. */
+  /**
+   * Marks the batch as unsent, to be sent at the next opportunity. Call only if no replica has executed it or
+   * will.
+   */
   spare(): void {
     this.sentTo = undefined
     this.copies.clear()
     this.againAtMs = 0
   }
 
-  /** The outcomes, once all their parts are here. */
+  /** Adds a reply fragment. Returns the encoded outcomes once all fragments have arrived. */
   wholeOf({ statement, part, parts, bytes }: Vote): Buffer | undefined {
     if (parts <= 1) return Buffer.from(bytes)
     if (this.#answer?.statement !== statement || this.#answer.parts.count !== parts)

@@ -2,16 +2,19 @@ import type { ReplicaId } from "@lockstep/core"
 import type { Dot, VersionVector } from "../../crdt/version.ts"
 import type { ShipmentObservation, ShipmentObserver } from "../../protocol/shipment.ts"
 
-/** Records that are watched at a time, at most: peers may be cut off for long. */
+/** Maximum number of records traced at once. Needed because a peer may be unreachable for a long time. */
 const WATCHED_MAX = 1024
 
-/** A record, and the peers that are not known to have it. */
+/** A traced record, and the peers that have not yet confirmed it. */
 interface Shipment {
   readonly dot: Dot
   readonly lacking: Map<ReplicaId, ShipmentObservation>
 }
 
-/** Records of traced commands on their way to the other replicas, for whoever watches. Where nothing is traced, there is nothing here. */
+/**
+ * Reports to the tracing observer how the records of traced commands propagate to each peer. Holds no state
+ * if tracing is off.
+ */
 export class Shipments {
   readonly #observer: ShipmentObserver | undefined
   #peers: ReadonlyArray<ReplicaId>
@@ -22,7 +25,7 @@ export class Shipments {
     this.#peers = peers
   }
 
-  /** The roster has changed: removed peers are no longer waited for. */
+  /** Applies a roster change, and ends the observations of removed peers. */
   follow(peers: ReadonlyArray<ReplicaId>): void {
     this.#peers = peers
     for (const { lacking } of this.#shipments)
@@ -33,7 +36,7 @@ export class Shipments {
       }
   }
 
-  /** This replica has made a record. */
+  /** Starts tracing a record that this replica created. */
   recorded(dot: Dot, record: Parameters<ShipmentObserver["recorded"]>[0]): void {
     if (record.traces.length === 0 || this.#shipments.length >= WATCHED_MAX) return
     const observation = this.#observer?.recorded(record)
@@ -42,7 +45,7 @@ export class Shipments {
     this.#shipments.push({ dot, lacking })
   }
 
-  /** The peer has this on its disk. */
+  /** Ends the observations of the records that `peer` has persisted. */
   held(peer: ReplicaId, seen: VersionVector): void {
     if (this.#shipments.length === 0) return
     for (const { dot, lacking } of this.#shipments) {

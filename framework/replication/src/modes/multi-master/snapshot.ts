@@ -2,23 +2,26 @@ import { ByteReader, ByteWriter, type Digest, Malformed, readDigest } from "@loc
 import { readWriter, VersionVector, type Writer } from "../../crdt/version.ts"
 import { History } from "./history.ts"
 
-/** What a checkpoint holds beside rows. */
+/** The header of a multi-master checkpoint: everything except the rows. */
 export interface Snapshot {
-  /** So many entries of the journal are in the rows. */
+  /** Number of journal entries that the rows include. */
   readonly position: number
-  /** What the rows have in them. */
+  /** The records that the rows include. */
   readonly seen: History
-  /** What the checkpoint before has in it: whatever came since then is in the journal, too. */
+  /** The records that the previous checkpoint includes. All later records are also in the journal. */
   readonly before: VersionVector
-  /** The name that the replica has written under last. */
+  /** The writer name of the replica's latest record. */
   readonly writer: Writer | undefined
-  /** The latest time that it has heard of, since 1970. */
+  /** The latest timestamp that the replica has observed, in Unix milliseconds. */
   readonly ms: number
-  /** Of all rows. */
+  /** Root digest of all rows. */
   readonly root: Digest
 }
 
-/** The header of a checkpoint, for the digest that its rows will have. */
+/**
+ * Encodes a checkpoint header before the root digest of its rows is known. Returns a function that completes
+ * the header with that digest.
+ */
 export function sealing(snapshot: Omit<Snapshot, "root">): (root: Digest) => Buffer {
   writer.reset()
   writer.byte(VERSION)
@@ -32,10 +35,10 @@ export function sealing(snapshot: Omit<Snapshot, "root">): (root: Digest) => Buf
   return (root) => Buffer.concat([header, Buffer.from(root, "latin1")])
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes a checkpoint header. Throws {@link Malformed} if the bytes are invalid. */
 export function decodeSnapshot(bytes: Uint8Array): Snapshot {
   const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("not a checkpoint of this version")
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported checkpoint format version")
   const snapshot = {
     position: reader.varint(),
     seen: History.decode(reader),

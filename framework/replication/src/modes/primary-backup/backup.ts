@@ -9,37 +9,51 @@ import { Turns } from "../../replica/turns.ts"
 import { envelopeOf, isQuery, workOf } from "../../replica/work.ts"
 import { encodeCandidacy } from "./term-entry.ts"
 
-/** How often a backup says how far it is, and offers itself again, milliseconds. */
+/** Interval at which a backup repeats its acknowledgement or its candidacy. */
 const SAY_MS = 100
-/** A lease that is over for so many times its length is over, whatever its primary says: it does not get through to the log. */
+/**
+ * After this many lease periods without a renewal, a backup stands for election even if the primary still
+ * sends heartbeats. That primary evidently cannot reach the log.
+ */
 const PATIENCE = 10
-/** Queries that are executed here at a time, at most. */
+/** Maximum number of concurrent queries on a backup. */
 const READS_MAX = 4096
 
-/** Why a backup cannot go on with what it has. */
+/**
+ * The replica from which a backup must fetch a checkpoint before it can continue. `checkpoint` is its
+ * position, or undefined if that replica has none.
+ */
 export type Need = { readonly from: ReplicaId; readonly checkpoint: number | undefined }
 
-/** A replica that is not the primary: it keeps what the primary ships, answers queries that may be old, and offers to take over. */
+/**
+ * The backup role: persists the records that the primary ships, serves bounded-staleness queries, and stands
+ * for election if the primary fails.
+ */
 export class Backup {
   readonly #state: ReplicaState
   readonly #turns = new Turns()
   readonly #executing = new Map<number, (executed: Executed) => void>()
-  /** The term whose history this replica has; its acknowledgements count in that one. */
+  /**
+   * The term whose primary's history this replica has matched. Its acknowledgements count only in that term.
+   */
   #aligned: { readonly term: number; readonly primary: ReplicaId } | undefined
-  /** The term whose primary was heard last. */
+  /** The last term in which a message from the primary arrived. */
   #ledIn = 0
-  /** After this renewal of this term it has offered to take over: nothing is acknowledged to that primary any more. */
+  /**
+   * The term and renewal after which this replica stood for election. It acknowledges nothing to that primary
+   * until the log shows a later renewal.
+   */
   #promise: { readonly term: number; readonly after: number } | undefined
   #heardAtMs: number
-  /** When it did hear of one; before that, when it first offered to take over. */
+  /** Time of the last message from a primary or, if there was none, of this replica's first candidacy. */
   #silentSinceMs: number | undefined
-  /** When the log was read that somebody has the lease. */
+  /** Time at which this replica last read an election or a renewal from the log. */
   #leaseAtMs: number
   #saidAtMs = Number.NEGATIVE_INFINITY
   #candidateAtMs = Number.NEGATIVE_INFINITY
-  /** Everything that was acknowledged at this time, by this replica's clock, stands at or below this position. */
+  /** Freshness bound: every write acknowledged by local time `atMs` is at or below `position`. */
   #fresh = { atMs: Number.NEGATIVE_INFINITY, position: 0 }
-  /** What it waits for, to be as fresh as that. */
+  /** The next freshness bound, which takes effect once `position` is committed here. */
   #fresher: { readonly atMs: number; readonly position: number } | undefined
 
   constructor(state: ReplicaState) {
@@ -47,17 +61,17 @@ export class Backup {
     this.#heardAtMs = this.#leaseAtMs = state.nowMs
   }
 
-  /** When it last heard of a primary; where it heard of none, when it first offered to be it. */
+  /** Time of the last message from a primary or, if there was none, of this replica's first candidacy. */
   get silentSinceMs(): number {
     return this.#silentSinceMs ?? this.#state.nowMs
   }
 
-  /** Whether the primary that the log names is there: it was heard. */
+  /** Whether a message has arrived from the primary of the current term. */
   get isLed(): boolean {
     return this.#ledIn > 0 && this.#ledIn === this.#state.terms.current.term
   }
 
-  /** The log names another primary, or the same one has renewed its lease. */
+  /** Handles an election or a lease renewal read from the log. */
   termChanged(change: "elected" | "renewed"): void {
     this.#leaseAtMs = this.#state.nowMs
     if (change === "renewed") return
@@ -65,7 +79,10 @@ export class Backup {
     this.#disown()
   }
 
-  /** What the primary ships. What it needs instead, if that is of no use. */
+  /**
+   * Handles records or a heartbeat from the primary. Returns a checkpoint to fetch if this replica cannot
+   * continue from its own history.
+   */
   hear(from: ReplicaId, ship: Ship): Need | undefined {
     const { terms, nowMs, ledger, life } = this.#state
     const { term, primary } = terms.current
@@ -74,7 +91,7 @@ export class Backup {
     this.#heardAtMs = this.#silentSinceMs = nowMs
     this.#ledIn = term
     if (this.#hasPromised) return undefined
-    // what an earlier life was told may be less than what that one acknowledged
+    // addressed to an earlier incarnation, which may have acknowledged more than this message carries
     if (ship.to !== life.incarnation) {
       this.#say()
       return undefined
@@ -100,7 +117,7 @@ export class Backup {
     this.#say()
   }
 
-  /** Its process is to end. */
+  /** Notifies the primary that this replica is shutting down. */
   leave(): void {
     this.#say()
   }
@@ -111,7 +128,7 @@ export class Backup {
     if (this.#suspects() && nowMs - this.#candidateAtMs >= SAY_MS) this.#stand()
   }
 
-  /** A query that may be old. */
+  /** Serves a bounded-staleness query, or replies `Stale` if this replica cannot meet the bound. */
   ask(question: Question & { readonly _tag: "Read" }): void {
     const { client, maxStalenessMs, atLeast } = question
     const batch = envelopeOf(client, question.envelope)
@@ -177,7 +194,7 @@ export class Backup {
     this.#fresher = undefined
   }
 
-  /** How far this replica is: to the primary, and where nobody knows who that is, to nobody. */
+  /** Sends this replica's progress to the primary, if one is known. */
   #say(): void {
     const { terms, ledger, life, nowMs, say } = this.#state
     const { term, primary } = terms.current
@@ -196,23 +213,28 @@ export class Backup {
     say({ _tag: "Tell", to: primary.replica, bytes })
   }
 
-  /** Whether it is time to take over, as far as this replica can know; whether it is, the log's time decides. */
+  /**
+   * Whether this replica should stand for election, by its local clock. The log's timestamps decide whether
+   * the lease has really expired.
+   */
   #suspects(): boolean {
     const { terms, rules, nowMs, life } = this.#state
     const { term, primary, inSync } = terms.current
-    // also one that an operator has removed, until a primary has said that it is not needed: it may hold what others do not
+    // a removed replica also stands until a primary drops it from the in-sync set: it may hold writes that
+    // the others do not
     if (this.#state.isLeaving || !inSync.some(({ replica }) => replica === life.replica)) return false
     if (term === 0) return true
     const leaseMs = nowMs - this.#leaseAtMs
     if (leaseMs < rules.leaseMs) return false
-    // an earlier life of this replica is silent for good
+    // if the primary is an earlier incarnation of this replica, it is certainly dead
     const isSilent = primary?.replica === life.replica || nowMs - this.#heardAtMs >= rules.leaseMs * 0.75
     return isSilent || leaseMs > rules.leaseMs * PATIENCE
   }
 
   /**
-   * What earlier primaries made beyond where this one began is not the group's, whatever becomes of it: callers may have been told that it was not
-   * executed. (What a disk brought back is looked at before it is offered.)
+   * Truncates records of earlier terms beyond the position at which the current term started. They must never
+   * be committed, because clients may have been told that they were not executed. Also runs before a
+   * candidacy, to cover records restored from disk.
    */
   #disown(): void {
     const { term, start } = this.#state.terms.current
@@ -235,9 +257,10 @@ export class Backup {
     this.#candidateAtMs = nowMs
     this.#silentSinceMs ??= nowMs
     this.#promise = { term, after: number }
-    // what it offers must be there after a power failure
+    // the position in a candidacy must survive a power failure
     if (ledger.durable < ledger.history.last) return
-    // an asynchronous group elects at the first candidacy after a short time
+    // asynchronous replication needs a repeated candidacy: the first one after the grace period triggers the
+    // election
     if (terms.isCandidate(life) && rules.replication !== "asynchronous") return
     const { last, lastTerm } = ledger.history
     const candidacy = { candidate: life, term: term + 1, after: number, lastTerm, position: last }

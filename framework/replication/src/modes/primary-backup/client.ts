@@ -26,22 +26,28 @@ import { Pending } from "./pending.ts"
 import { decodeReply, encodeQuestion, type Reply } from "./request.ts"
 import { ADVICE, ASKED_AGAIN, TOO_LATE, UNRECORDED } from "./undecided.ts"
 
-/** What is not answered is sent again after this long, then half as often each time, milliseconds. */
+/** Initial retry backoff; doubles up to `RETRY_MS_MAX`. */
 const AGAIN_MS = 250
 const AGAIN_MS_MAX = 2000
-/** A batch that was sent so often without an answer may have been sent to nobody. */
+/** After this many sends without a reply, the primary may be down, and the client locates it again. */
 const LOST_SENDS = 2
-/** So long before its caller gives up, a batch that the primary has not begun is taken back, milliseconds; and never more than this share of the time that it has. */
+/**
+ * A batch that the primary has not started is withdrawn this long before its deadline. The lead time is
+ * capped at `WITHDRAW_SHARE` of the call timeout.
+ */
 const WITHDRAW_MS = 500
 const WITHDRAW_SHARE = 0.1
 
-/** The caller's side of the primary-backup mode, in one partition: finds the primary, and sends it batches, each once. */
+/**
+ * Client protocol of the primary-backup mode for one partition. Locates the primary and sends it batches,
+ * each to be executed at most once.
+ */
 export class PrimaryBackupClient<Call extends Submission> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
   readonly #locator: Locator
   readonly #session: ClientSession<Call, Pending<Call>>
   #token = 0
-  /** The last position that this caller was told of: what it reads is not older. */
+  /** The highest position in any result that this client has received. Its reads never return older state. */
   #known: number
   #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
   readonly #answers = new Answers()
@@ -100,12 +106,12 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
         this.#session.close(input.nowMs)
         this.#tick(input.nowMs)
         break
-      default: // nothing is appended here
+      default: // the client does not append to the log in this mode
     }
     return this.#session.take()
   }
 
-  /** Sends what waits, as far as the session and the window allow. */
+  /** Sends queued batches, as far as the session and the in-flight limit allow. */
   #dispatch(nowMs: number): void {
     if (!this.busy) return
     if (this.#locator.primary === undefined) return this.#seek(nowMs)
@@ -114,7 +120,7 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
       this.#send(batch, nowMs)
   }
 
-  /** To the primary; a query that may be old, to any replica. */
+  /** Sends a batch to the primary. The first attempt of a bounded-staleness query goes to a backup. */
   #send(pending: Pending<Call>, nowMs: number): void {
     const { primary, term } = this.#locator
     pending.againAtMs = nowMs + Math.min(AGAIN_MS * 2 ** Math.min(pending.sends, 8), AGAIN_MS_MAX)
@@ -144,7 +150,7 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
     this.#session.say({ _tag: "Ask", replica, bytes, calls })
   }
 
-  /** Asks everybody who the primary is, now and then. */
+  /** Asks all voters for the current primary, unless the last round was too recent. */
   #seek(nowMs: number): void {
     if (this.#locator.isTime(nowMs)) this.#locate(nowMs)
   }
@@ -161,7 +167,7 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
     try {
       const vote = decodeVote(bytes)
       const reply = decodeReply(Buffer.from(vote.statement, "latin1"))
-      if (vote.replica !== from) throw new Malformed("a vote in another name")
+      if (vote.replica !== from) throw new Malformed("reply names a replica other than its sender")
       this.#learn(reply, vote.replica, nowMs)
       this.#take(reply, vote, nowMs)
     } catch (cause) {
@@ -170,7 +176,7 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
     }
   }
 
-  /** A later term has another primary: what is not answered is asked of that one. */
+  /** If the reply reveals a new primary, resends all in-flight batches to it. */
   #learn(reply: Reply, from: ReplicaId, nowMs: number): void {
     if (!this.#locator.learn(reply, from)) return
     const named = reply.number === undefined ? undefined : this.#session.inFlight.get(reply.number)
@@ -182,7 +188,10 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
     this.#dispatch(nowMs)
   }
 
-  /** Where all copies of a batch reached nobody, it can be sent as if it had not been. */
+  /**
+   * Handles a copy that reached no replica. If that is true of all its copies, the batch counts as never
+   * sent.
+   */
   #unheard(token: number, nowMs: number): void {
     for (const pending of this.#session.inFlight.values()) pending.takeBack(token)
     this.#seek(nowMs)
@@ -228,10 +237,10 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
   }
 
   #refused(pending: Pending<Call>, reply: Reply & { readonly _tag: "Refused" }, nowMs: number): void {
-    // one that comes late says nothing of what was sent since then
+    // a delayed refusal from another term does not apply to the copies sent since
     if (pending.kind !== "query" && pending.sentIn !== reply.term) return
     if (pending.isRetried) {
-      const detail = `The primary refused it this time: ${reply.detail}.`
+      const detail = `The primary refused the retry, and the outcome of the earlier attempt is unknown. ${reply.detail}.`
       return this.#session.giveUp(pending, this.#unknown(detail))
     }
     const Refusal = reply.reason === "Overloaded" ? Overloaded : NotEnoughReplicas
@@ -255,12 +264,15 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
     return Math.min(WITHDRAW_MS, this.#options.limits.deadlineMs * WITHDRAW_SHARE)
   }
 
-  /** What waits behind others can still be refused: then its caller knows that it was not executed. */
+  /**
+   * Asks the primary to refuse a batch that it has not started, so that the caller gets a definite "not
+   * executed" instead of an unknown outcome.
+   */
   #withdraw(pending: Pending<Call>): void {
     const { primary, term } = this.#locator
     const { kind, sentIn, withdrawnMs, payload: envelope, deadlineMs } = pending
     if (withdrawnMs === deadlineMs || primary === undefined || kind === "opening") return
-    if (kind === "command" && sentIn !== term) return // the primary of another term may have begun it
+    if (kind === "command" && sentIn !== term) return // the primary of another term may have started it
     pending.withdrawnMs = pending.againAtMs = deadlineMs
     this.#ask(primary, encodeQuestion({ _tag: "Withdraw", client: this.#options.client, term, envelope }))
   }
@@ -270,7 +282,10 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
     else this.#session.abandon(pending, () => this.#locator.unreachable())
   }
 
-  /** Nobody can say whether it was executed; the caller can have it executed. */
+  /**
+   * Returns a factory of `OutcomeUnknown` errors for the commands of a batch that may or may not have
+   * executed. The caller can retry them.
+   */
   #unknown(detail: string) {
     return ({ session, number }: Pending<Call>, index: number): OutcomeUnknown => {
       const command = { partition: this.#options.partition, session, number: number + index }
@@ -280,7 +295,9 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
     }
   }
 
-  /** From here on the caller wants it executed, if the primary has not recorded it. */
+  /**
+   * Handles `retry(error)`: from now on the batch may be executed again if the primary has no record of it.
+   */
   #retry(number: number, call: Call, nowMs: number): void {
     const pending = this.#session.retry(number, call, nowMs, this.#unknown(ASKED_AGAIN))
     if (pending === undefined) return

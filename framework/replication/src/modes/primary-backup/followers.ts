@@ -7,47 +7,50 @@ import { isSame, type Term } from "./terms.ts"
 import { Shipments } from "./shipments.ts"
 import type { Life } from "./term-entry.ts"
 
-/** Bytes of one message, about. */
+/** Approximate size limit of one `Ship` message. */
 const SHIP_BYTES_MAX = 256 * 1024
-/** Records that are under way to one backup, at most, by number and message. */
+/** Limit on unacknowledged records per backup, checked before each message. */
 const UNACKNOWLEDGED_MAX = 8192
-/** Bytes of records that are under way to one backup, about, at most: servers cut off who is sent much more than it reads. */
+/** Approximate limit on in-flight bytes per backup. NATS servers disconnect slow consumers. */
 const UNDER_WAY_BYTES_MAX = 8 * 1024 * 1024
-/** What a backup should have got is sent again after so long without news, milliseconds. */
+/** Base timeout after which records that a backup has not confirmed are resent. */
 const SHIP_AGAIN_MS = 100
-/** And after so much longer for each byte that is under way: ten megabytes take a second. */
+/** Additional resend timeout per in-flight byte: one second for 10 MB. */
 const SHIP_AGAIN_MS_PER_BYTE = 1e-4
 
-/** A backup that is silent for so many times its time-out is as one that was never heard. */
+/** A backup is forgotten after this many `backupTimeoutMs` periods of silence. */
 const FORGOTTEN = 10
 
-/** A backup, as the primary knows it. */
+/** The primary's view of one backup. */
 export interface Follower {
   readonly life: Life
-  /** It has the primary's history up to here, on its disk. */
+  /** The last position of this primary's history that the backup has persisted. */
   acknowledged: number
-  /** It was sent all up to here. */
+  /** The last position sent to the backup. */
   sent: number
-  /** It says that it got all up to here. */
+  /** The last position that the backup reports as received, persisted or not. */
   received: number
-  /** Messages with records that it has not said to have got: the last position of each, and its bytes. */
+  /** The last position and size of each message whose receipt the backup has not confirmed. */
   readonly underWay: Array<{ readonly last: number; readonly bytes: number }>
   bytesUnderWay: number
-  /** The log is on its disk up to here. */
+  /** The last log entry that the backup's persisted checkpoint covers. */
   log: number
-  /** Whether it follows this term's primary. */
+  /** Whether the backup has matched its history with this term's primary. */
   isAligned: boolean
   heardAtMs: number
-  /** When it last got something, had all of it, or was sent the same again. */
+  /**
+   * Start of the resend timeout: when the backup last confirmed a receipt, had nothing in flight, or was
+   * resent records.
+   */
   receivedAtMs: number
-  /** When it last moved on, or had nothing to move on to. */
+  /** Time at which the backup last acknowledged new records, or was fully caught up. */
   progressAtMs: number
-  /** Its own clock. */
+  /** The latest reading of the backup's own clock, in milliseconds. Echoed in `Ship` messages. */
   clock: number
   isLeaving: boolean
 }
 
-/** The backups of one primary: who has what, and what they are sent. */
+/** Tracks each backup's progress for the primary, and ships records to the backups. */
 export class Followers {
   readonly #state: ReplicaState
   readonly #term: number
@@ -60,7 +63,7 @@ export class Followers {
     this.#shipments = new Shipments(state.options.shipments)
   }
 
-  /** For so long nobody could be heard: that is no silence. */
+  /** Excludes a local stall from the followers' timeouts. */
   excuse(ms: number): void {
     for (const follower of this.#followers.values()) {
       follower.heardAtMs += ms
@@ -72,18 +75,18 @@ export class Followers {
     return this.#followers.values()
   }
 
-  /** The backup, if it is still in this life. */
+  /** Returns the follower only if its incarnation matches. */
   get(life: Life): Follower | undefined {
     const follower = this.#followers.get(life.replica)
     return follower?.life.incarnation === life.incarnation ? follower : undefined
   }
 
-  /** Whether it is known, in any life. */
+  /** Whether any incarnation of the replica is a known follower. */
   isThere(replica: ReplicaId): boolean {
     return this.#followers.has(replica)
   }
 
-  /** This primary has made a record: those that are in sync are to have it. */
+  /** Starts tracing the shipment of a new record to the in-sync backups, if its commands are traced. */
   recorded(record: JournalRecord): void {
     if (record.traces.length === 0) return
     const { terms, life } = this.#state
@@ -93,12 +96,12 @@ export class Followers {
     )
   }
 
-  /** The log says that it is in sync no more. */
+  /** Ends the shipment traces of a backup that has left the in-sync set. */
   left(life: Life, why: Departure): void {
     this.#shipments.left(life, why)
   }
 
-  /** Another one is the primary. */
+  /** Ends all shipment traces when the term ends. */
   end(why: Departure): void {
     this.#shipments.end(why)
   }
@@ -148,7 +151,7 @@ export class Followers {
     follower.sent = Math.max(follower.sent, follower.received)
   }
 
-  /** What each of them should have by now. */
+  /** Sends new records to each backup within the in-flight limits, and resends records that timed out. */
   ship(committed: number, fresh: boolean): void {
     const { nowMs, ledger } = this.#state
     const { last } = ledger.history
@@ -172,13 +175,15 @@ export class Followers {
         follower.bytesUnderWay < UNDER_WAY_BYTES_MAX
       ) {
         const records = ledger.history.from(follower.sent + 1, SHIP_BYTES_MAX)
-        if (records.length === 0) break // they are in a checkpoint only
+        if (records.length === 0) break // the records are only in a checkpoint
         this.#send(follower, records, committed, fresh)
       }
     }
   }
 
-  /** A sign of life, and of how far all of them may go. */
+  /**
+   * Sends each backup a heartbeat with the commit position, and forgets backups that have long been silent.
+   */
   beat(committed: number, fresh: boolean): void {
     const { nowMs, rules } = this.#state
     for (const follower of this.#followers.values()) {
@@ -188,7 +193,7 @@ export class Followers {
     }
   }
 
-  /** Nobody is known yet: those who vote, and whoever stands by, are told who the primary is. */
+  /** Announces this primary to the given replicas that have not yet contacted it. */
   announce(replicas: ReadonlyArray<ReplicaId>): void {
     for (const replica of replicas)
       if (replica !== this.#state.options.replica && !this.#followers.has(replica))
@@ -231,7 +236,7 @@ export class Followers {
   }
 }
 
-/** What was sent up to this position is not under way any more. */
+/** Removes the messages up to `position` from the follower's in-flight list. */
 function land(follower: Follower, position: number): void {
   const { underWay } = follower
   const left = underWay.findIndex(({ last }) => last > position)
@@ -239,12 +244,18 @@ function land(follower: Follower, position: number): void {
     follower.bytesUnderWay -= bytes
 }
 
-/** What counts of a backup: only what it has of this primary's history. */
+/**
+ * Returns the last position of this primary's history that a backup has persisted. Returns 0 if the backup is
+ * unknown or has not matched that history.
+ */
 export function heldBy(follower: Follower | undefined): number {
   return follower?.isAligned === true ? follower.acknowledged : 0
 }
 
-/** The position that these rules call acknowledged, when this replica and its backups have what they have. */
+/**
+ * Returns the highest position that the primary and at least `acknowledgements` in-sync backups have
+ * persisted.
+ */
 export function acknowledged(
   { inSync, acknowledgements }: Pick<Term, "inSync" | "acknowledgements">,
   held: { readonly here: number; readonly primary: ReplicaId; at(life: Life): number },

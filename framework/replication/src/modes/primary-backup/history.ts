@@ -2,7 +2,7 @@ import { invariant } from "@lockstep/core"
 import type { Span } from "./message.ts"
 import type { JournalRecord } from "./record.ts"
 
-/** A record, and its bytes as they are shipped and kept. */
+/** A record together with its encoding, as shipped to backups and stored in the journal. */
 export interface Written {
   readonly record: JournalRecord
   readonly bytes: Buffer
@@ -10,38 +10,43 @@ export interface Written {
 
 /** A record in memory. */
 interface Kept {
-  /** Until it is settled: its bytes are a tenth of it. */
+  /** The decoded record. Dropped by `settle()`, because it takes about ten times the memory of its bytes. */
   record: JournalRecord | undefined
   readonly bytes: Buffer
 }
 
-/** Spans that are remembered: replicas that have none of them in common need a checkpoint. */
+/**
+ * Number of term spans remembered. A replica that shares none of them with the primary needs a checkpoint.
+ */
 const SPANS_MAX = 64
 
-/** The records that a replica has, as far as they are in memory: the last ones, back to a checkpoint. */
+/** The in-memory tail of a replica's records, reaching back to a checkpoint. */
 export class History {
-  /** Records up to here are not in memory. */
+  /** The last position that is not in memory. */
   #before: number
   #records: Array<Kept> = []
   #spans: ReadonlyArray<Span>
 
-  /** Begins after this position, whose records were made in these spans. */
+  /**
+   * Creates an empty history that starts after position `before`. `spans` gives the terms of the records up
+   * to that position.
+   */
   constructor(before = 0, spans: ReadonlyArray<Span> = []) {
     this.#before = before
     this.#spans = spans
   }
 
-  /** The last position; 0 before the first. */
+  /** The position of the last record, or 0 if there is none. */
   get last(): number {
     return this.#before + this.#records.length
   }
 
-  /** The term of the last record; 0 before the first. */
+  /** The term of the last record, or 0 if there is none. */
   get lastTerm(): number {
     return this.#spans.at(-1)?.term ?? 0
   }
 
-  /** The first position that is in memory, or would be. */
+  /** The position of the first record in memory, or of the next record if none is in memory. */
   get first(): number {
     return this.#before + 1
   }
@@ -50,7 +55,7 @@ export class History {
     return this.#spans
   }
 
-  /** The spans of the history up to this position. */
+  /** Returns the term spans, truncated at `position`. */
   spansUpTo(position: number): ReadonlyArray<Span> {
     const spans: Array<Span> = []
     let start = 0
@@ -62,12 +67,15 @@ export class History {
     return spans
   }
 
-  /** The record at this position, if it is in memory and not settled. */
+  /** Returns the decoded record at `position`, or undefined if it is settled or not in memory. */
   at(position: number): JournalRecord | undefined {
     return this.#kept(position)?.record
   }
 
-  /** Nobody will ask what is in the record any more: only its bytes are kept. Yields it; undefined where that was settled already. */
+  /**
+   * Returns the record at `position` and drops its decoded form, keeping only the bytes. Returns undefined if
+   * it was already settled.
+   */
   settle(position: number): Written | undefined {
     const kept = this.#kept(position)
     if (kept?.record === undefined) return undefined
@@ -78,14 +86,14 @@ export class History {
 
   append({ record, bytes }: Written): void {
     const { position, term } = record
-    invariant(position === this.last + 1, "records have no gaps")
-    invariant(term >= this.lastTerm, "terms do not go back")
+    invariant(position === this.last + 1, "record positions must be contiguous")
+    invariant(term >= this.lastTerm, "record terms must not decrease")
     this.#records.push({ record, bytes })
     const kept = this.lastTerm === term ? this.#spans.slice(0, -1) : this.#spans.slice(1 - SPANS_MAX)
     this.#spans = [...kept, { term, last: position }]
   }
 
-  /** The bytes of records from this position on, of about so many bytes. */
+  /** Returns the encoded records from `position` onwards, up to about `bytesMax` in total. */
   from(position: number, bytesMax: number): ReadonlyArray<Buffer> {
     const taken: Array<Buffer> = []
     let size = 0
@@ -98,21 +106,21 @@ export class History {
     return taken
   }
 
-  /** Bytes of the records up to here, as far as they are in memory. */
+  /** Returns the total size of the in-memory records up to `position`. */
   bytesUpTo(position: number): number {
     let sum = 0
     for (let at = this.first; at <= position; at++) sum += this.#kept(at)?.bytes.length ?? 0
     return sum
   }
 
-  /** Lets go of all records above this position. */
+  /** Discards all records after `position`. */
   truncate(position: number): void {
-    invariant(position >= this.#before, "what is in a checkpoint is not truncated")
+    invariant(position >= this.#before, "checkpointed records must not be truncated")
     this.#records.length = Math.min(this.#records.length, position - this.#before)
     this.#spans = this.spansUpTo(position)
   }
 
-  /** Records up to here are no longer needed in memory. */
+  /** Frees the records up to position `upTo` from memory. */
   trim(upTo: number): void {
     const count = Math.min(upTo, this.last) - this.#before
     if (count <= 0) return
@@ -121,8 +129,9 @@ export class History {
   }
 
   /**
-   * How far this history is that of another replica, by the spans of that one: records of one term were made by one primary. Undefined
-   * where nobody remembers so far back.
+   * Returns the last position up to which this history matches another replica's, given that replica's term
+   * spans. Comparing spans suffices because one primary creates all records of a term. Returns undefined if
+   * the remembered spans do not reach back far enough.
    */
   agreement(others: ReadonlyArray<Span>): number | undefined {
     for (const [i, { term, last }] of [...this.#spans.entries()].toReversed()) {

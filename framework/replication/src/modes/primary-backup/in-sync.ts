@@ -3,13 +3,19 @@ import type { ReplicaState } from "./replica-state.ts"
 import { isSame, type Term } from "./terms.ts"
 import type { Life } from "./term-entry.ts"
 
-/** Whom a primary calls in sync: those who keep up. It is said in the log before it counts. */
+/**
+ * Decides for the primary which backups keep up and belong in the in-sync set. A change takes effect only
+ * once a renewal records it in the log.
+ */
 export class InSync {
   readonly #state: ReplicaState
   readonly #followers: Followers
-  /** When the primary began: before, nobody can have been heard. */
+  /** Time at which this replica became the primary. Backup timeouts count from no earlier than this. */
   readonly #sinceMs: number
-  /** What the log may lose as soon as it shows what this primary has said. */
+  /**
+   * The highest `logBelow` that this primary has proposed. The log may be truncated to it as soon as that
+   * renewal is appended.
+   */
   #below = 0
 
   constructor(state: ReplicaState, followers: Followers) {
@@ -18,7 +24,7 @@ export class InSync {
     this.#sinceMs = state.nowMs
   }
 
-  /** Who is, as far as this primary knows now; itself first. */
+  /** Returns the in-sync set to propose in the next renewal, with the primary first. */
   next(): ReadonlyArray<Life> {
     const { terms, life } = this.#state
     const joining = [...this.#followers.all].filter((follower) => this.#hasCaughtUp(follower.life))
@@ -29,18 +35,19 @@ export class InSync {
       if (!terms.roster.voters.includes(other.replica) || this.#isLate(other)) late.push(other)
       else inSync.push(other)
     }
-    // below the minimum nothing is acknowledged anyway: whoever is named may be elected, and may come back
+    // below the minimum size nothing is acknowledged anyway, so keep late replicas: they may return and
+    // remain electable
     if (inSync.length >= this.#sizeMin && this.#holdAll(inSync)) return inSync
     return [...inSync, ...late]
   }
 
-  /** Whether somebody joins or leaves. */
+  /** Whether the next in-sync set differs from the given one. */
   isOther({ inSync }: Pick<Term, "inSync">): boolean {
     const next = this.next()
     return next.length !== inSync.length || !next.every((life) => inSync.some((other) => isSame(other, life)))
   }
 
-  /** Why writes are refused, if they are. */
+  /** The reason to refuse writes if too few replicas are responding, otherwise undefined. */
   get shortage(): string | undefined {
     const { rules, terms, nowMs } = this.#state
     const heard = [...this.#followers.all].filter(
@@ -49,11 +56,14 @@ export class InSync {
     ).length
     if (1 + heard >= this.#sizeMin) return undefined
     return rules.replication === "synchronous"
-      ? `${1 + heard} replicas are in sync, and inSyncMin is ${rules.inSyncMin}`
-      : `${heard} backups are there, and a write is acknowledged by ${rules.acknowledgements}`
+      ? `Too few replicas are in sync: ${1 + heard}, but \`inSyncMin\` is ${rules.inSyncMin}`
+      : `Too few backups are responding: ${heard}, but \`acknowledgements\` is ${rules.acknowledgements}`
   }
 
-  /** How many of those in sync, this primary among them, are there beyond those without whom writes are refused, or nobody is left. */
+  /**
+   * How many more in-sync replicas, the primary included, can fail before writes are refused or no replica is
+   * left.
+   */
   get margin(): number {
     const { terms, rules, nowMs, life } = this.#state
     const isThere = (other: Life): boolean => {
@@ -65,7 +75,10 @@ export class InSync {
     )
   }
 
-  /** Nobody in sync needs the log below this position: that is what the next renewal says, and so it is remembered. */
+  /**
+   * Returns the log position below which no in-sync replica needs entries. Remembers the value, because the
+   * next renewal announces it.
+   */
   logBelow(inSync: ReadonlyArray<Life>): number {
     const { ledger, life } = this.#state
     const others = inSync.filter((other) => !isSame(other, life))
@@ -74,7 +87,10 @@ export class InSync {
     return below
   }
 
-  /** Whether what is acknowledged is held by as many of these as the rules ask for: then the others are not needed. */
+  /**
+   * Whether the given replicas alone hold enough copies of every acknowledged write, so that the others can
+   * be dropped.
+   */
   #holdAll(inSync: ReadonlyArray<Life>): boolean {
     const { ledger, terms, options } = this.#state
     const acknowledgements = terms.acknowledgementsFor(inSync.length)
@@ -90,7 +106,10 @@ export class InSync {
     return below === "refuse" ? acknowledgements + 1 : 1
   }
 
-  /** Whether it surely holds everything that was acknowledged; up to where this primary began, any of it may have been, by another one. */
+  /**
+   * Whether a backup can join the in-sync set: it must hold every acknowledged write. That includes all
+   * records up to the start of this term, because an earlier primary may have acknowledged them.
+   */
   #hasCaughtUp(life: Life): boolean {
     const { ledger, terms, nowMs, rules } = this.#state
     const follower = this.#followers.get(life)

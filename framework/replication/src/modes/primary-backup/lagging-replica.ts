@@ -4,19 +4,20 @@ import { leftBehind } from "../../replica/left-behind.ts"
 import type { ReplicaOutput } from "../../protocol/mode.ts"
 import { encodePlea, type Offer, type Ship } from "./message.ts"
 
-/** So often everybody is asked for a checkpoint, and so long the best one is waited for, milliseconds. */
+/** Interval between checkpoint searches, which is also how long offers are collected. */
 const PLEAD_MS = 300
-/** Where nobody has answered so many times (ten seconds), it is told. */
+/** Number of searches without an offer (about ten seconds) before operators are notified. */
 const VAIN_PLEAS = 33
 
 const NOTHING: ReadonlyArray<never> = []
 
 /**
- * A replica that the truncated log has left behind: without a checkpoint it cannot know who the primary is. Where there is one, that one is asked;
- * otherwise whoever has read the log far enough, because this replica may be the one that the others wait for.
+ * Finds a checkpoint for a replica that has fallen behind the truncated log, and so cannot know the current
+ * primary. Uses the primary's checkpoint if a primary makes contact. Otherwise uses any peer that has read
+ * the log far enough, because the election may be waiting for this replica.
  */
 export class LaggingReplica {
-  /** The first entry that the log holds. */
+  /** The first entry that the log still holds. */
   readonly #firstSeq: number
   readonly #offers = new Map<ReplicaId, Offer>()
   #askedAtMs = Number.NEGATIVE_INFINITY
@@ -26,12 +27,12 @@ export class LaggingReplica {
     this.#firstSeq = firstSeq
   }
 
-  /** Why nothing can be fetched, where that lasts. */
+  /** A message for operators once the search has failed for a long time, otherwise undefined. */
   get waits(): string | undefined {
     return this.#vain < VAIN_PLEAS ? undefined : leftBehind(this.#firstSeq)
   }
 
-  /** What to say, or which checkpoint to fetch. */
+  /** Returns the best checkpoint offered since the last search, or the outputs that start another search. */
   tick(nowMs: number): ReadonlyArray<ReplicaOutput> | Need {
     if (nowMs - this.#askedAtMs < PLEAD_MS) return NOTHING
     this.#askedAtMs = nowMs

@@ -5,19 +5,27 @@ import { InSync } from "./in-sync.ts"
 import type { Term } from "./terms.ts"
 import { encodeRenewal, type Life } from "./term-entry.ts"
 
-/** Positions that an asynchronous primary may acknowledge beyond what it says in the log, at least. */
+/**
+ * Minimum number of positions by which a renewal sets the horizon ahead of the last record. An asynchronous
+ * primary may acknowledge writes only up to the horizon.
+ */
 const HORIZON_MIN = 16
-/** Renewals for the sake of the horizon are so far apart, at least, milliseconds. */
+/** Minimum interval between renewals that are sent to extend the horizon. */
 const HORIZON_MS = 5
 
-/** A renewal that was sent, and that the log has not shown yet. */
+/** A renewal that was sent but has not yet been read back from the log. */
 interface Proposal extends Pick<Term, "inSync" | "acknowledgements" | "horizon" | "number"> {
   readonly sentAtMs: number
-  /** It names another primary: whether that one has begun is not known before the log shows it. */
+  /**
+   * Whether the renewal names a successor. Until it is read back, the next term may or may not have started.
+   */
   readonly endsTerm: boolean
 }
 
-/** What a primary says in the log, and what that allows it: to read by itself, to acknowledge, to step down. */
+/**
+ * Renews the primary's lease through the log. Decides when the primary may serve reads locally, acknowledge
+ * writes, and step down.
+ */
 export class Lease {
   readonly #state: ReplicaState
   readonly #followers: Followers
@@ -25,20 +33,23 @@ export class Lease {
   #proposals: Array<Proposal> = []
   #number = 0
   #renewedAtMs = Number.NEGATIVE_INFINITY
-  /** Until when nobody else can be the primary, by this replica's clock. */
+  /** Local time until which no other replica can be the primary. */
   #leaseEndMs = Number.NEGATIVE_INFINITY
-  /** How many positions it may go beyond what it has, until the next renewal is seen. */
+  /** How many positions ahead of the last record the latest renewal set the horizon. */
   #stride = HORIZON_MIN
   #lastAtRenewal: number
-  /** When this replica became the primary. */
+  /** Time at which this replica became the primary. */
   readonly #sinceMs: number
-  /** Since when something waits for the disk. */
+  /** Time since which records have continuously been waiting for the disk. */
   #stuckSinceMs: number | undefined
-  /** Who is to be the next one, as an operator wishes, and until when that is tried. */
+  /**
+   * The target of a hand-over in progress, the deadline of the attempt, and whether a renewal has named the
+   * target.
+   */
   #successor: { readonly replica: ReplicaId; readonly untilMs: number; named: boolean } | undefined
-  /** Until when somebody else is to be the primary, by who wished that last. */
+  /** Time at which the latest hand-over request expires. */
   #handOverUntilMs = Number.NEGATIVE_INFINITY
-  /** Asynchronous batches that are executed: it stays until they have ended. */
+  /** Number of running asynchronous batches. A hand-over waits for them to finish. */
   executing = 0
 
   constructor(state: ReplicaState, followers: Followers) {
@@ -49,22 +60,25 @@ export class Lease {
     this.#sinceMs = state.nowMs
   }
 
-  /** Whether nobody else can be the primary now. */
+  /** Whether the lease is valid, so that no other replica can be the primary now. */
   get leased(): boolean {
     return this.#state.nowMs < this.#leaseEndMs && !this.#mayHaveEnded
   }
 
-  /** It steps down, or tries to, or does not know yet what came of that: nothing new is begun. */
+  /** Whether a hand-over is in progress or its result is not yet known. No new batch starts meanwhile. */
   get isEnding(): boolean {
     return this.#successor !== undefined || this.#mayHaveEnded
   }
 
-  /** It is to step down: nothing new is begun that may take long. */
+  /** Whether a hand-over was requested. No new asynchronous batch starts meanwhile. */
   get isLeaving(): boolean {
     return this.#state.nowMs < this.#handOverUntilMs
   }
 
-  /** A primary whose disk takes nothing must not stay one. */
+  /**
+   * Whether the primary should keep renewing. False if its disk has stalled for half a lease, or if it has
+   * named a successor.
+   */
   get isHealthy(): boolean {
     const { nowMs, rules } = this.#state
     return nowMs - (this.#stuckSinceMs ?? nowMs) < rules.leaseMs / 2 && this.#successor?.named !== true
@@ -75,19 +89,20 @@ export class Lease {
     return rules.replication === "semi-synchronous" && terms.current.acknowledgements < rules.acknowledgements
   }
 
-  /** Why writes are refused, if they are. */
+  /** The reason to refuse writes if too few replicas are responding, otherwise undefined. */
   get shortage(): string | undefined {
     return this.#inSync.shortage
   }
 
-  /** How many more replicas may fail. */
+  /** How many more replicas can fail before writes are refused. */
   get margin(): number {
     return this.#inSync.margin
   }
 
   /**
-   * The position that is acknowledged. Every set that counts, or may count already, must hold it: the one that the log shows, and those that
-   * were sent and may be there unseen. An asynchronous primary must have said in the log that it goes so far.
+   * Returns the highest position that may be acknowledged. It must be persisted according to the in-sync set
+   * in the log and to every proposed set, because a proposal may already be in the log. An asynchronous
+   * primary is also limited by its horizon in the log.
    */
   acknowledged(): number {
     const { ledger, terms, options, rules } = this.#state
@@ -100,16 +115,18 @@ export class Lease {
     }
     const bound = rules.replication === "asynchronous" ? current.horizon : Number.POSITIVE_INFINITY
     const { inSync } = current
-    // whom an operator has let go is not asked at an election: where that is this one, one more of the others must hold it
+    // a removed replica takes no part in elections, so if this primary was removed, one more backup must hold
+    // the write
     const isAsked = inSync.some(({ replica }) => replica === options.replica)
     const needed = isAsked ? current.acknowledgements : current.acknowledgements + 1
-    // there k is what an election needs, and not what a write does
+    // a removal lowers `acknowledgements` in the log for elections only; a write still needs the configured
+    // number
     const shown = { inSync, acknowledgements: Math.max(needed, terms.acknowledgementsFor(inSync.length)) }
     const positions = [shown, ...this.#proposals].map((rule) => acknowledged(rule, held))
     return Math.max(ledger.committed, Math.min(bound, ...positions))
   }
 
-  /** The log shows a renewal of this primary. */
+  /** Extends the lease after one of this primary's renewals is read back from the log. */
   renewed(): void {
     const { number } = this.#state.terms.current
     const { leaseMs, clockErrorMs } = this.#state.rules
@@ -119,7 +136,10 @@ export class Lease {
     this.#proposals = this.#proposals.filter((proposal) => proposal.number > number)
   }
 
-  /** Without a name: to the backup that has most. Whoever wishes it says so again until it is done. */
+  /**
+   * Requests a hand-over, by default to the most up-to-date backup. The request expires after one lease, so
+   * the caller must repeat it until the hand-over is done.
+   */
   handOver(to = this.#furthest): void {
     const { options, rules, nowMs } = this.#state
     if (to === options.replica) return
@@ -131,9 +151,9 @@ export class Lease {
 
   tick(): void {
     const { nowMs, rules, terms, options } = this.#state
-    // a renewal that names a successor has no effect once the log shows a later one
+    // a renewal that names a successor has no effect once the log holds a later one
     if (this.#successor !== undefined && nowMs > this.#successor.untilMs) this.#successor = undefined
-    // an operator has removed this one: it goes on while nobody can follow
+    // a primary that was removed from the roster continues until a backup can take over
     const isRemoved = !terms.roster.voters.includes(options.replica)
     if (isRemoved && !this.isEnding && this.#furthest !== undefined) this.handOver()
     const isTime = nowMs - this.#renewedAtMs >= rules.leaseMs / 4
@@ -141,7 +161,10 @@ export class Lease {
     if (this.isHealthy && (isTime || this.#inSync.isOther(latest))) this.#renew()
   }
 
-  /** Something has changed: more is written, held or acknowledged. */
+  /**
+   * Extends the horizon or completes a hand-over if possible. Call whenever more records are written,
+   * persisted or acknowledged.
+   */
   moveOn({ isBusy }: { readonly isBusy: boolean }): void {
     const { ledger, nowMs } = this.#state
     if (ledger.durable >= ledger.history.last) this.#stuckSinceMs = undefined
@@ -150,7 +173,10 @@ export class Lease {
     if (!isBusy) this.#stepDown()
   }
 
-  /** Whether somebody stays who could take over, or soon will: also who is not in sync yet, or was not heard of for a moment. */
+  /**
+   * Whether another voter could take over now or soon. Includes voters that are not yet in sync or were
+   * briefly silent.
+   */
   get hasSuccessor(): boolean {
     const { terms, rules, options, nowMs } = this.#state
     const followers = new Map([...this.#followers.all].map((follower) => [follower.life.replica, follower]))
@@ -181,7 +207,10 @@ export class Lease {
     return said - ledger.history.last < this.#stride / 2 && nowMs - this.#renewedAtMs >= HORIZON_MS
   }
 
-  /** Once the successor has everything, the log is told so. What this primary says afterwards counts no more. */
+  /**
+   * Names the successor in a renewal once it holds all records. Later renewals of this primary have no
+   * effect.
+   */
   #stepDown(): void {
     const { ledger, terms } = this.#state
     const successor = this.#successor

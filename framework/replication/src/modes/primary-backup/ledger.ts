@@ -20,8 +20,8 @@ import { decodeSnapshot, sealing } from "./snapshot.ts"
 import type { Terms } from "./terms.ts"
 
 /**
- * What a replica holds: records, of which the first ones are committed, and the rows that those have come to. Rows of records that are not
- * committed stand apart, so that they can be taken back.
+ * The state of a primary-backup replica: its records, of which a prefix is committed, and the resulting rows.
+ * Rows of uncommitted records are kept separately so that they can be rolled back.
  */
 export class Ledger {
   readonly #options: ReplicaOptions
@@ -29,7 +29,7 @@ export class Ledger {
   readonly #sessions: SessionTable
   readonly #rows: KeptRows
   #committed = 0
-  /** Writes of the journal that are not on the disk, and up to where it is. */
+  /** Journal writes that are not yet synced, with the positions that each covers. */
   #writes: Array<{ readonly write: number; readonly from: number; readonly last: number }> = []
   #write = 0
   #synced = 0
@@ -52,22 +52,25 @@ export class Ledger {
     return this.#rows.actors
   }
 
-  /** Every record up to here is acknowledged, as far as this replica knows. */
+  /** The last position that this replica knows to be acknowledged. */
   get committed(): number {
     return this.#committed
   }
 
-  /** Every record up to here is on this replica's disk. */
+  /** The last position up to which all records are on this replica's disk. */
   get durable(): number {
     return Math.min(this.#synced, this.#history.last, ...this.#writes.map(({ from }) => from - 1))
   }
 
-  /** Position of the last checkpoint that is on the disk, and how far it has read the log. */
+  /** The record position and log position of the last persisted checkpoint. */
   get shelved(): Extent {
     return this.#rows.shelved
   }
 
-  /** Position of the last checkpoint that is on the disk, if there is one: it has read something of the log, although it may hold no record. */
+  /**
+   * The record position of the last persisted checkpoint, or undefined if there is none. May be 0, because a
+   * checkpoint can cover log entries but no records.
+   */
   get checkpointed(): number | undefined {
     return this.shelved.log === 0 ? undefined : this.shelved.position
   }
@@ -76,12 +79,15 @@ export class Ledger {
     return this.#rows.wantsCheckpoint
   }
 
-  /** Somebody needs one that has read further in the log. */
+  /** Requests a new checkpoint that covers more of the log. */
   set wantsCheckpoint(wants: boolean) {
     this.#rows.wantsCheckpoint = wants
   }
 
-  /** Begins with what is on the disk. Throws Malformed for a checkpoint that is damaged. */
+  /**
+   * Restores the state from the checkpoint and the journal, and returns the checkpoint's log position. Throws
+   * `Malformed` if the checkpoint is corrupt.
+   */
   restore(checkpoint: Checkpoint | undefined, terms: Terms): ReadUpTo | undefined {
     const snapshot = checkpoint && decodeSnapshot(checkpoint.header, terms)
     if (checkpoint !== undefined && snapshot !== undefined)
@@ -93,7 +99,7 @@ export class Ledger {
     for (const bytes of this.#options.journal ?? []) {
       const record = decodeRecord(bytes)
       const { last, lastTerm } = this.#history
-      // an earlier primary's, let go of when the process ended
+      // a record of an earlier primary that was being truncated when the process ended
       const isStale = record.position > last && record.term < lastTerm
       if (record.position > last + 1 || isStale) break
       if (record.position > start) this.#history.append({ record, bytes: Buffer.from(bytes) })
@@ -102,7 +108,7 @@ export class Ledger {
     return snapshot?.log
   }
 
-  /** Adds records at the end, and writes them down. */
+  /** Appends records to the history, and returns the output that journals them. */
   append(records: ReadonlyArray<Written>): ReplicaOutput {
     const from = this.#history.last + 1
     for (const written of records) this.#history.append(written)
@@ -112,9 +118,9 @@ export class Ledger {
     )
   }
 
-  /** Lets go of records that are not the group's. */
+  /** Discards the uncommitted records after `position`, and returns the output that truncates the journal. */
   truncate(position: number): ReplicaOutput {
-    invariant(position >= this.#committed, "what is committed is not taken back")
+    invariant(position >= this.#committed, "committed records must not be truncated")
     this.#history.truncate(position)
     return this.#journal(position + 1, [])
   }
@@ -125,21 +131,24 @@ export class Ledger {
     for (const { last } of done) this.#synced = last
   }
 
-  /** The rows of this record can be seen by the next execution, although it is not committed. */
+  /** Makes the rows of an uncommitted record visible to later executions. */
   show({ position, rows }: JournalRecord): void {
     for (const { id, bytes } of rows) this.#rows.show(id, bytes, position)
   }
 
-  /** Nothing that is not committed can be seen any more. */
+  /** Hides the rows of all uncommitted records from later executions. */
   hide(): void {
     this.#rows.hide()
   }
 
-  /** Takes in the records up to this position. Yields them, with the answers that they are. */
+  /**
+   * Commits the records up to `position` as the caller iterates. Yields each record with its result for the
+   * client.
+   */
   *commit(position: number): Generator<{ readonly record: JournalRecord; readonly answer: Answer }> {
     while (this.#committed < position) {
       const written = this.#history.settle(this.#committed + 1)
-      invariant(written !== undefined, "what is committed is there")
+      invariant(written !== undefined, "a record must be in memory when it is committed")
       this.#committed++
       const { record, bytes: whole } = written
       this.#rows.committed(record.count, whole.length)
@@ -154,24 +163,30 @@ export class Ledger {
     }
   }
 
-  /** What the history says of a batch. Changes nothing. */
+  /** Looks up a batch in the session table without modifying it. */
   look(batch: Batch): Admission {
     return this.#sessions.look(batch)
   }
 
-  /** Bytes of outcomes after which the rest of this batch is to be postponed. (Nothing is kept of what queries answer.) */
+  /**
+   * Byte budget for the outcomes of a batch. Once it is used up, the remaining commands are postponed. Query
+   * outcomes are not retained, so their budget is fixed.
+   */
   room(batch: Batch, kind: "command" | "query"): number {
     return kind === "query" ? BATCH_OUTCOME_BYTES : this.#sessions.room(batch)
   }
 
-  /** The row of an actor by its id, as `seen`: committed records only, or all. Throws Malformed where the shelf's is damaged. */
+  /**
+   * Returns an actor's row. `seen` selects whether uncommitted changes are included. Throws `Malformed` if
+   * the row in the checkpoint is corrupt.
+   */
   row(id: string, seen: "committed" | "all"): Uint8Array | undefined {
     return this.#rows.get(id, seen)
   }
 
   /**
-   * A checkpoint, once it is complete. One of what is committed now is begun if it is time for that. Without a disk none is taken: all records stay
-   * in memory.
+   * Returns a checkpoint that is ready to persist, if there is one. Starts a checkpoint of the committed
+   * state if one is due. A replica without a disk takes no checkpoints and keeps all records in memory.
    */
   checkpoint(log: ReadUpTo, terms: Terms): CheckpointChanges | undefined {
     const extent = { position: this.#committed, log: log.seq }
@@ -179,48 +194,61 @@ export class Ledger {
     return this.#rows.complete()
   }
 
-  /** Whether the shell is to be asked for time, which it is once until it says that there is some. */
+  /**
+   * Whether to emit `Continue` to get time for checkpoint work. Returns true only once until the shell
+   * responds.
+   */
   asks(): boolean {
     return this.#rows.asks()
   }
 
-  /** There is time for more of the checkpoint that is underway: it is to be complete before the next one is due. */
+  /** Does the next slice of work on the current checkpoint, paced to finish before the next one is due. */
   proceed(): void {
     this.#rows.proceed(this.#committed)
   }
 
-  /** An entry of the log, whatever it holds: it takes room there until a checkpoint has read further. */
+  /**
+   * Counts the size of a log entry towards the next checkpoint. Every entry occupies log space until a
+   * checkpoint covers it.
+   */
   read({ payload, source }: Entry): void {
     this.#rows.read(payload.length + source.length + ENTRY_OVERHEAD_BYTES)
   }
 
-  /** Records that were let go of may still be on the disk: whoever begins with a later checkpoint does not read again why they are gone. */
+  /**
+   * Whether a journal truncation is not yet synced. No checkpoint may start meanwhile: a restart from it
+   * would find the discarded records, but skip the log entry that invalidated them.
+   */
   get #isTruncating(): boolean {
     return this.#writes.some(({ from, last }) => last < from)
   }
 
-  /** A checkpoint is on the disk. Records before the one before it are not needed any more. */
+  /**
+   * Handles a persisted checkpoint. Trims the records up to the previous checkpoint from memory and from the
+   * journal.
+   */
   persisted(position: number, fetched = Number.POSITIVE_INFINITY): ReadonlyArray<ReplicaOutput> {
     if (!this.#rows.persisted(position)) return []
     const { before } = this.#rows.shelved
-    // whoever fetches an older one goes on with the records behind that; if it takes too long, it fetches another one
+    // a peer that is fetching an older checkpoint needs the records after it; if it takes too long, it must
+    // fetch a newer one
     const isMuch = this.#history.bytesUpTo(before) > FETCHED_BYTES_MAX
     this.#history.trim(isMuch ? before : Math.min(before, fetched))
     return [{ _tag: "Trim", below: before + 1 }]
   }
 
-  /** A checkpoint that the disk did not take may reach it with the next one only. */
+  /** Requests a new checkpoint if the last one has still not been persisted after a timeout. */
   tick(): void {
     this.#rows.tick()
   }
 
-  /** Of everything that is committed. */
+  /** Digest of the committed state. */
   digest(): Digest {
     this.#changeSessions()
     return this.#rows.tree().root()
   }
 
-  /** What is committed now is to be in a checkpoint. */
+  /** Starts a checkpoint of the committed state. */
   #begin(log: ReadUpTo, terms: Terms): void {
     this.#changeSessions()
     const position = this.#committed
@@ -240,11 +268,14 @@ export class Ledger {
   }
 }
 
-/** Of records that are kept for a replica that fetches a checkpoint: with more, it has to fetch another one. */
+/**
+ * Limit on the records retained for a peer that is fetching a checkpoint. Beyond it, the peer must fetch a
+ * newer checkpoint.
+ */
 const FETCHED_BYTES_MAX = 256 * 1024 * 1024
 
-/** Records have no chain: they are not voted on. */
-const NO_CHAIN = digest("") // any digest has the length that a kept answer needs
+/** Placeholder for the session table. Records are not voted on, so they have no hash chain. */
+const NO_CHAIN = digest("") // a stored result only needs a digest of the right length
 
 function answerOf(record: JournalRecord): Answer {
   const { position: seq, session, number, count, outcomes } = record

@@ -2,13 +2,16 @@ import { NoQuorum, type ReplicaId, type Roster } from "@lockstep/core"
 import { RosterNews } from "../../client/roster-news.ts"
 import type { Reply } from "./request.ts"
 
-/** Everybody is asked who the primary is, so often where nobody is known, and so often where the known one may only be slow, milliseconds. */
+/**
+ * Interval between `Locate` rounds: `LOCATE_MS` while no primary is known, `SUSPECT_MS` while the known one
+ * may only be slow.
+ */
 const LOCATE_MS = 100
 const DOUBT_MS = 250
-/** After so many questions nobody who is known may be in the group any more. */
+/** After this many `Locate` rounds without a new primary, the roster may be outdated and is read again. */
 const FRUITLESS = 5
 
-/** Who the primary is, as far as a client knows. */
+/** Tracks a client's view of the current term and primary. */
 export class Locator {
   readonly #rosterNews = new RosterNews()
   #voters: ReadonlyArray<ReplicaId>
@@ -36,7 +39,7 @@ export class Locator {
     return this.#voters
   }
 
-  /** Whether this is a later roster. */
+  /** Adopts the roster if its epoch is newer, and returns whether it did. */
   adopt({ voters, epoch }: Roster): boolean {
     if (epoch <= this.#rosterEpoch) return false
     this.#voters = voters
@@ -49,20 +52,23 @@ export class Locator {
     return nowMs >= this.#askAtMs
   }
 
-  /** Whom to ask, and whether to look who votes. */
+  /** Returns the voters to send `Locate` to, and whether to read the roster again. */
   ask(nowMs: number): { readonly voters: ReadonlyArray<ReplicaId>; readonly needsRoster: boolean } {
     this.#askAtMs = nowMs + (this.#primary === undefined ? LOCATE_MS : DOUBT_MS)
     const needsRoster = ++this.#asked > FRUITLESS && this.#rosterNews.heard(nowMs)
     return { voters: this.#voters, needsRoster }
   }
 
-  /** What to tell callers whose commands no primary took: nothing was executed. */
+  /** Creates the error for commands that no primary accepted before the deadline. They were not executed. */
   unreachable(): NoQuorum {
-    const [missing, detail] = [this.#voters, "No primary answered before the deadline."]
+    const [missing, detail] = [this.#voters, "No primary replied before the deadline."]
     return new NoQuorum({ needed: 1, testimonies: [], missing, command: undefined, seq: undefined, detail })
   }
 
-  /** Whether there is another primary than was known. An answer to a query that may be old says nothing of that. */
+  /**
+   * Updates the primary from a reply, and returns whether it changed. A backup's reply to a bounded-staleness
+   * query does not identify the primary.
+   */
   learn(reply: Reply, from: ReplicaId): boolean {
     const isBackups = reply._tag === "Stale" || (this.#primary !== undefined && from !== this.#primary)
     const primary = reply._tag === "Elsewhere" ? reply.primary : isBackups ? undefined : from
@@ -74,7 +80,7 @@ export class Locator {
     return true
   }
 
-  /** Another replica than the primary, in turn, if there is one. */
+  /** Returns the next backup in round-robin order, or the primary if there are no backups. */
   anyBackup(primary: ReplicaId): ReplicaId {
     const backups = this.#voters.filter((voter) => voter !== primary)
     return backups[this.#turn++ % Math.max(1, backups.length)] ?? primary

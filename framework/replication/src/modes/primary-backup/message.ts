@@ -1,72 +1,99 @@
 import { ByteReader, ByteWriter, Malformed } from "@lockstep/core"
 
-// What replicas of a group with a primary tell each other. Over core NATS: anything may be lost, or come late.
+// Messages between primary-backup replicas. They travel over core NATS, so any of them may be lost or
+// delayed.
 
-/** From the primary: what comes next in its history, or nothing but that it is there. */
+/** Carries the next records from the primary to a backup. Without records, it is a heartbeat. */
 export interface Ship {
   readonly _tag: "Ship"
-  /** The backup's life, as the primary knows it; empty for a backup that it has not heard of. */
+  /**
+   * The backup's incarnation as known to the primary. Empty if the backup has not yet contacted the primary.
+   */
   readonly to: string
-  /** The primary's. */
+  /** The primary's incarnation. */
   readonly incarnation: string
   readonly term: number
-  /** Every position up to here is acknowledged. */
+  /** The last acknowledged position. */
   readonly committed: number
-  /** Whether everything that was acknowledged by now stands at or below `committed`: nobody else can be the primary. */
+  /**
+   * Whether `committed` covers every write acknowledged so far, which requires that the primary holds a valid
+   * lease.
+   */
   readonly fresh: boolean
-  /** The backup's clock in the last acknowledgement that arrived; −1 for none: the news are at least as fresh. */
+  /**
+   * The backup's clock reading from its latest acknowledgement, or −1 if there was none. This message is at
+   * least that recent.
+   */
   readonly echo: number
-  /** In which terms its records were made, up to its last one. */
+  /** The terms of the primary's records, up to its last record. */
   readonly spans: ReadonlyArray<Span>
-  /** The first record that the primary still has; whoever lacks earlier ones must fetch its checkpoint. */
+  /**
+   * The first position that the primary can still ship. A backup that is missing earlier records must fetch
+   * the primary's checkpoint.
+   */
   readonly first: number
   readonly checkpoint: number | undefined
-  /** Position of the first record; the backup has all before it. */
+  /** Position of the first element of `records`. The backup is expected to have all earlier records. */
   readonly from: number
   readonly records: ReadonlyArray<Buffer>
 }
 
-/** Records of one term, by position: from the end of the span before, up to here. */
+/**
+ * The positions of the records created in one term: from the end of the previous span up to and including
+ * `last`.
+ */
 export interface Span {
   readonly term: number
   readonly last: number
 }
 
-/** From a backup: how much of the primary's history it has on its disk. Also a first word, to be told more. */
+/**
+ * Reports to the primary how much of its history a backup has persisted. A backup also sends it to introduce
+ * itself.
+ */
 export interface Acknowledgement {
   readonly _tag: "Acknowledgement"
   readonly incarnation: string
-  /** The term that it follows; its positions are that primary's. */
+  /**
+   * The term whose history the positions refer to, or 0 if the backup has not yet matched the primary's
+   * history.
+   */
   readonly term: number
   readonly position: number
-  /** The last position that it has been sent, whether on the disk or not. */
+  /** The last position received, persisted or not. */
   readonly received: number
-  /** The log is on its disk up to here. */
+  /** The last log entry that the backup's persisted checkpoint covers. */
   readonly log: number
-  /** Its own clock, milliseconds. */
+  /** The backup's monotonic clock, in milliseconds. */
   readonly clock: number
-  /** It is about to end: nobody is to wait for it. */
+  /** Whether the backup is shutting down, so that the primary should not wait for it. */
   readonly leaving: boolean
 }
 
-/** From a replica that the log has left behind: whoever has a checkpoint is to say so. */
+/**
+ * Broadcast by a replica that has fallen behind the truncated log. Peers with a recent enough checkpoint
+ * reply with a {@link CheckpointOffer}.
+ */
 export interface Plea {
   readonly _tag: "Plea"
   /** The first entry that the log still holds. */
   readonly firstSeq: number
 }
 
-/** From a replica that has a checkpoint on its disk. */
+/** Reply to a {@link CheckpointSearch} from a replica that has a persisted checkpoint. */
 export interface Offer {
   readonly _tag: "Offer"
-  /** Its position, and how far it has read the log. */
+  /** The checkpoint's record position. `log` is the last log entry that it covers. */
   readonly checkpoint: number
   readonly log: number
 }
 
 export type Message = Ship | Acknowledgement | Plea | Offer
 
-/** An operator's or a replica's other word on the same subject is no message of this kind: undefined. Throws Malformed. */
+/**
+ * Decodes a peer message. Returns undefined for other traffic on the subject, such as status reports. Throws
+ * `Malformed` if the message is invalid.
+ */
 export function decodeMessage(bytes: Uint8Array): Message | undefined {
   const reader = new ByteReader(bytes)
   const version = reader.byte()
@@ -149,7 +176,7 @@ function readKind(kind: number, reader: ByteReader): Message {
     case 3:
       return { _tag: "Offer", checkpoint: reader.varint(), log: reader.varint() }
     default:
-      throw new Malformed(`no message is of kind ${kind}`)
+      throw new Malformed(`unknown peer message type ${kind}`)
   }
 }
 
@@ -170,7 +197,10 @@ function readShip(reader: ByteReader): Ship {
   }
 }
 
-/** One at position 0 holds nothing but what the log said. */
+/**
+ * Reads an optional checkpoint position, stored as position + 1. Position 0 is valid: such a checkpoint holds
+ * only state from the log.
+ */
 function readCheckpoint(reader: ByteReader): number | undefined {
   const next = reader.varint()
   return next === 0 ? undefined : next - 1

@@ -5,10 +5,22 @@ import { Renewals } from "./renewals.ts"
 import { type PrimaryBackupOptions, rulesOf } from "./rules.ts"
 
 /**
- * One replica, the primary, executes; the others are given what the state came to. Survives crashes, no wrong answer: nobody checks what the
- * primary says. A command may be asynchronous and use the outside world: it runs once. (Budhiraja et al., The primary-backup approach, 1993.)
+ * Creates the primary-backup replication mode. One replica, the primary, executes commands and ships the
+ * resulting state to the backups. The mode tolerates crashes but not wrong results, because no replica
+ * verifies the primary.
  *
- * Throws RangeError for numbers that cannot be met.
+ * A command runs once, on the primary, so it may be asynchronous and have external side effects. See
+ * Budhiraja et al., The primary-backup approach, 1993.
+ *
+ * Throws `RangeError` if a numeric option is out of range.
+ *
+ * @example
+ * ```ts
+ * import { primaryBackup } from "lockstep"
+ *
+ * // Pass this as the `mode` option of the Replicated decorator.
+ * const mode = primaryBackup({ replication: "semi-synchronous", replicas: 3, acknowledgements: 1 })
+ * ```
  */
 export function primaryBackup(options: PrimaryBackupOptions): PrimaryBackupMode {
   const rules = rulesOf(options)
@@ -34,9 +46,9 @@ export function primaryBackup(options: PrimaryBackupOptions): PrimaryBackupMode 
 
 const TRAITS = { executes: "primary", decides: "primary", reads: ["linearizable", "bounded"] } as const
 
-/** What `primaryBackup` makes. */
+/** The replication mode returned by {@link primaryBackup}. */
 export interface PrimaryBackupMode extends ReplicationMode {
   readonly traits: typeof TRAITS
-  /** @deprecated Say `traits.executes`, which is `"primary"`. */
+  /** @deprecated Use `traits.executes`, which is `"primary"`. */
   readonly execution: "once"
 }

@@ -5,12 +5,12 @@ import { isSame } from "./terms.ts"
 import { type Accession, termReport } from "./term-report.ts"
 import type { Life } from "./term-entry.ts"
 
-/** What a primary has to tell operators: who is in sync, and that it serves. */
+/** Emits a primary's events for operators: changes of the in-sync set, and the start of service. */
 export class Notices {
   readonly #state: ReplicaState
   readonly #followers: Followers
   readonly #accession: Accession
-  /** Who is in sync, as it was told last. */
+  /** The in-sync set as last reported. */
   #inSync: ReadonlyArray<Life>
   #hasServed = false
 
@@ -19,12 +19,12 @@ export class Notices {
     this.#followers = followers
     this.#accession = accession
     const { before, cause } = accession
-    // before the first one nobody had anything to be in sync with
+    // the first term has no earlier in-sync set to compare with
     this.#inSync = cause === "first" ? state.terms.current.inSync : before.inSync
     if (cause !== "first") this.inSync(() => cause)
   }
 
-  /** The log says, perhaps, that others are in sync than before. */
+  /** Emits an `in-sync` event if the in-sync set in the log has changed since the last report. */
   inSync(reasonOf = (life: Life): Departure => this.#reasonOf(life)): void {
     const { inSync: now, term } = this.#state.terms.current
     const before = this.#inSync
@@ -48,7 +48,7 @@ export class Notices {
     })
   }
 
-  /** It answers everything from here on. */
+  /** Emits the `serves` event, once per term, when the primary can first serve all requests. */
   serves(): void {
     if (this.#hasServed) return
     this.#hasServed = true
@@ -67,7 +67,7 @@ export class Notices {
   }
 }
 
-/** Those of the others that are not among these. */
+/** Returns the elements of `others` that are not in `these`. */
 function missing(these: ReadonlyArray<Life>, others: ReadonlyArray<Life>): ReadonlyArray<Life> {
   return others.filter((other) => !these.some((life) => isSame(life, other)))
 }

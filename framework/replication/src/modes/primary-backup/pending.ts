@@ -3,42 +3,54 @@ import { Batch } from "../../client/batch.ts"
 import { Parts } from "../../wire/parts.ts"
 import type { Reply } from "./request.ts"
 
-/** A batch, or the opening of a session, that is not answered. */
+/** A batch, or a request to open a session, that the client is sending and that awaits a reply. */
 export class Pending<Call> extends Batch<Call> {
   againAtMs = 0
   sends = 0
-  /** The primary was told that nobody waits any longer than until then. */
+  /** The deadline for which a `Withdraw` was already sent. */
   withdrawnMs: number | undefined
-  /** The term whose primary may have executed it; undefined: nobody can have. */
+  /**
+   * The term whose primary may have executed the batch. Undefined if no primary can have executed this
+   * attempt.
+   */
   sentIn: number | undefined
-  /** The caller has asked for it again: an earlier attempt may have executed it, whatever becomes of this one. */
+  /**
+   * Whether the caller has retried the batch. An earlier attempt may then have executed it, regardless of how
+   * this one ends.
+   */
   isRetried = false
-  /** Tokens of copies that were sent to be executed, and that somebody may have received. */
+  /** Tokens of the copies that were sent for execution and that a replica may have received. */
   readonly copies = new Set<number>()
-  /** What is here of an answer that comes in several messages. */
+  /** The fragments received so far of a reply that spans several messages. */
   #answer: { readonly statement: string; readonly parts: Parts } | undefined
 
-  /** Whether it is a command that was sent once, not long ago: its answer is to come soon. */
+  /** Whether this is a command batch on its first attempt, so that a reply is expected soon. */
   get isPrompt(): boolean {
     return this.kind === "command" && !this.isRetried && this.sends <= 1
   }
 
-  /** Whether a primary may have executed it. */
+  /** Whether a primary may have executed the batch. */
   get mayBeExecuted(): boolean {
     return this.kind === "command" && (this.isRetried || this.sentIn !== undefined)
   }
 
-  /** Whether it was sent once, to the primary of this term, and to nobody else: of more copies, one may have been executed, and then forgotten. */
+  /**
+   * Whether the only copy of the batch went to the primary of `term`. With several copies, one may have been
+   * executed and its result since evicted.
+   */
   isOnlyIn(term: number): boolean {
     return this.copies.size === 1 && !this.isRetried && this.sentIn === term
   }
 
-  /** Whether an answer of this term is that of an attempt which another one has taken the place of: the group may have lost what it says. */
+  /**
+   * Whether a reply from `term` belongs to a superseded attempt. The group may have lost the write that such
+   * a reply reports.
+   */
   isOutdated(term: number): boolean {
     return this.sentIn !== undefined && term < this.sentIn
   }
 
-  /** It is to be executed, by whoever is the primary now, if that has not recorded it. */
+  /** Prepares a retry: the current primary executes the batch unless it has a record of it. */
   renew(): void {
     this.isRetried = true
     this.sentIn = undefined
@@ -46,14 +58,17 @@ export class Pending<Call> extends Batch<Call> {
     this.sends = 0
   }
 
-  /** A copy of it reached nobody who would execute it. Yields whether none did. */
+  /** Forgets a copy that will never be executed. Returns true if it was the last copy. */
   takeBack(copy: number | undefined): boolean {
     if (copy === undefined || !this.copies.delete(copy) || this.copies.size > 0) return false
     this.sentIn = undefined
     return true
   }
 
-  /** A replica says that it has not executed it, and never will. Yields whether it can be sent anew at once, because somebody else is the primary. */
+  /**
+   * Handles an `Elsewhere` reply, forgetting the copies that it rules out. Returns whether the batch can be
+   * sent as new to a later primary immediately.
+   */
   spared({ term, copy, untouched }: Reply & { readonly _tag: "Elsewhere" }): boolean {
     const isLater = this.sentIn !== undefined && this.sentIn < term
     const isMeant = copy !== undefined && this.copies.has(copy)
@@ -63,7 +78,7 @@ export class Pending<Call> extends Batch<Call> {
     return true
   }
 
-  /** The outcomes, once all their parts are here. */
+  /** Adds a reply fragment. Returns the encoded outcomes once all fragments have arrived. */
   wholeOf({ statement, part, parts, bytes }: Vote): Buffer | undefined {
     if (parts <= 1) return Buffer.from(bytes)
     if (this.#answer?.statement !== statement || this.#answer.parts.count !== parts)

@@ -32,18 +32,18 @@ import {
   workOf,
 } from "../../replica/work.ts"
 
-/** Batches that are executed, or wait for their turn, at most. */
+/** Maximum number of batches that are executing or waiting for actor locks. */
 const EXECUTING_MAX = 4096
-/** Records that are not acknowledged, at most. */
+/** Maximum number of unacknowledged records. */
 const UNACKNOWLEDGED_MAX = 16_384
-/** A batch that is on its way through this primary. */
+/** A batch that this primary has accepted but not yet acknowledged. */
 interface Underway {
   readonly batch: Batch
-  /** Its record; 0 while it is executed. */
+  /** Position of the batch's record, or 0 while the batch is executing. */
   position: number
 }
 
-/** A query's answer, which may go out once all that it has seen is acknowledged. */
+/** A query result that is held until all the records that it observed are acknowledged. */
 interface Answered {
   readonly position: number
   readonly client: ClientId
@@ -52,8 +52,8 @@ interface Answered {
 }
 
 /**
- * The primary of one term: it executes, ships what that came to, and answers once enough backups hold it. It ends when the log names
- * another one.
+ * The primary role for one term: executes batches, ships their records to the backups, and replies once
+ * enough backups have persisted them. The role ends when the log names another primary.
  */
 export class Primary {
   readonly term: number
@@ -63,21 +63,24 @@ export class Primary {
   readonly #notices: Notices
   readonly #turns = new Turns()
   readonly #sinceMs: number
-  /** What is executed, by token: what to do with what it comes to. */
+  /** Completion callbacks of running executions, by token. */
   readonly #executing = new Map<number, (executed: Executed) => void>()
-  /** Batches and openings that are not acknowledged, by client, session and number. */
+  /** Unacknowledged batches and session openings, by batch key (client, session, number). */
   readonly #underway = new Map<string, Underway>()
   readonly #refused = new Refused()
-  /** Batches whose turn has not come, by client, session and number: each can be taken out. */
+  /** Cancel functions of the batches that wait for actor locks, by batch key. */
   readonly #waiting = new Map<string, () => void>()
-  /** Queries that are executed, likewise. */
+  /** Batch keys of the running asynchronous queries. */
   readonly #reading = new Set<string>()
   #reads: Array<Answered> = []
   #held: Array<Exclude<Question, { _tag: "Locate" }>> = []
   #beatAtMs = Number.NEGATIVE_INFINITY
 
   constructor(state: ReplicaState, accession: Accession) {
-    invariant(state.ledger.history.last === state.terms.current.start, "who is elected is where it said")
+    invariant(
+      state.ledger.history.last === state.terms.current.start,
+      "a new primary's last position must equal the start position of its term",
+    )
     this.#state = state
     this.term = state.terms.current.term
     this.#followers = new Followers(state, this.term)
@@ -85,7 +88,7 @@ export class Primary {
     this.#notices = new Notices(state, this.#followers, accession)
     this.#sinceMs = state.nowMs
     const { history } = state.ledger
-    // the log says so
+    // the log shows that these records are committed
     for (const _ of state.ledger.commit(state.terms.current.committed)) void _
     const { committed } = state.ledger
     for (let at = committed + 1; at <= history.last; at++) {
@@ -98,7 +101,7 @@ export class Primary {
     this.tick()
   }
 
-  /** Whether it may answer reads by itself. */
+  /** Whether the lease is valid, so that the primary may serve reads locally. */
   get leased(): boolean {
     return this.#lease.leased
   }
@@ -111,17 +114,20 @@ export class Primary {
     return this.#lease.hasSuccessor
   }
 
-  /** Its process was busy, or paused, for so long. Otherwise all backups would be taken for gone after it. */
+  /**
+   * Excludes a local stall of `ms` from the backups' timeouts. Otherwise all backups would appear dead after
+   * the process was busy or paused.
+   */
   awoke(ms: number): void {
     this.#followers.excuse(ms)
   }
 
-  /** Nobody waits for an answer of this primary. */
+  /** Whether no client is waiting for a reply from this primary. */
   get isIdle(): boolean {
     return this.#executing.size + this.#underway.size + this.#reads.length === 0
   }
 
-  /** Asynchronous batches that are executed. */
+  /** Number of running asynchronous batches. */
   get executing(): number {
     return this.#lease.executing
   }
@@ -137,12 +143,12 @@ export class Primary {
     )
   }
 
-  /** A client's question, which names this term. */
+  /** Handles a client request that is addressed to this term. */
   ask(question: Exclude<Question, { _tag: "Locate" }>): void {
     const envelope = envelopeOf(question.client, question.envelope)
     if (envelope === undefined) return
     if (question._tag === "Withdraw") return envelope._tag === "Batch" ? this.#withdraw(envelope) : undefined
-    // what comes while this primary steps down is for the next one, or waits until that has failed
+    // during a hand-over, hold requests until they can be redirected or the hand-over fails
     if (this.#lease.isEnding) return this.#hold(question)
     if (envelope._tag === "Opening") return this.#open(envelope)
     if (question._tag === "Read" || isQuery(envelope, this.#state.options.definitions))
@@ -161,12 +167,12 @@ export class Primary {
     this.#moveOn()
   }
 
-  /** Something came to the disk. */
+  /** Handles a completed journal write. */
   journaled(): void {
     this.#moveOn()
   }
 
-  /** The log shows a renewal of this primary. */
+  /** Handles one of this primary's renewals after it is read back from the log. */
   renewed(): void {
     this.#lease.renewed()
     this.#notices.inSync()
@@ -175,8 +181,8 @@ export class Primary {
   }
 
   /**
-   * The replica that is to be the next primary; whoever has most, without a name. Once nothing asynchronous is executed any more, nothing new
-   * begins here.
+   * Requests a hand-over to `to`, or to the most up-to-date backup if `to` is undefined. Once the running
+   * asynchronous batches have finished, no new batch starts here.
    */
   handOver(to: ReplicaId | undefined): void {
     this.#lease.handOver(to)
@@ -195,24 +201,27 @@ export class Primary {
     this.#moveOn()
   }
 
-  /** Another one is the primary. */
+  /** Ends the shipment traces when another replica becomes the primary. */
   end(why: Departure): void {
     this.#followers.end(why)
   }
 
-  /** What waited for it to step down. */
+  /** The held requests, which the replica redirects when this term ends. */
   get held(): ReadonlyArray<Exclude<Question, { _tag: "Locate" }>> {
     return this.#held
   }
 
-  /** Whether a batch that was meant for this primary was never begun: where it has ended, that is for good. */
+  /** Whether this primary never started the batch. The result is final once the term has ended. */
   isUntouched(client: ClientId, envelope: Uint8Array): boolean {
     const batch = envelopeOf(client, envelope)
     if (batch === undefined || batch._tag === "Opening") return true
     return !this.#underway.has(keyOf(batch)) && this.#state.ledger.look(batch)._tag === "Fresh"
   }
 
-  /** Whether everything that was ever acknowledged stands at or below what it calls acknowledged; not so until it has caught up with its predecessor. */
+  /**
+   * Whether the commit position covers every write that was ever acknowledged. Requires a valid lease, and
+   * that the records inherited from the previous primary are committed.
+   */
   get #isFresh(): boolean {
     return this.leased && this.#state.ledger.committed >= this.#state.terms.current.start
   }
@@ -243,13 +252,16 @@ export class Primary {
     })
   }
 
-  /** What was not begun never will be, and whoever waits for it is told so. What nobody has seen here is refused when it comes. */
+  /**
+   * Handles `Withdraw`: refuses the batch unless its commands have started. A batch that has not arrived yet
+   * is refused when it does.
+   */
   #withdraw(batch: Batch): void {
     const { client, session, number } = batch
     const key = keyOf(batch)
     if (this.#reading.has(key)) return this.#refuse(client, number, TOO_LONG)
     const leave = this.#waiting.get(key)
-    // a copy may be held of one that was begun before: its answer comes
+    // the batch has started, even if a duplicate is held, so its reply will follow
     if (leave === undefined && this.#underway.has(key)) return
     const others = this.#held.filter((question) => !isOf(question, key))
     const isHeldQuery = session === 0 && others.length < this.#held.length
@@ -265,7 +277,7 @@ export class Primary {
     const { client, number } = batch
     const how = question._tag
     const key = keyOf(batch)
-    if (this.#underway.has(key)) return // its answer comes
+    if (this.#underway.has(key)) return // the reply follows when the record is acknowledged
     const found = this.#state.ledger.look(batch)
     if (found._tag === "Answered") {
       const { seq: position, outcomes } = found.answer
@@ -274,14 +286,15 @@ export class Primary {
     if (found._tag === "Settled") return
     if (how === "LookUp" && found._tag === "Fresh")
       return tell(this.#state, client, { _tag: "Unrecorded", term: this.term, number })
-    // its session may be among what another primary has acknowledged, before this one or after it; one that stands here was forgotten
+    // another primary, earlier or later, may have opened this session; only a session at a committed position
+    // is known to be evicted
     const isUnknown =
       found._tag === "Expired" && !this.#isFresh && batch.session > this.#state.ledger.committed
     if (isUnknown && (how === "LookUp" || this.#refusal() === undefined)) return this.#hold(question)
     if (found._tag !== "Fresh" && !isUnknown)
       return this.#answer(client, { batch, position: 0, outcomes: refusals(batch, found._tag) })
     if (how === "Execute" && this.#isForNext(batch)) return this.#hold(question)
-    const isDone = how === "Execute" && this.#refused.has(key) // its caller has been told so
+    const isDone = how === "Execute" && this.#refused.has(key) // the client already got a refusal
     const refusal = isDone ? REFUSED_BEFORE : this.#refusal()
     if (refusal !== undefined) {
       if (how === "Execute") this.#refused.add(key)
@@ -312,7 +325,8 @@ export class Primary {
       return this.#refuse(batch.client, batch.number, BUSY)
     if (this.#waiting.size + this.#reading.size > 0) {
       const key = keyOf(batch)
-      if (this.#waiting.has(key) || this.#reading.has(key)) return // its answer comes
+      // a duplicate: the reply to the first copy will follow
+      if (this.#waiting.has(key) || this.#reading.has(key)) return
     }
     this.#launch(batch, "query", ({ outcomes }) => {
       const position = this.#state.ledger.history.last
@@ -322,7 +336,7 @@ export class Primary {
     })
   }
 
-  /** Runs the batch when its turn has come, on what the actors are then. */
+  /** Runs the batch once it holds the locks on its actors, against their state at that time. */
   #launch(
     batch: Batch,
     kind: "command" | "query",
@@ -336,7 +350,7 @@ export class Primary {
     const isLongQuery = mayLast && kind === "query"
     let hasBegun = false
     let turn: ReturnType<Turns["add"]> | undefined
-    // an execution that ends at once ends after it has begun
+    // Register the callback first: the execution may start as soon as the locks are requested.
     this.#executing.set(token, (executed) => {
       this.#state.executed += batch.commands.length
       if (mayLast) this.#lease.executing--
@@ -378,7 +392,10 @@ export class Primary {
     this.#moveOn()
   }
 
-  /** Acknowledges what enough replicas hold, and lets go what waits for that. */
+  /**
+   * Commits the records that enough replicas have persisted, and sends the replies that were waiting for
+   * them.
+   */
   #moveOn(): void {
     const { ledger } = this.#state
     for (const { record, answer } of ledger.commit(this.#lease.acknowledged())) {
@@ -407,12 +424,15 @@ export class Primary {
     if (this.#held.length < EXECUTING_MAX) this.#held.push(question)
   }
 
-  /** It would hold this primary up, which is to step down. */
+  /**
+   * Whether to leave the batch to the next primary, because it is asynchronous and would delay a requested
+   * hand-over.
+   */
   #isForNext(batch: Batch): boolean {
     return this.#lease.isLeaving && isAsynchronous(batch, this.#state.options.definitions)
   }
 
-  /** Where it does not step down after all, or has caught up, what waited for that goes on. */
+  /** Retries the held requests after a hand-over has failed or this primary has caught up. */
   #goOn(): void {
     const { isEnding, isLeaving, executing } = this.#lease
     if (isEnding || (isLeaving && executing > 0) || this.#held.length === 0) return
@@ -421,12 +441,13 @@ export class Primary {
     for (const question of held) this.ask(question)
   }
 
-  /** Why nothing more is begun just now. */
+  /** Returns the reason to refuse new batches now, or undefined if they can start. */
   #refusal(): NotBegun | undefined {
     const { ledger, rules, nowMs } = this.#state
     if (this.#executing.size >= EXECUTING_MAX) return BUSY
     if (ledger.history.last - ledger.committed >= UNACKNOWLEDGED_MAX) return BUSY
-    if (nowMs - this.#sinceMs < rules.backupTimeoutMs) return undefined // nobody can have been heard yet
+    // backups have not had time to respond yet
+    if (nowMs - this.#sinceMs < rules.backupTimeoutMs) return undefined
     const detail = this.#lease.shortage
     return detail === undefined ? undefined : { reason: "NotEnoughReplicas", detail }
   }
@@ -443,11 +464,11 @@ export class Primary {
   }
 }
 
-/** Whether a question is about the batch of this key. */
+/** Whether the request carries the batch with this key. */
 function isOf({ client, envelope }: Exclude<Question, { _tag: "Locate" }>, key: string): boolean {
   const batch = envelopeOf(client, envelope)
   return batch?._tag === "Batch" && keyOf(batch) === key
 }
 
-/** How often backups hear of their primary, milliseconds. */
+/** Interval between the primary's heartbeats. */
 const BEAT_MS = 100

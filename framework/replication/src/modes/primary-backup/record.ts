@@ -2,18 +2,21 @@ import { ByteReader, ByteWriter, ClientId, Malformed, SessionId } from "@lockste
 import { type ChangedRow, readRows, writeRows } from "../../storage/changed-row.ts"
 import { keyOf } from "../../replica/work.ts"
 
-/** What one batch came to, as the primary made it, and as backups keep it: its outcomes, and the actors that it changed. */
+/**
+ * The result of one batch: its outcomes and the changed actors. The primary creates the record, and every
+ * replica journals it.
+ */
 export interface JournalRecord {
-  /** Counts the records of a partition, from 1, without gaps. */
+  /** Sequence number of the record in its partition. Starts at 1 and has no gaps. */
   readonly position: number
-  /** Of the primary that made it. */
+  /** The term of the primary that created the record. */
   readonly term: number
   readonly client: ClientId
-  /** For the opening of a session: this position. */
+  /** The batch's session. In a record that opens a session, this equals `position`. */
   readonly session: SessionId
-  /** Of the first command. */
+  /** Sequence number of the batch's first command within its session. */
   readonly number: number
-  /** Commands; 0 for the opening of a session. */
+  /** Number of commands, or 0 if the record opens a session. */
   readonly count: number
   readonly settledBelow: number
   readonly traces: ReadonlyArray<string>
@@ -21,7 +24,10 @@ export interface JournalRecord {
   readonly rows: ReadonlyArray<ChangedRow>
 }
 
-/** The opening of a session had none when it was asked for. */
+/**
+ * Returns the batch key of the request that produced a record. A session opening uses session 0, because its
+ * request had no session id yet.
+ */
 export function keyIn(record: JournalRecord): string {
   return keyOf(record.count === 0 ? { ...record, session: 0 } : record)
 }
@@ -43,10 +49,10 @@ export function encodeRecord(record: JournalRecord): Buffer {
   return writer.take()
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes a record. Throws {@link Malformed} if the bytes are invalid. */
 export function decodeRecord(bytes: Uint8Array): JournalRecord {
   const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("not a record of this version")
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported record format version")
   const record = {
     position: reader.varint(),
     term: reader.varint(),

@@ -1,31 +1,34 @@
-/** Refusals that are remembered. */
+/** Number of recent refusals that are remembered. */
 const REFUSED_MAX = 4096
 
-/** Why nothing of a batch was begun. */
+/** The reason why the primary refused a batch without executing any of its commands. */
 export interface NotBegun {
   readonly reason: "NotEnoughReplicas" | "Overloaded"
   readonly detail: string
 }
 
-export const BUSY: NotBegun = { reason: "Overloaded", detail: "the primary has too much to do" }
+export const BUSY: NotBegun = {
+  reason: "Overloaded",
+  detail: "The primary is at its limit of pending batches",
+}
 export const BEHIND_OTHERS: NotBegun = {
   reason: "Overloaded",
-  detail: "other calls on the same actor took until the caller's deadline",
+  detail: "The call was queued behind other calls on the same actor until its deadline",
 }
 export const HEARD_LATE: NotBegun = {
   reason: "Overloaded",
-  detail: "the primary had not begun it at its caller's deadline",
+  detail: "The primary had not started the call by its deadline",
 }
 export const TOO_LONG: NotBegun = {
   reason: "Overloaded",
-  detail: "the query takes longer than its caller waits for it",
+  detail: "The query did not finish before its deadline",
 }
 export const REFUSED_BEFORE: NotBegun = {
   reason: "Overloaded",
-  detail: "the primary has refused this batch before",
+  detail: "The primary already refused an earlier copy of this request",
 }
 
-/** Batches that were refused, the last ones: a copy of one that comes late is refused as well. */
+/** The keys of recently refused batches, so that a delayed copy of one is refused too. */
 export class Refused {
   readonly #keys = new Set<string>()
 

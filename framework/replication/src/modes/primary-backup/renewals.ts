@@ -4,7 +4,10 @@ import type { Rules } from "./rules.ts"
 import { authenticTermEntry } from "./term-entry.ts"
 import { isSame, Terms } from "./terms.ts"
 
-/** What primaries say of the log that nobody in sync needs any more; where another one was elected before that came, it counts for nothing. */
+/**
+ * Derives from the primaries' renewals how far the log can be truncated. Ignores a renewal that was appended
+ * after another primary was elected.
+ */
 export class Renewals implements Certificates {
   readonly #terms: Terms
 
@@ -17,7 +20,7 @@ export class Renewals implements Certificates {
       const envelope = authenticTermEntry(entry)
       if (envelope === undefined) continue
       const { term, primary } = this.#terms.current
-      // the log may begin after the election of whoever says this
+      // the log may have been truncated past this primary's election
       const isUnknown =
         envelope._tag === "Renewal" &&
         (envelope.term > term ||

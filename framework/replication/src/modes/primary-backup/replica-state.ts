@@ -5,7 +5,7 @@ import type { Rules } from "./rules.ts"
 import type { Terms } from "./terms.ts"
 import type { Life } from "./term-entry.ts"
 
-/** What a replica has whether it is the primary or a backup. */
+/** State of a replica that is shared by its primary and backup roles. */
 export interface ReplicaState {
   readonly options: ReplicaOptions
   readonly rules: Rules
@@ -13,19 +13,19 @@ export interface ReplicaState {
   readonly past: Past
   readonly terms: Terms
   readonly ledger: Ledger
-  /** Its process is to end. */
+  /** Whether the process is shutting down. */
   isLeaving: boolean
-  /** By the shell's clock, monotonic milliseconds. */
+  /** Monotonic time of the current step. */
   nowMs: number
-  /** Executions that were begun in this life, and commands that ended. */
+  /** Number of executions that this incarnation has started. `executed` counts the completed commands. */
   executions: number
   executed: number
-  /** Positions that a later primary did not have, and that were let go of. */
+  /** Number of records discarded because a later primary did not have them. */
   truncated: number
-  /** Commands that were acknowledged by fewer backups than the class asks for. */
+  /** Number of commands acknowledged with fewer backups than `acknowledgements` requires. */
   degradedCommands: number
-  /** Primaries that were elected, since this replica began, because the one before was silent. */
+  /** Number of elections caused by an unresponsive primary since this replica started. */
   failovers: number
-  /** Where what it says is gathered. */
+  /** Adds outputs to the result of the current step. */
   readonly say: (...outputs: ReadonlyArray<ReplicaOutput>) => void
 }

@@ -29,14 +29,17 @@ import { OtherSettings } from "./setting.ts"
 import { decodeSnapshot, encodeSnapshot } from "./snapshot.ts"
 import { LaggingReplica } from "./lagging-replica.ts"
 
-/** How often a replica tells everybody that it is there, milliseconds. */
+/** Interval between a replica's status broadcasts. */
 const REPORT_MS = 1000
-/** It is told the time at least twice in so long, milliseconds, unless its process is busy or paused. */
+/**
+ * A longer gap between steps means that the process was busy or paused. Normally the shell ticks at least
+ * twice in this time.
+ */
 const IDLE_MS = 100
 
 /**
- * A replica of the primary-backup mode, in one partition: a primary or a backup, as the log says. Data comes from clients, or from the
- * primary; who that is, and who is in sync, from the log alone.
+ * Replica protocol of the primary-backup mode for one partition. Acts as the primary or as a backup. Data
+ * comes directly from clients or from the primary. The log alone determines the primary and the in-sync set.
  */
 export class PrimaryBackupReplica implements ReplicaProtocol {
   readonly #options: ReplicaOptions
@@ -45,15 +48,20 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   readonly #terms: Terms
   readonly #ledger: Ledger
   #role: Primary | Backup
-  /** The last time that this replica was the primary, and has ended. */
+  /**
+   * The primary role from this replica's last term as primary, kept to tell clients whether it started their
+   * batches.
+   */
   #formerly: Primary | undefined
   #fetch: Fetch | undefined
-  /** The log begins after what was read of it: only a checkpoint leads on. */
+  /**
+   * Set while the log is truncated past this replica's position, so that it needs a checkpoint to continue.
+   */
   #lagging: LaggingReplica | undefined
-  /** The log has a hole, and this is the first entry behind it. */
+  /** The first entry after a gap in the log, or 0 if no gap was found. */
   #goesOnAt = 0
   #outputs: Array<ReplicaOutput> = []
-  /** Entries up to here were in the log before this replica was. */
+  /** The last entry that was already in the log when this replica started. */
   #replayUntil: number | undefined
   #halted: HaltReport | undefined
   #isDone = false
@@ -116,7 +124,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     }
   }
 
-  /** Whether it has read what was in the log before this replica was. */
+  /** Whether the replica has read all entries that were in the log when it started. */
   get #isCaughtUp(): boolean {
     return (
       this.#lagging === undefined && this.#replayUntil !== undefined && this.#past.seq >= this.#replayUntil
@@ -179,7 +187,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
 
   #attach(log: Attached): void {
     if (log.logId !== this.#options.logId)
-      return this.#halt("log-recreated", `the log is ${log.logId}, and was ${this.#options.logId}`)
+      return this.#halt(
+        "log-recreated",
+        `the log was recreated: its id is ${log.logId}, but this replica expects ${this.#options.logId}`,
+      )
     const firstSeq = Math.max(log.firstSeq, this.#goesOnAt)
     const isBehind = firstSeq > Math.max(1, this.#past.seq)
     this.#lagging = isBehind ? new LaggingReplica(firstSeq) : undefined
@@ -202,7 +213,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     this.#state.say({ _tag: "Tell", bytes: peerReport(this.#state) })
   }
 
-  /** Takes the entry in, if it continues the log. False where nothing may follow it. */
+  /**
+   * Applies the entry if it is the next one in the log. Returns false if the entries after it must not be
+   * processed.
+   */
   #follow(entry: Entry): boolean {
     if (this.#lagging !== undefined) return false
     const continuation = this.#past.follow(entry)
@@ -240,7 +254,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     this.#termChanged(change, { before, cause })
   }
 
-  /** The log names a primary: perhaps this one, perhaps no longer. */
+  /**
+   * Handles an election or a renewal, and switches roles if this replica has become or ceased to be the
+   * primary.
+   */
   #termChanged(change: "elected" | "renewed", how: Omit<Accession, "silentSinceMs">): void {
     const { life } = this.#state
     const { primary } = this.#terms.current
@@ -293,7 +310,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     }
   }
 
-  /** Somebody else is the primary, or was meant. */
+  /**
+   * Replies `Elsewhere` with the current primary. Used for `Locate`, and for requests addressed to another
+   * replica or term.
+   */
   #elsewhere(question: Question): void {
     const { term, primary } = this.#terms.current
     const former = this.#formerly
@@ -316,7 +336,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
         return role instanceof Primary ? role.hear(peer, message) : undefined
       if (message._tag === "Plea") return this.#offer(peer, message.firstSeq)
       if (role instanceof Primary || this.#fetch !== undefined) return
-      // who the primary was when this replica last looked does not count
+      // until the log is replayed, this replica's view of the primary may be outdated
       if (this.#lagging === undefined && !this.#isCaughtUp) return
       const isShip = message._tag === "Ship"
       const need =
@@ -329,9 +349,9 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     }
   }
 
-  /** A peer says where it is, and by what setting it goes. */
+  /** Handles a peer's status report, and halts if this replica's mode setting conflicts with the group's. */
   #compare(from: string, bytes: Uint8Array): void {
-    // it is to know as well, and at once
+    // report back immediately, so that the peer notices the change too
     if (this.#otherSettings.hear(from, bytes)) this.#reportedAtMs = Number.NEGATIVE_INFINITY
     const verdict = this.#isCaughtUp ? this.#otherSettings.verdict(this.#role) : undefined
     if (verdict !== undefined) this.#halt("other-setting", verdict)
@@ -350,7 +370,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     else this.#state.say({ _tag: "Tell", to, bytes: encodeOffer({ checkpoint, log }) })
   }
 
-  /** Begins to fetch a checkpoint, as soon as the primary says which one it has. */
+  /**
+   * Starts fetching a checkpoint. If the primary has none yet, a lagging replica waits, and any other replica
+   * resets its state.
+   */
   #begin({ from, checkpoint }: Need): void {
     if (checkpoint === undefined) return this.#lagging === undefined ? this.#beginAnew() : undefined
     const { nowMs, say } = this.#state
@@ -363,7 +386,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     say(this.#fetch.begin())
   }
 
-  /** What this replica holds is not the group's, and the primary still has all records: it begins with nothing, as if that were a checkpoint. */
+  /**
+   * Resets the replica by installing an empty checkpoint. Used when its history has diverged and the primary
+   * still has all records.
+   */
   #beginAnew(): void {
     const nothing = { position: 0, spans: [], log: this.#past.position, root: new StateTree().root() }
     const checkpoint = { seq: 0, header: encodeSnapshot(nothing, this.#terms), buckets: new Map() }
@@ -388,7 +414,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
 
   #checkpoint(): void {
     if (this.#fetch !== undefined) return
-    // the log may lose what this replica's checkpoint has not read
+    // the log may be truncated past this replica's checkpoint
     if (this.#isCaughtUp && this.#ledger.shelved.log < this.#terms.current.logBelow)
       this.#ledger.wantsCheckpoint = true
     const changes = this.#ledger.checkpoint(this.#past.position, this.#terms)
@@ -396,12 +422,16 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (this.#ledger.asks()) this.#state.say({ _tag: "Continue" })
   }
 
-  /** The log, as this server shows it, is not what it was. Another server may show it whole; where it does not, nobody goes on here. */
+  /**
+   * Handles a log that contradicts the entries already read. Tries another server first, which may have an
+   * intact copy. After that, fetches a checkpoint if the log only has a gap, and otherwise halts.
+   */
   #complain({ reason, detail, goesOnAt }: Broken): void {
     const mayBeWhole = this.#past.suspect()
     if (mayBeWhole) this.#state.say({ _tag: "Reattach", complaint: this.#haltReport(reason, detail) })
     else if (goesOnAt === undefined) this.#halt(reason, detail)
-    else this.#lagging = new LaggingReplica((this.#goesOnAt = goesOnAt)) // whoever has read further has read what is missing
+    // a checkpoint from beyond the gap covers the missing entries
+    else this.#lagging = new LaggingReplica((this.#goesOnAt = goesOnAt))
   }
 
   #rejoin(reason: HaltReport["reason"], detail: string): void {

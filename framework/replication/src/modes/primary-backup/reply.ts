@@ -2,7 +2,7 @@ import { type Batch, type ClientId, encodeVote } from "@lockstep/core"
 import type { ReplicaState } from "./replica-state.ts"
 import { encodeReply, type Reply } from "./request.ts"
 
-/** Tells a client, in as many messages as the outcomes need. */
+/** Sends a reply to a client, split into several messages if the outcomes are large. */
 export function tell(
   { options, say }: Pick<ReplicaState, "options" | "say">,
   client: ClientId,
@@ -13,7 +13,7 @@ export function tell(
     say({ _tag: "Send", to: client, bytes })
 }
 
-/** The outcomes of this batch, which stand at this position, are with it. */
+/** Creates the `Answered` reply for a batch whose outcomes are as of `position`. */
 export function answerTo(batch: Batch, term: number, position: number): Reply {
   const { session, number, commands } = batch
   return { _tag: "Answered", term, session, number, count: commands.length, position }

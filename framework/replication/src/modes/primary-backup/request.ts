@@ -1,19 +1,26 @@
 import { ByteReader, ByteWriter, ClientId, Malformed, ReplicaId } from "@lockstep/core"
 
-// What clients ask replicas of a group with a primary, and what those answer. Over core NATS: anything may be lost.
+// Requests from clients to primary-backup replicas, and their replies. They travel over core NATS, so any of
+// them may be lost.
 
-/** What a client asks. */
+/** A request from a client to a primary-backup replica. */
 export type Question =
-  /** Execute this envelope (the opening of a session, or a batch), if you are the primary of this term. */
+  /** Asks the primary of `term` to execute the envelope, which is a batch or a session opening. */
   | {
       readonly _tag: "Execute"
       readonly client: ClientId
       readonly term: number
-      /** Of all copies that the client sends, this one. Nothing carries a copy twice. */
+      /**
+       * Identifies this transmission among all that the client sends. The transport never delivers a copy
+       * twice.
+       */
       readonly copy: number
       readonly envelope: Uint8Array
     }
-  /** The same, where an earlier attempt ended undecided: a refusal of that, or of this, does not end it. */
+  /**
+   * Like `Execute`, for a retry after an unknown outcome. An earlier refusal does not block it, and refusing
+   * it does not settle the outcome.
+   */
   | {
       readonly _tag: "ExecuteAgain"
       readonly client: ClientId
@@ -21,21 +28,27 @@ export type Question =
       readonly copy: number
       readonly envelope: Uint8Array
     }
-  /** Was this batch executed? An earlier primary may have, or not. Execute nothing. */
+  /** Asks for the result of a batch that an earlier primary may have executed. Never executes the batch. */
   | {
       readonly _tag: "LookUp"
       readonly client: ClientId
       readonly term: number
       readonly envelope: Uint8Array
     }
-  /** The caller will not wait for much longer: if this batch was not begun, never begin it, and say so. Replicas of earlier releases do not know it, and say nothing. */
+  /**
+   * Asks the primary to refuse the batch for good if it has not started, because the caller's deadline is
+   * near. Replicas of older releases ignore this request.
+   */
   | {
       readonly _tag: "Withdraw"
       readonly client: ClientId
       readonly term: number
       readonly envelope: Uint8Array
     }
-  /** Queries only. With a bound, any replica may answer that is not older, and holds what stands at `atLeast`. */
+  /**
+   * Runs a batch of queries. With `maxStalenessMs`, any replica may serve it if it is within that bound and
+   * has committed position `atLeast`.
+   */
   | {
       readonly _tag: "Read"
       readonly client: ClientId
@@ -44,12 +57,14 @@ export type Question =
       readonly atLeast: number
       readonly envelope: Uint8Array
     }
-  /** Who is the primary? */
+  /** Asks for the current primary. */
   | { readonly _tag: "Locate"; readonly client: ClientId }
 
-/** What a replica answers. `number` is that of the batch's first command. */
+/**
+ * A replica's reply to a client. `number` identifies the batch by the sequence number of its first command.
+ */
 export type Reply =
-  /** The outcomes travel beside it. */
+  /** The batch was executed, and its outcomes accompany this reply. */
   | {
       readonly _tag: "Answered"
       readonly term: number
@@ -58,19 +73,22 @@ export type Reply =
       readonly count: number
       readonly position: number
     }
-  /** It is not the primary of that term. */
+  /**
+   * Redirects the client to the current term and primary. Sent for `Locate`, and if the replica is not the
+   * primary of the requested term.
+   */
   | {
       readonly _tag: "Elsewhere"
       readonly term: number
       readonly primary: ReplicaId | undefined
-      /** The batch that is meant; undefined for the answer to `Locate`. */
+      /** The batch that this reply refers to. Undefined in a reply to `Locate`. */
       readonly number: number | undefined
-      /** Whether it is sure that the batch was not executed in the term that it was meant for, and never will be. */
+      /** True if the batch was certainly not executed in the requested term, and never will be. */
       readonly untouched: boolean
-      /** The copy that it got, was not executed, and never will be. */
+      /** The copy that the replica received, if that copy was not executed and never will be. */
       readonly copy: number | undefined
     }
-  /** Nothing was executed, and nothing will be. */
+  /** The batch was not executed, and will not be. */
   | {
       readonly _tag: "Refused"
       readonly term: number
@@ -78,9 +96,12 @@ export type Reply =
       readonly reason: "NotEnoughReplicas" | "Overloaded"
       readonly detail: string
     }
-  /** The history of the group does not hold that batch, and never will, unless it is executed in this term. */
+  /**
+   * Reply to `LookUp`: the group has no record of the batch, and never will unless it is executed in this
+   * term.
+   */
   | { readonly _tag: "Unrecorded"; readonly term: number; readonly number: number }
-  /** The replica is older than the query allows. */
+  /** The backup cannot serve the query within its staleness bound. */
   | { readonly _tag: "Stale"; readonly term: number; readonly number: number }
 
 export function encodeQuestion(question: Question): Buffer {
@@ -99,13 +120,13 @@ export function encodeQuestion(question: Question): Buffer {
   return writer.take()
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes a client request. Throws {@link Malformed} if the bytes are invalid. */
 export function decodeQuestion(bytes: Uint8Array): Question {
   const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("not a question of this version")
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported request format version")
   const _tag = QUESTIONS[reader.byte()]
   const client = reader.name(ClientId)
-  if (_tag === undefined) throw new Malformed("no such question")
+  if (_tag === undefined) throw new Malformed("unknown request type")
   if (_tag === "Locate") {
     reader.end()
     return { _tag, client }
@@ -151,15 +172,15 @@ export function encodeReply(reply: Reply): Buffer {
   return writer.take()
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes a replica's reply. Throws {@link Malformed} if the bytes are invalid. */
 export function decodeReply(bytes: Uint8Array): Reply {
   const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("not a reply of this version")
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported reply format version")
   const _tag = REPLIES[reader.byte()]
   const term = reader.varint()
   const named = reader.varint()
   const number = named - 1
-  if (_tag === undefined) throw new Malformed("no such reply")
+  if (_tag === undefined) throw new Malformed("unknown reply type")
   if (_tag === "Elsewhere") {
     const name = reader.string()
     const untouched = reader.byte() === 1
@@ -169,7 +190,7 @@ export function decodeReply(bytes: Uint8Array): Reply {
     const primary = name === "" ? undefined : nameOf(name)
     return { _tag, term, number: named === 0 ? undefined : number, primary, untouched, copy }
   }
-  if (named === 0) throw new Malformed("a reply names its batch")
+  if (named === 0) throw new Malformed("reply has no batch number")
   const reply = readRest(_tag, { term, number }, reader)
   reader.end()
   return reply
@@ -200,7 +221,7 @@ function nameOf(name: string): ReplicaId {
   try {
     return ReplicaId(name)
   } catch {
-    throw new Malformed("no name of a replica")
+    throw new Malformed("invalid replica id")
   }
 }
 

@@ -1,50 +1,66 @@
-/** When a write is answered, and what may be lost then. */
+/**
+ * Options for {@link primaryBackup}. `replication` determines when a write is acknowledged, and so which
+ * failures can lose it.
+ */
 export type PrimaryBackupOptions = {
-  /** Replicas of the class, the primary included. Default: 3. */
+  /** Number of replicas, including the primary. Default: 3. */
   readonly replicas?: number
   readonly timing?: Partial<Timing>
 } & (
   | {
-      /** When every in-sync backup has it on its disk. */
+      /** Acknowledge a write once every in-sync backup has persisted it. */
       readonly replication: "synchronous"
-      /** Replicas that must be in sync, the primary included; writes are refused where there are fewer. Default: 1. */
+      /**
+       * Minimum number of in-sync replicas, including the primary. With fewer, writes are refused. Default:
+       * 1.
+       */
       readonly inSyncMin?: number
     }
   | {
-      /** When `acknowledgements` backups have it on their disks. */
+      /** Acknowledge a write once `acknowledgements` backups have persisted it. */
       readonly replication: "semi-synchronous"
-      /** k. Default: 1. */
+      /** Number of backups that must persist a write before it is acknowledged. Default: 1. */
       readonly acknowledgements?: number
       /**
-       * What happens where fewer than k backups are there. `"refuse"`: writes are refused. `"degrade"`: those that are there are enough, down to none;
-       * that is stated in the log before any write is acknowledged so, and counted. Default: `"refuse"`.
+       * The behaviour while fewer than `acknowledgements` backups are available. `"refuse"` refuses writes.
+       * `"degrade"` continues with the available backups, even none; the change is recorded in the log first,
+       * and such writes are counted. Default: `"refuse"`.
        */
       readonly below?: "refuse" | "degrade"
     }
   | {
-      /** When the primary has it on its disk. */
+      /** Acknowledge a write once the primary has persisted it. A failover may lose the latest writes. */
       readonly replication: "asynchronous"
     }
 )
 
-/** How quickly things are noticed. */
+/** Failure-detection timing of the primary-backup mode. */
 export interface Timing {
-  /** How long a primary may be silent before another one is elected, milliseconds of the log's time. */
+  /**
+   * How long a primary may go without renewing its lease before another can be elected. Measured by the log's
+   * timestamps. Default: 1000.
+   */
   readonly leaseMs: number
-  /** By how much clocks may be wrong: those of the log's servers among each other, and a replica's over one lease. Milliseconds. */
+  /**
+   * Maximum clock error: both the skew between the log's servers and a replica's drift over one lease. Must
+   * be less than half of `leaseMs`. Default: 100.
+   */
   readonly clockErrorMs: number
-  /** How long a backup may take to acknowledge before it leaves the in-sync set, milliseconds. */
+  /** How long a backup may take to acknowledge before it is removed from the in-sync set. Default: 500. */
   readonly backupTimeoutMs: number
 }
 
 export const TIMING: Timing = { leaseMs: 1000, clockErrorMs: 100, backupTimeoutMs: 500 }
 
-/** The rules of one setting, which primary, backups and the log's readers share. */
+/**
+ * The validated primary-backup options with defaults applied. Shared by the primary, the backups, and other
+ * readers of the log.
+ */
 export interface Rules extends Timing {
   readonly replication: PrimaryBackupOptions["replication"]
   readonly replicas: number
   readonly inSyncMin: number
-  /** k; all in-sync backups where it is infinite. */
+  /** Number of backups that must persist a write. `Infinity` means all in-sync backups. */
   readonly acknowledgements: number
   readonly below: "refuse" | "degrade"
 }
@@ -55,16 +71,18 @@ export function rulesOf(options: PrimaryBackupOptions): Rules {
   const k = replication === "semi-synchronous" ? (options.acknowledgements ?? 1) : 0
   const inSyncMin = replication === "synchronous" ? (options.inSyncMin ?? 1) : 1
   if (!Number.isSafeInteger(replicas) || replicas < 1)
-    throw new RangeError(`replicas is ${replicas}, and must be a whole number from 1`)
+    throw new RangeError(`\`replicas\` (${replicas}) must be an integer of at least 1.`)
   if (!Number.isSafeInteger(inSyncMin) || inSyncMin < 1 || inSyncMin > replicas)
-    throw new RangeError(`inSyncMin is ${inSyncMin}, and must be from 1 to replicas, which are ${replicas}`)
+    throw new RangeError(
+      `\`inSyncMin\` (${inSyncMin}) must be an integer from 1 to \`replicas\` (${replicas}).`,
+    )
   if (!Number.isSafeInteger(k) || k >= replicas || (replication === "semi-synchronous" && k < 1))
     throw new RangeError(
-      `acknowledgements is ${k}, and must be from 1 to ${replicas - 1}, the number of backups`,
+      `\`acknowledgements\` (${k}) must be an integer from 1 to the number of backups (${replicas - 1}).`,
     )
   if (timing.clockErrorMs * 2 >= timing.leaseMs)
     throw new RangeError(
-      `clockErrorMs is ${timing.clockErrorMs}, and leaves nothing of a lease of ${timing.leaseMs} ms`,
+      `\`timing.clockErrorMs\` (${timing.clockErrorMs}) must be less than half of \`timing.leaseMs\` (${timing.leaseMs}).`,
     )
   return {
     ...timing,

@@ -4,7 +4,10 @@ import type { ReplicaState } from "./replica-state.ts"
 import type { Rules } from "./rules.ts"
 import type { Primary } from "./primary.ts"
 
-/** What all replicas of a group must go by alike: who is the primary, and who is in sync, follows from the log by these rules. */
+/**
+ * Describes the options that all replicas of a group must share, because they determine how the log elects
+ * the primary and the in-sync set. Replicas compare this string.
+ */
 export function settingOf({ replication, acknowledgements, below, leaseMs }: Rules): string {
   const fewer =
     replication === "semi-synchronous" ? `, acknowledgements ${acknowledgements}, below ${below}` : ""
@@ -12,8 +15,8 @@ export function settingOf({ replication, acknowledgements, below, leaseMs }: Rul
 }
 
 /**
- * Peers that go by another setting than this replica, as they say. Each reads the same log by its own rules, and might find another primary in it: so whoever
- * is alone with its setting must not go on.
+ * Tracks peers that report a different mode setting. Each replica interprets the log by its own setting and
+ * could derive a different primary, so a replica that disagrees with the group must halt.
  */
 export class OtherSettings {
   readonly #state: ReplicaState
@@ -23,7 +26,10 @@ export class OtherSettings {
     this.#state = state
   }
 
-  /** A peer's report. Whether it is news that its setting is another one, or the same again: the peer may not know of it yet. Throws Malformed. */
+  /**
+   * Records the setting in a peer's report. Returns whether its mismatch appeared, changed or ended, which
+   * the peer may not know yet. Throws `Malformed` if the report is invalid.
+   */
   hear(from: string, bytes: Uint8Array): boolean {
     const { replica, setting } = decodePeerReport(bytes)
     if (replica !== from) return false
@@ -33,7 +39,10 @@ export class OtherSettings {
     return this.#others.get(replica) !== before
   }
 
-  /** Why this replica must not go on, if it must not: the primary that leads it, or most of those who vote, go by another setting. */
+  /**
+   * Returns the reason to halt if this replica's primary, or a majority of the voters, uses a different
+   * setting. Otherwise returns undefined.
+   */
   verdict(role: Primary | Backup): string | undefined {
     if (this.#others.size === 0) return undefined
     const { terms, rules } = this.#state
@@ -42,6 +51,6 @@ export class OtherSettings {
     const leader = role instanceof Backup && role.isLed ? terms.current.primary?.replica : undefined
     if (others.length * 2 <= voters.length && !others.some((other) => other === leader)) return undefined
     const theirs = others.map((other) => `${other} with ${this.#others.get(other) ?? ""}`)
-    return `this replica was started with ${settingOf(rules)}, and ${theirs.join("; ")}: start all replicas of a group with one setting`
+    return `this replica was started with ${settingOf(rules)}, but ${theirs.join("; ")}. Start all replicas of a group with the same mode options`
   }
 }

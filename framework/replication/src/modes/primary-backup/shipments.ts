@@ -4,26 +4,29 @@ import type { RecordObservation, ShipmentObservation, ShipmentObserver } from ".
 import type { JournalRecord } from "./record.ts"
 import type { Life } from "./term-entry.ts"
 
-/** Records that are watched on their way to one backup, at most. */
+/** Maximum number of records traced at once per backup. */
 const WATCHED_MAX = 8192
 
-/** A record that is watched, and that a backup does not hold yet. */
+/** A traced record that a backup has not yet persisted. */
 interface Shipment {
   readonly position: number
   readonly record: RecordObservation
-  /** Since it was sent first. */
+  /** Set when the record is first sent to the backup. */
   observation: ShipmentObservation | undefined
 }
 
-/** What one backup, in the life in which it was counted on, does not hold yet: in the order of the records. */
+/** The traced records that one incarnation of a backup has not yet persisted, in position order. */
 interface Outstanding {
   readonly life: Life
   shipments: Array<Shipment>
-  /** So many of them were sent; what is sent again is no news. */
+  /** Number of `shipments` already sent. A resend starts no new observation. */
   begun: number
 }
 
-/** Records of traced commands on their way to the backups, for whoever watches. Where nothing is traced, there is nothing here. */
+/**
+ * Reports to the tracing observer how the records of traced commands propagate to each backup. Holds no state
+ * if tracing is off.
+ */
 export class Shipments {
   readonly #observer: ShipmentObserver | undefined
   readonly #outstanding = new Map<ReplicaId, Outstanding>()
@@ -32,7 +35,7 @@ export class Shipments {
     this.#observer = observer
   }
 
-  /** This primary has made a record, which is to come to these backups. */
+  /** Starts tracing a new record that must reach these backups. */
   recorded({ position, traces }: JournalRecord, backups: ReadonlyArray<Life>): void {
     const record = this.#observer?.recorded({ position, traces })
     if (record === undefined) return
@@ -45,7 +48,7 @@ export class Shipments {
     }
   }
 
-  /** The backup was sent all up to here, perhaps once more. */
+  /** Starts the observations of the records up to `upTo` that were sent to the backup for the first time. */
   sent(life: Life, upTo: number): void {
     const outstanding = this.#of(life)
     if (outstanding === undefined) return
@@ -57,7 +60,7 @@ export class Shipments {
     }
   }
 
-  /** The backup has all up to here on its disk. */
+  /** Ends the observations of the records up to `upTo`, which the backup has persisted. */
   held(life: Life, upTo: number): void {
     const outstanding = this.#of(life)
     if (outstanding === undefined) return
@@ -68,14 +71,14 @@ export class Shipments {
     if (outstanding.shipments.length === 0) this.#outstanding.delete(life.replica)
   }
 
-  /** The replica is in this life: an earlier one acknowledges nothing any more. */
+  /** Ends the observations of any other incarnation of this replica, which will never acknowledge them. */
   lives(life: Life): void {
     const outstanding = this.#outstanding.get(life.replica)
     if (outstanding !== undefined && outstanding.life.incarnation !== life.incarnation)
       this.left(outstanding.life, "restarted")
   }
 
-  /** The backup is counted on no more. */
+  /** Ends the observations of a backup that has left the in-sync set. */
   left(life: Life, why: Departure): void {
     const outstanding = this.#of(life)
     if (outstanding === undefined) return
@@ -83,7 +86,7 @@ export class Shipments {
     for (const { observation } of outstanding.shipments) observation?.end(why)
   }
 
-  /** The term is over: what comes now, comes to another primary. */
+  /** Ends all observations when the term ends. */
   end(why: Departure): void {
     for (const { life } of this.#outstanding.values()) this.left(life, why)
   }

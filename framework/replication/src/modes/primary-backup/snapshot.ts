@@ -3,14 +3,14 @@ import type { ReadUpTo } from "../../replica/past.ts"
 import { readSpans, type Span, writeSpans } from "./message.ts"
 import type { Terms } from "./terms.ts"
 
-/** What a checkpoint holds beside rows. */
+/** The header of a primary-backup checkpoint: everything except the rows. */
 export interface Snapshot {
-  /** All records up to here are in the rows. */
+  /** The last record that the rows include. */
   readonly position: number
   readonly spans: ReadonlyArray<Span>
-  /** How far the log was read. */
+  /** How far the replica had read the log. */
   readonly log: ReadUpTo
-  /** Of all rows. */
+  /** Root digest of all rows. */
   readonly root: Digest
 }
 
@@ -18,7 +18,10 @@ export function encodeSnapshot(snapshot: Snapshot, terms: Terms): Buffer {
   return sealing(snapshot, terms)(snapshot.root)
 }
 
-/** The same, where the digest of all rows is not known yet: what the primaries are now is in it, whoever is one by then. */
+/**
+ * Encodes a checkpoint header before the root digest of its rows is known. Returns a function that completes
+ * the header with that digest. The state of `terms` is captured immediately.
+ */
 export function sealing(snapshot: Omit<Snapshot, "root">, terms: Terms): (root: Digest) => Buffer {
   writer.reset()
   writer.byte(VERSION)
@@ -35,10 +38,13 @@ export function sealing(snapshot: Omit<Snapshot, "root">, terms: Terms): (root: 
   return (root) => Buffer.concat([before, Buffer.from(root, "latin1"), after])
 }
 
-/** What the log said of primaries up to there goes into `terms`, where that is given. Throws {@link Malformed}. */
+/**
+ * Decodes a checkpoint header, and restores the term state into `terms` if given. Throws {@link Malformed} if
+ * the bytes are invalid.
+ */
 export function decodeSnapshot(bytes: Uint8Array, terms?: Terms): Snapshot {
   const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("not a checkpoint of this version")
+  if (reader.byte() !== VERSION) throw new Malformed("unsupported checkpoint format version")
   const snapshot = {
     position: reader.varint(),
     spans: readSpans(reader),

@@ -12,62 +12,86 @@ import {
 } from "@lockstep/core"
 import { authentic } from "../../replica/authentic.ts"
 
-// What replicas of a group with a primary put into the log: so "who is the primary, and who surely holds everything" is decided by the
-// log's consensus, at one position for all.
+// The entries that primary-backup replicas append to the log. The log's consensus thereby decides the primary
+// and the in-sync set, at the same position for all replicas.
 
-/** One life of a replica. One that was restarted may have lost what it held: its word counts as that of another. */
+/**
+ * One process lifetime of a replica. A restarted replica may have lost data, so it counts as a different
+ * participant.
+ */
 export interface Life {
   readonly replica: ReplicaId
-  /** Drawn at random by each process; empty where nobody knows it yet. */
+  /** A random id that each process generates at startup. Empty if not yet known. */
   readonly incarnation: string
 }
 
-/** The primary says that it is still there, and who surely holds everything. It takes effect in the term of its primary only. */
+/**
+ * A log entry with which the primary renews its lease and declares the in-sync set. Takes effect only during
+ * that primary's term.
+ */
 export interface Renewal {
   readonly _tag: "Renewal"
   readonly primary: Life
   readonly term: number
-  /** Counts the renewals of one primary, from 1: one that comes after a later one has no effect. */
+  /**
+   * Sequence number of the renewal within its term, from 1. A renewal that is appended after a later one has
+   * no effect.
+   */
   readonly number: number
-  /** How long nobody else may be elected, in the log's time, milliseconds. 0: from here on anybody may. */
+  /**
+   * How long no other primary may be elected, measured by the log's timestamps. 0 allows an election
+   * immediately.
+   */
   readonly leaseMs: number
-  /** The primary among them. Whoever is not named can not be elected. */
+  /** The in-sync set, including the primary. Only these replicas can be elected. */
   readonly inSync: ReadonlyArray<Life>
-  /** So many of the others hold every write that is acknowledged from here on. */
+  /** Number of in-sync backups that hold each write acknowledged from now on. */
   readonly acknowledgements: number
-  /** Every position up to here is acknowledged. */
+  /** The last acknowledged position. */
   readonly committed: number
-  /** No position above it is acknowledged before another renewal says so. */
+  /**
+   * The highest position that an asynchronous primary may acknowledge before another renewal raises the
+   * limit.
+   */
   readonly horizon: number
-  /** The primary steps down: this replica, which has everything, is the next one. */
+  /** Set for a hand-over: the next primary, which holds all records. */
   readonly successor: ReplicaId | undefined
-  /** All in-sync replicas hold on their disks what the log says up to this position: it is not needed any more. */
+  /**
+   * The log can be truncated below this position, because the checkpoints of all in-sync replicas cover it.
+   */
   readonly logBelow: number
 }
 
 /**
- * A replica offers to be the next primary, and promises to acknowledge nothing more to the current one. It takes effect after the
- * lease only, and where the primary has said nothing since the renewal that it names: then the promise is void.
+ * A log entry with which a replica stands for election and promises to acknowledge nothing more to the
+ * current primary. It counts only after the lease has expired. A renewal later than `after` voids both the
+ * candidacy and the promise.
  */
 export interface Candidacy {
   readonly _tag: "Candidacy"
   readonly candidate: Life
-  /** The next one. */
+  /** The term that the candidate wants to lead: the current term + 1. */
   readonly term: number
-  /** The number of the last renewal that took effect in the current term, as far as the candidate has read; 0 for none. */
+  /**
+   * The number of the last effective renewal that the candidate has read in the current term, or 0 if there
+   * is none.
+   */
   readonly after: number
-  /** Its last record: the term that made it, and its position. */
+  /** The term of the candidate's last record. `position` is that record's position. */
   readonly lastTerm: number
   readonly position: number
 }
 
-/** What an entry says to a group with a primary. */
+/** A decoded log entry of a primary-backup group. */
 export type TermEntry = Exclude<Envelope, ModeEntry> | Renewal | Candidacy
 
 const RENEWAL = 5
 const CANDIDACY = 6
 
-/** What an entry holds, if its writer is the one whom it names. Undefined for garbage, false names, and what another mode writes. */
+/**
+ * Decodes a log entry, and verifies that it was published by the sender that it names. Returns undefined if
+ * it is malformed, forged, or belongs to another mode.
+ */
 export function authenticTermEntry(entry: Entry): TermEntry | undefined {
   const envelope = authentic(entry)
   if (envelope?._tag !== "ModeEntry") return envelope
@@ -81,7 +105,7 @@ export function authenticTermEntry(entry: Entry): TermEntry | undefined {
   }
 }
 
-/** Throws {@link Malformed}. */
+/** Decodes a log entry without verifying its sender. Throws {@link Malformed} if the bytes are invalid. */
 export function decodeTermEntry(payload: Uint8Array): TermEntry {
   const envelope = decodeEnvelope(payload)
   return envelope._tag === "ModeEntry" ? readTermEntry(envelope) : envelope
@@ -97,7 +121,7 @@ export function encodeCandidacy(candidacy: Omit<Candidacy, "_tag">): Buffer {
 
 function readTermEntry({ kind, body }: ModeEntry): Renewal | Candidacy {
   if (kind !== RENEWAL && kind !== CANDIDACY)
-    throw new Malformed(`an entry of kind ${kind} is of another mode`)
+    throw new Malformed(`log entry of kind ${kind} belongs to another replication mode`)
   const reader = new ByteReader(body)
   const said = kind === RENEWAL ? readRenewal(reader) : readCandidacy(reader)
   reader.end()
@@ -153,7 +177,7 @@ export function writeCandidacy(writer: ByteWriter, candidacy: Omit<Candidacy, "_
   writer.varint(candidacy.position)
 }
 
-/** Throws {@link Malformed}. */
+/** Reads a candidacy. Throws {@link Malformed} if the bytes are invalid. */
 export function readCandidacy(reader: ByteReader): Candidacy {
   return {
     _tag: "Candidacy",
@@ -170,18 +194,19 @@ export function writeLife(writer: ByteWriter, life: Life): void {
   writer.string(life.incarnation)
 }
 
-/** Throws {@link Malformed}. */
+/** Reads a replica id and its incarnation. Throws {@link Malformed} if the bytes are invalid. */
 export function readLife(reader: ByteReader): Life {
   const replica = reader.name(ReplicaId)
   const incarnation = reader.string()
-  if (incarnation.length > INCARNATION_LENGTH_MAX) throw new Malformed("an incarnation is too long")
+  if (incarnation.length > INCARNATION_LENGTH_MAX)
+    throw new Malformed(`incarnation id is longer than ${INCARNATION_LENGTH_MAX} characters`)
   return { replica, incarnation }
 }
 
-/** Throws {@link Malformed}. */
+/** Reads a length-prefixed list of incarnations. Throws {@link Malformed} if the bytes are invalid. */
 export function readLives(reader: ByteReader): ReadonlyArray<Life> {
   const count = reader.count()
-  if (count > ROSTER_NAMES_MAX) throw new Malformed(`more than ${ROSTER_NAMES_MAX} replicas are in sync`)
+  if (count > ROSTER_NAMES_MAX) throw new Malformed(`in-sync set has more than ${ROSTER_NAMES_MAX} replicas`)
   return Array.from({ length: count }, () => readLife(reader))
 }
 
@@ -191,6 +216,6 @@ function toReplica(name: string): ReplicaId {
   try {
     return ReplicaId(name)
   } catch {
-    throw new Malformed(`${JSON.stringify(name)} is no name of a replica`)
+    throw new Malformed(`invalid replica id ${JSON.stringify(name)}`)
   }
 }

@@ -2,15 +2,15 @@ import type { Succession, TermBegun, TermReport } from "../../protocol/term.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import type { Term } from "./terms.ts"
 
-/** How a replica became the primary. */
+/** Describes how a replica became the primary. */
 export interface Accession extends Pick<Succession, "cause"> {
-  /** The term before. */
+  /** The state of the previous term. */
   readonly before: Term
-  /** Since when this replica has heard of no primary, by its own clock. */
+  /** Local time since which this replica had received nothing from a primary. */
   readonly silentSinceMs: number
 }
 
-/** What the log says of the current primary. */
+/** Summarises the current term for status reports and events. */
 export function termReport({ terms, rules }: ReplicaState): TermReport {
   const { term, primary, inSync, acknowledgements, start, lossWindow } = terms.current
   return {
@@ -24,7 +24,7 @@ export function termReport({ terms, rules }: ReplicaState): TermReport {
   }
 }
 
-/** The same, where it is another from here on. */
+/** Builds the event that reports the start of a new term. */
 export function begunReport(
   state: ReplicaState,
   { before, cause, isPrimary }: Omit<Accession, "silentSinceMs"> & Pick<TermBegun, "isPrimary">,

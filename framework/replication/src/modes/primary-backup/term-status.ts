@@ -8,7 +8,7 @@ import { termReport } from "./term-report.ts"
 import { VOTERS_MIN } from "./terms.ts"
 import { settingOf } from "./setting.ts"
 
-/** What the log says of the current primary, and what this replica has to do with it. */
+/** Returns the status of the current term, including this replica's role and counters. */
 export function termStatus(state: ReplicaState, role: Primary | Backup): TermStatus {
   const isPrimary = role instanceof Primary
   return {
@@ -26,20 +26,23 @@ export function termStatus(state: ReplicaState, role: Primary | Backup): TermSta
   }
 }
 
-/** What the roster makes of this replica. */
+/** Returns this replica's role in the current roster. */
 export function standingOf({ terms, options }: ReplicaState): ReplicaRole {
   const { voters, standbys } = terms.roster
   if (voters.includes(options.replica)) return "voter"
   return standbys.includes(options.replica) ? "standby" : "unlisted"
 }
 
-/** What this replica could execute. */
+/** Returns the class versions that this replica's build can execute. */
 export function schemaOf({ options }: ReplicaState): Schema {
   const versions = new Map([...options.definitions].map(([type, { version }]) => [type, version]))
   return { number: 0, versions }
 }
 
-/** For operators, who ask who is up and how far; and for peers, which must go by the same setting. */
+/**
+ * Encodes this replica's periodic status report. Operators use it to check liveness and progress, and peers
+ * use it to compare mode settings.
+ */
 export function peerReport(state: ReplicaState): Uint8Array {
   const { group, partition, replica } = state.options
   const { seq, chain } = state.past
@@ -52,7 +55,7 @@ export function peerReport(state: ReplicaState): Uint8Array {
     seq,
     chain,
     schema: schemaOf(state),
-    onProbation: false, // nobody checks what it computes
+    onProbation: false, // this mode does not verify results
     setting: settingOf(state.rules),
     votersMin: VOTERS_MIN,
   })

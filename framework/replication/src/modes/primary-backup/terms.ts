@@ -20,52 +20,59 @@ import {
   writeLife,
 } from "./term-entry.ts"
 
-/** A roster has one voter at least: the primary. */
+/** Minimum number of voters in a roster: the primary alone. */
 export const VOTERS_MIN = 1
 
-/** One primary's time, as far as the log has been read. */
+/** The state of one primary's term, according to the log entries read so far. */
 export interface Term {
-  /** Counts primaries, from 1; 0 before the first. */
+  /** The term number, from 1. 0 before the first election. */
   readonly term: number
   readonly primary: Life | undefined
-  /** Of its last renewal that took effect; 0 before the first. */
+  /** The number of the last renewal that took effect in this term, or 0 if there is none. */
   readonly number: number
-  /** Who surely holds everything that was acknowledged, the primary included; before the first, whoever votes. */
+  /**
+   * The replicas known to hold every acknowledged write, including the primary. Before the first election,
+   * all voters.
+   */
   readonly inSync: ReadonlyArray<Life>
-  /** So many of the others hold what is acknowledged. */
+  /** Number of in-sync backups that hold each acknowledged write. */
   readonly acknowledgements: number
   readonly committed: number
   readonly horizon: number
-  /** Nobody else is elected before, nanoseconds of the log's time. */
+  /** The log timestamp before which no other primary can be elected. */
   readonly leaseEndNs: bigint
-  /** The log is not needed below this position. */
+  /** The log can be truncated below this position. */
   readonly logBelow: number
-  /** The position that the primary had when it was elected: its history is the group's. */
+  /** The primary's last position when it was elected. Its history up to there is authoritative. */
   readonly start: number
-  /** Acknowledged positions that may have been lost when it was elected, at most. */
+  /** Upper bound on the number of acknowledged records lost in the failover that started this term. */
   readonly lossWindow: number
 }
 
-/** What an entry changed. */
+/** The effect of a log entry on the term state. */
 export type Change = "elected" | "renewed" | "candidacy" | "membership" | "nothing"
 
-/** How long asynchronous replicas wait for each other's candidacies, nanoseconds of the log's time. */
+/**
+ * With asynchronous replication, how long an election waits for more candidacies after the first. Measured by
+ * the log's timestamps.
+ */
 const GRACE_NS = 200_000_000n
 
 /**
- * Who is the primary, who was, and who may be the next one: all of it follows from the log, so all that have read it agree. See
- * decision 12.
+ * Derives the current primary, the in-sync set and election results from the log. It is deterministic, so all
+ * readers at the same log position agree. See
+ * docs/internals/decisions/0012-who-is-the-primary-is-in-the-log.md.
  */
 export class Terms {
   readonly #rules: Rules
   #roster: Roster
   #current: Term
-  /** Offers since the last renewal, by replica. */
+  /** Candidacies since the last renewal, by replica. */
   #candidacies = new Map<ReplicaId, Candidacy>()
   #firstCandidacyNs = 0n
-  /** How long the lease is: as its primary said, whose rules may be others than these. */
+  /** The lease duration as declared by the primary, whose configuration may differ from this replica's. */
   #leaseNs: bigint
-  /** The primary before, where it did not step down. */
+  /** The previous primary, if its term ended by failover and not by hand-over. */
   #silent: Life | undefined
 
   constructor(rules: Rules, roster: Roster) {
@@ -95,28 +102,31 @@ export class Terms {
     return this.#roster
   }
 
-  /** Whether this replica's offer counts already: it need not be repeated. */
+  /** Whether this incarnation's candidacy is already registered. */
   isCandidate(life: Life): boolean {
     const candidacy = this.#candidacies.get(life.replica)
     return candidacy !== undefined && isSame(candidacy.candidate, life)
   }
 
-  /** Whether this is one of those who surely hold everything. */
+  /** Whether this incarnation is in the current in-sync set. */
   isInSync(life: Life): boolean {
     return this.#current.inSync.some((other) => isSame(other, life))
   }
 
-  /** Whether it was the primary before, and was silent: the current one need not wait for it. */
+  /** Whether this is the previous primary, replaced by failover. The current primary need not wait for it. */
   isSilent(life: Life): boolean {
     return this.#silent !== undefined && isSame(life, this.#silent)
   }
 
-  /** k, where so many replicas are in sync. */
+  /** Returns how many backups must persist a write if `inSync` replicas are in sync. */
   acknowledgementsFor(inSync: number): number {
     return this.#acknowledgements(inSync)
   }
 
-  /** Takes in what the log holds, with the time that it says there. Yields undefined where it is about something else, or is not for its source to say. */
+  /**
+   * Applies a log entry with its log timestamp. Returns undefined if the entry does not concern terms, or is
+   * a roster change that is rejected.
+   */
   take(entry: TermEntry, source: string, timeNs: bigint): Change | undefined {
     switch (entry._tag) {
       case "Renewal":
@@ -161,7 +171,10 @@ export class Terms {
     return "elected"
   }
 
-  /** Begins in the middle of a log, where a primary says this. Renewals say everything whole. */
+  /**
+   * Initialises the state from a renewal in the middle of a log. This works because each renewal carries the
+   * full term state.
+   */
   enter(renewal: Renewal, timeNs: bigint): void {
     const { primary, term, number } = renewal
     this.#current = {
@@ -188,27 +201,28 @@ export class Terms {
     return this.#elect(timeNs) ? "elected" : "candidacy"
   }
 
-  /** An operator states who votes. */
+  /** Applies an operator's roster change. */
   reconfigure(next: Roster, source: string, timeNs: bigint): Change {
     if (objectionTo(next, { source, current: this.#roster, quorum: VOTERS_MIN }) !== undefined)
       return "nothing"
     this.#roster = next
     this.#keepTime(timeNs)
     const { inSync, term, leaseEndNs } = this.#current
-    // a primary that is there lets those go who were removed, once nobody needs them
+    // a live primary drops removed replicas from the in-sync set itself, once they are not needed
     if (term > 0 && timeNs < leaseEndNs) return "membership"
     const staying =
       term === 0
         ? next.voters.map((replica) => ({ replica, incarnation: ANY }))
         : inSync.filter(({ replica }) => next.voters.includes(replica))
-    // nobody else may be elected: it may come back
+    // no other replica is electable, so keep the removed ones: they may return
     if (staying.length === 0) return "membership"
-    // whoever goes may be one of those that hold what was acknowledged: as many must be heard as before
+    // a removed replica may be one that holds acknowledged writes, so an election needs as many candidates as
+    // before
     const left = inSync.length - staying.length
     const acknowledgements =
       term === 0 ? this.#acknowledgements(staying.length) : Math.max(0, this.#current.acknowledgements - left)
     this.#current = { ...this.#current, inSync: staying, acknowledgements }
-    // of those who stay, all may have offered themselves already
+    // all remaining replicas may already be candidates
     return this.#elect(timeNs) ? "elected" : "membership"
   }
 
@@ -237,7 +251,7 @@ export class Terms {
     writer.uint64(this.#leaseNs)
   }
 
-  /** Throws Malformed. */
+  /** Restores the state written by `encode()`. Throws `Malformed` if the bytes are invalid. */
   restore(reader: ByteReader): void {
     this.#roster = readRoster(reader)
     const term = reader.varint()
@@ -261,17 +275,20 @@ export class Terms {
       const candidacy = readCandidacy(reader)
       this.#candidacies.set(candidacy.candidate.replica, candidacy)
     }
-    if (reader.remaining > 0) this.#leaseNs = reader.uint64() // earlier builds did not write it
+    if (reader.remaining > 0) this.#leaseNs = reader.uint64() // absent in checkpoints of older releases
   }
 
-  /** Where the log's clock has gone back, what it timed begins anew: else nobody could be elected before it is as late again. */
+  /**
+   * Restarts the lease and the grace period if the log's clock has jumped back. Otherwise no election could
+   * happen until the clock caught up.
+   */
   #keepTime(timeNs: bigint): void {
     const latestNs = timeNs + this.#leaseNs
     if (this.#current.leaseEndNs > latestNs) this.#current = { ...this.#current, leaseEndNs: latestNs }
     if (this.#firstCandidacyNs > timeNs) this.#firstCandidacyNs = timeNs
   }
 
-  /** Whether the offers suffice. */
+  /** Starts a new term if the candidacies determine a winner, and returns whether they did. */
   #elect(timeNs: bigint): boolean {
     const winner = this.#winner(timeNs)
     if (winner === undefined) return false
@@ -289,8 +306,10 @@ export class Terms {
   }
 
   /**
-   * What was acknowledged is held by k+1 of the s in-sync replicas, so any s − k of them know it, and the one that is furthest has
-   * all of it. Only those count who are in the life that was in sync; but when all have offered themselves, all are believed.
+   * Returns the winning candidacy, if there is one yet. With k required acknowledgements, k + 1 of the s
+   * in-sync replicas hold each acknowledged write. Any s − k candidates therefore include a holder, and the
+   * most up-to-date one has all such writes. A candidate that restarted since it was in sync counts only once
+   * all s replicas are candidates.
    */
   #winner(timeNs: bigint): Candidacy | undefined {
     const { inSync, acknowledgements, committed } = this.#current
@@ -304,14 +323,14 @@ export class Terms {
     const [first, ...others] = believed
     if (first === undefined) return undefined
     const best = others.reduce((a, b) => (isFurther(b, a) ? b : a), first)
-    // whoever has less than was acknowledged has lost it: an operator must look
+    // if even the best candidate is missing acknowledged writes, data is lost and an operator must intervene
     return isLossy || best.position >= committed ? best : undefined
   }
 
   #begin(
     primary: Life,
     found: {
-      /** Those that are known to have the same history as the primary. */
+      /** The replicas known to have the same history as the new primary. */
       readonly heirs: ReadonlyArray<Life>
       readonly position: number
       readonly timeNs: bigint
@@ -320,8 +339,9 @@ export class Terms {
   ): void {
     const current = this.#current
     const { heirs, position, timeNs, lossWindow } = found
-    // Those who were not heard of may hold what was acknowledged, too, and one more disk may be lost at this moment. They are named until the
-    // primary has said that it can do without; lives that are gone as well, so that as many must be heard at the next election as at this one.
+    // Replicas that did not stand may also hold acknowledged writes, and another disk may fail now. They stay
+    // in the in-sync set until the new primary drops them. Dead incarnations stay too, so that the next
+    // election needs as many candidates as this one.
     const areAll = current.acknowledgements >= current.inSync.length - 1
     const areAsMany =
       this.#rules.replication !== "asynchronous" &&
@@ -348,7 +368,7 @@ export class Terms {
     }
   }
 
-  /** Whether the rules allow what a primary states. */
+  /** Whether a renewal's in-sync set and acknowledgement count are consistent with the rules. */
   #isSound({ primary, inSync, acknowledgements }: Renewal): boolean {
     const names = new Set(inSync.map(({ replica }) => replica))
     return (
@@ -368,7 +388,9 @@ export function isSame(a: Life, b: Life): boolean {
   return a.replica === b.replica && (a.incarnation === b.incarnation || a.incarnation === ANY)
 }
 
-/** The group was just made: whoever offers itself is in its first life. */
+/**
+ * Wildcard that matches every incarnation. Used before the first election, when no incarnation is known yet.
+ */
 const ANY = ""
 
 function isFurther(a: Candidacy, b: Candidacy): boolean {

@@ -1,7 +1,7 @@
-// What callers are told of commands of which nobody knows what became.
+// Message texts of the `OutcomeUnknown` errors that the primary-backup client raises.
 export const UNRECORDED =
-  "The primary that the command was sent to is gone, and the next one has no record of it."
+  "The primary that the command was sent to was replaced, and the new primary has no record of the command."
 export const ADVICE =
-  "It may or may not take effect; retry(error) finds its answer, or executes it where no primary has a record of it: then what it does to the outside world may happen twice (`context.id` is the same)."
-export const TOO_LATE = "The primary did not answer in time."
-export const ASKED_AGAIN = "The caller has asked for its outcome once more."
+  "The command may or may not take effect. `retry(error)` returns its result, or executes it again if no primary has a record of it. Its external side effects may then happen twice, with the same `context.id`."
+export const TOO_LATE = "The primary did not reply before the deadline."
+export const ASKED_AGAIN = "This call was superseded by another retry of the same command."

@@ -16,14 +16,14 @@ import type { Decision } from "../../protocol/decision.ts"
 import type { Heard } from "./inbox.ts"
 
 /**
- * The votes on one batch, and the bytes that came with them. A statement holds only a digest of the outcomes: the bytes are
- * believed when they have that digest, whoever sent them.
+ * Collects the votes on one batch, and the outcome bytes sent with them. A vote's statement holds only a
+ * digest of the outcomes. Bytes that match the decided digest are trusted, whichever replica sent them.
  */
 export class Ballot {
   readonly #needed: number
   readonly #count: number
   readonly #tally: Tally
-  /** What the texts of votes say: they are read once. */
+  /** Decoded statements, by their encoded text. */
   readonly #statements = new Map<string, Statement>()
   readonly #bodies = new Map<ReplicaId, Body>()
   readonly #spans = new Map<ReplicaId, VoteSpans>()
@@ -48,7 +48,7 @@ export class Ballot {
     return this.#tally.missing
   }
 
-  /** At least one correct replica has executed the batch: so the log holds it. */
+  /** Whether at least one correct replica has executed the batch, which proves that it is in the log. */
   get ordered(): boolean {
     return this.#tally.votes.size >= this.#needed
   }
@@ -57,25 +57,27 @@ export class Ballot {
     if (this.#tally.votes.size === 0) this.#firstVoteMs = nowMs
     const result = this.#tally.add(vote.replica, vote.statement, statement.seq)
     if (result !== "counted" && result !== "repeated") return result
-    // one object for each text: it may have been read more than once
+    // Keep one object per text: statements are compared by identity, and a text may be decoded twice.
     if (!this.#statements.has(vote.statement)) this.#statements.set(vote.statement, statement)
     if (vote.parts > 0) this.#collect(vote)
     if (vote.spans !== undefined) this.#spans.set(vote.replica, vote.spans)
     return result
   }
 
-  /** What is decided. */
+  /** The statement that reached the quorum; undefined while undecided. */
   get statement(): Statement | undefined {
     const { standing } = this.#tally
     return standing._tag === "Decided" ? this.#statements.get(standing.statement) : undefined
   }
 
-  /** What this replica said last. */
+  /** Returns the statement of this replica's latest vote. */
   saidBy(replica: ReplicaId): Statement | undefined {
     return this.#statements.get(this.#tally.votes.get(replica) ?? "")
   }
 
-  /** The bytes of the decided outcomes, once somebody has sent them. */
+  /**
+   * The encoded outcomes of the decision; undefined until a replica has sent bytes with the decided digest.
+   */
   get decided(): Buffer | undefined {
     if (this.#outcomes !== undefined) return this.#outcomes
     const wanted = this.statement?.outcomes
@@ -90,14 +92,14 @@ export class Ballot {
     return undefined
   }
 
-  /** What came of outcomes, and is kept. */
+  /** Total size of the outcome bytes that this ballot retains. */
   get bytes(): number {
     let bytes = 0
     for (const body of this.#bodies.values()) bytes += body.bytes
     return bytes
   }
 
-  /** Replicas that voted for the decision, and so hold its bytes. */
+  /** Replicas that voted for the decision, and so have its outcome bytes. */
   get holders(): ReadonlyArray<ReplicaId> {
     const standing = this.#tally.standing
     if (standing._tag !== "Decided") return []
@@ -106,7 +108,9 @@ export class Ballot {
     return holders
   }
 
-  /** How the vote stands, and since when. */
+  /**
+   * Summary of the votes so far: matching, dissenting and missing replicas, and when the first vote arrived.
+   */
   get decision(): Decision {
     const match = this.holders
     const dissent = match.length === this.#tally.votes.size ? NOBODY : this.#dissenters(match)
@@ -117,7 +121,10 @@ export class Ballot {
     return [...this.#tally.votes.keys()].filter((replica) => !match.includes(replica))
   }
 
-  /** The commands whose outcomes this replica said otherwise, by index; none where its bytes did not come. */
+  /**
+   * Returns the indexes of the commands on which this replica's outcomes differ from the decision. Empty if
+   * its bytes were not received.
+   */
   differing(replica: ReplicaId): ReadonlyArray<number> {
     const [said, decided] = [this.#bodies.get(replica)?.whole(), this.decided]
     const statement = this.saidBy(replica)
@@ -129,11 +136,11 @@ export class Ballot {
         right[index]?.equals(bytes) === true ? [] : [index],
       )
     } catch {
-      return [] // a liar may send anything
+      return [] // a faulty replica may send any bytes
     }
   }
 
-  /** What each replica said of one command of the batch. */
+  /** Returns each replica's vote on the command at `index`, for error reports. */
   testimonies(index: number): ReadonlyArray<Testimony> {
     return [...this.#tally.votes.keys()].flatMap((replica) => {
       const statement = this.saidBy(replica)
@@ -149,7 +156,7 @@ export class Ballot {
     try {
       return decodeOutcomes(bytes, this.#count)[index]
     } catch {
-      return undefined // a liar may send anything
+      return undefined // a faulty replica may send any bytes
     }
   }
 
@@ -163,12 +170,12 @@ export class Ballot {
 
 const NOBODY: ReadonlyArray<never> = []
 
-/** The outcomes' bytes as one replica sent them, perhaps in several messages. */
+/** Reassembles the outcome bytes that one replica sent in one or more messages. */
 class Body {
   readonly parts: number
   readonly #received: Array<Buffer | undefined> = []
   #missing: number
-  /** That came. */
+  /** Number of bytes received so far. */
   bytes = 0
 
   constructor(parts: number) {
@@ -185,6 +192,6 @@ class Body {
   whole(): Buffer | undefined {
     if (this.#missing > 0) return undefined
     const [only] = this.#received
-    return this.parts === 1 ? only : Buffer.concat(this.#received as ReadonlyArray<Buffer>) // none is missing
+    return this.parts === 1 ? only : Buffer.concat(this.#received as ReadonlyArray<Buffer>) // no part is missing
   }
 }

@@ -3,66 +3,69 @@ import { invariant, isSameVersions, objectionToSchema, type Schema, SCHEMA_TYPES
 import type { CheckpointHeader } from "./checkpoint.ts"
 import type { Statement } from "./stated-build.ts"
 
-/** What a schema in the log is to a replica. */
+/** How a schema entry in the log affects this replica. */
 export type Effect =
-  /** It does not take effect: of two operators one comes too late. */
+  /** The entry is rejected, for example because another operator's upgrade came first. */
   | "ignored"
-  /** It says what this build has executed, and goes on executing. */
+  /** The schema matches this build, which continues to execute. */
   | "goes-on"
-  /** Another build goes on from here. What was executed up to here is right. */
+  /** Another build must execute from here on. The state up to here is valid. */
   | "stops"
-  /** It says that everything up to here should have been executed by another build. */
+  /** Another build should have executed all earlier entries, so this replica's state is invalid. */
   | "wrong-past"
 
-/** Where a replica begins. */
+/** How a replica starts, given the checkpoint on its disk. */
 export type Beginning =
-  /** With the checkpoint that it was given; or, where it has none that it could begin with, at the first entry. */
+  /** Execute from that checkpoint, or from the first entry if the replica has only a shard. */
   | "goes-on"
-  /** With that checkpoint, too. It was taken where another build goes on: it executes nothing after it. */
+  /** Load that checkpoint but execute nothing: it was taken at an upgrade to another build. */
   | "stops"
-  /** With a checkpoint of peers that this build can go on from. */
+  /** Fetch a checkpoint that this build can use from peers. */
   | "fetches"
 
 /**
- * What this build executes with, and what the log says that entries are executed with. Nobody ever executes an entry with a build
- * that the schema at that entry does not name.
+ * Compares this build's class versions with the schema that the log declares. Invariant: a replica executes
+ * an entry only if its build matches the schema at that entry.
  */
 export class Build {
   readonly #versions: Schema["versions"]
   #schema: Schema
   #since = 0
-  /** Why this build executes nothing. */
+  /** Why this build cannot execute, for operators; undefined if it can. */
   waits: string | undefined
 
   constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
-    invariant(definitions.size <= SCHEMA_TYPES_MAX, "a group hosts as many classes as a schema can name")
+    invariant(
+      definitions.size <= SCHEMA_TYPES_MAX,
+      "a group must not host more classes than a schema can hold",
+    )
     this.#versions = new Map([...definitions].map(([type, { version }]) => [type, version]))
     this.#schema = { number: 0, versions: this.#versions }
   }
 
-  /** At the last position that was executed. */
+  /** The schema at the last executed position. */
   get schema(): Schema {
     return this.#schema
   }
 
-  /** What a checkpoint says of it. */
+  /** The schema fields of a checkpoint header. */
   get stated(): Pick<CheckpointHeader, "schema" | "since"> {
     return { schema: this.#schema, since: this.#since }
   }
 
   /**
-   * Where to begin, with this checkpoint on the disk. Throws WrongBuild for one that only a later build can begin with; the others
-   * may be waited for.
+   * Decides how to start, given the checkpoint on disk. Throws WrongBuild if the checkpoint requires a later
+   * build. For other mismatches, the replica waits.
    */
   begin(header: CheckpointHeader, kept: "whole" | "shard"): Beginning {
     const { schema } = header
     if (this.fits(header)) {
-      // what was stated first says what was executed since the first entry, where a replica with a shard begins
+      // A replica with a shard replays from the first entry, which only the first schema covers.
       if (kept === "shard") return schema.number <= 1 ? "goes-on" : this.#fetch(header)
       this.adopt(header)
       return "goes-on"
     }
-    // at the first entry a later build may have been started here by mistake: peers know
+    // A checkpoint at position 0 may come from a later build started here by mistake: ask the peers.
     if (!this.#isOlderThan(schema) || header.seq === 0) return this.#fetch(header)
     const later = this.#difference(schema)
     if (later !== undefined && !this.endsWith(header)) throw wrongBuild(later)
@@ -72,17 +75,20 @@ export class Build {
     return "stops"
   }
 
-  /** Whether this build goes on from a checkpoint. */
+  /** Whether a checkpoint's schema matches `versions` (default: this build's). */
   fits({ schema }: Pick<CheckpointHeader, "schema">, versions = this.#versions): boolean {
     return isSameVersions(schema.versions, versions)
   }
 
-  /** Whether a checkpoint was taken where a later build goes on: this one can hold it for that one, and no other of that schema. */
+  /**
+   * Whether a checkpoint was taken exactly at an upgrade to a later build. This build may store that
+   * checkpoint for its successor, but no other one of that schema.
+   */
   endsWith({ schema, since, seq }: Pick<CheckpointHeader, "schema" | "since" | "seq">): boolean {
     return seq === since && seq > 0 && this.#isOlderThan(schema)
   }
 
-  /** The log states a schema, at this position. */
+  /** Applies a schema entry of the log, and returns its effect on this replica. */
   follow(next: Schema, stated: { readonly source: string; readonly seq: number }): Effect {
     const { source, seq } = stated
     const current = this.#schema
@@ -93,21 +99,21 @@ export class Build {
     return current.number === 0 ? "wrong-past" : "stops"
   }
 
-  /** Another build takes over, which may have other versions of its classes. */
+  /** Handles a change of the active build, which may bring new class versions. */
   succeeded({ build, at, isUpgrade }: Statement): void {
     this.waits = undefined
     const versions = new Map([...build.classes].map(([type, { version }]) => [type, version]))
-    // before an operator has stated versions, each replica only knows those that it has itself
+    // Until an operator declares a schema, each replica knows only its own versions.
     if (this.#schema.number === 0 ? !isUpgrade : this.fits({ schema: this.#schema }, versions)) return
     this.adopt({ schema: { number: this.#schema.number + 1, versions }, since: at })
   }
 
-  /** Peers have a checkpoint that this build cannot go on from. */
+  /** Records that the peers offer a checkpoint that this build cannot use. */
   refused(header: CheckpointHeader): void {
     this.waits = this.#described(header)
   }
 
-  /** What a checkpoint states, or another build that goes on from there. */
+  /** Sets the current schema, from a checkpoint, a schema entry or a build change. */
   adopt({ schema, since }: Pick<CheckpointHeader, "schema" | "since">): void {
     this.#schema = schema
     this.#since = since
@@ -124,19 +130,24 @@ export class Build {
 
   #described({ schema, since }: Pick<CheckpointHeader, "schema" | "since">): string {
     const found = this.#difference(schema)
-    if (found === undefined) return "a checkpoint of peers is needed, which has not come yet"
+    if (found === undefined) return "this replica is waiting for a checkpoint from its peers"
     const { type, theirs, own } = found
-    const what = theirs === undefined ? `no class ${type} is hosted` : `${type} has version ${theirs}`
-    const where = since === 0 ? "the group's replicas say that" : `entry ${since} says that`
+    const what =
+      theirs === undefined
+        ? `class ${type} is not part of the schema`
+        : `class ${type} is at version ${theirs}`
+    const where = since === 0 ? "the group's replicas report that" : `log entry ${since} declares that`
     const here = own === undefined ? "this build does not host it" : `this build has version ${own}`
     const isOld = (theirs ?? 0) > (own ?? 0)
     const remedy = isOld
-      ? "start the build that has it"
-      : "it waits until upgradeSchema is said, while enough replicas have the build before, and for a checkpoint that was taken there"
+      ? "start a build with that version"
+      : "this replica waits for a checkpoint taken at the upgrade. Call upgradeSchema() while enough replicas still run the previous build"
     return `${where} ${what}, and ${here}: ${remedy}`
   }
 
-  /** A class whose versions differ; first one of which this build has the older. */
+  /**
+   * Returns a class whose version differs from the schema's, preferring one for which this build is behind.
+   */
   #difference({ versions }: Schema): Difference | undefined {
     const types = new Set([...versions.keys(), ...this.#versions.keys()])
     const differences = [...types]
@@ -157,7 +168,7 @@ function wrongBuild({ type, theirs, own }: Difference): WrongBuild {
     ? new WrongBuild(type, "which is not hosted here", "start the build that hosts it")
     : new WrongBuild(
         type,
-        `and version ${theirs}, and this build has version ${own} of its class`,
+        `at version ${theirs}, but this build has only version ${own} of its class`,
         "start the build that wrote it, or a later one",
       )
 }

@@ -9,23 +9,26 @@ import {
 } from "@lockstep/core"
 import { type Quorum, Stability, type StableCheckpoint } from "./stability.ts"
 
-/** After so many ticks in which voters of an epoch spoke that is not known here, the roster is read again. */
+/** Interval, in ticks, at which the roster is reread while attestations from an unknown epoch are seen. */
 const ROSTER_TICKS = 8
 
-/** What the log says of checkpoints, for a replica that cannot execute it: f+1 attestations of one checkpoint certify it. */
+/**
+ * Finds certified checkpoints by scanning the log without executing it. A checkpoint is certified by f+1
+ * equal attestations.
+ */
 export class Certificates {
-  /** Where to read the log from: attestations are in what is left of it. */
+  /** The position to scan from: the start of the part of the log that still exists. */
   from: number
   readonly #quorum: Quorum
   readonly #stability: Stability
   #roster: Roster
-  /** The one that counts from this position on. */
+  /** The next roster, and the position at which it takes effect. */
   #next: { readonly roster: Roster; readonly since: number } | undefined
-  /** Somebody attested in a later epoch than is known here. */
+  /** An attestation from a later epoch than the known roster's was seen. */
   #isOutdated = false
   #outdatedTicks = 0
 
-  /** `roster` is whose attestations count, as far as is known. */
+  /** `roster` is the latest known roster. Only its voters' attestations count. */
   constructor(options: { readonly from: number; readonly roster: Roster; readonly quorum: Quorum }) {
     this.from = options.from
     this.#quorum = options.quorum
@@ -33,32 +36,33 @@ export class Certificates {
     this.#stability = new Stability(options.quorum, options.roster.voters)
   }
 
-  /** The last checkpoint that enough replicas hold on their disks. */
+  /** The latest checkpoint that enough replicas have persisted. */
   get durable(): StableCheckpoint | undefined {
     return this.#stability.durable
   }
 
   /**
-   * Checkpoints that may be fetched: the last that replicas surely hold on their disks, and the last that they attest. The first is
-   * the better one; but since then voters may have changed, and nobody hold enough shards of it any more.
+   * The checkpoints that may be fetched: the latest durable one, then the latest stable one. The durable one
+   * is preferred, but after a roster change too few of its shards may remain.
    */
   get all(): ReadonlyArray<StableCheckpoint> {
     const { durable, stable } = this.#stability
     const known = durable?.seq === stable?.seq ? [durable] : [durable, stable]
-    // the log must go on where the checkpoint ends; of an older one it may hold the attestations still
+    // The log must continue right after the checkpoint. It may still hold attestations of older ones.
     return known.flatMap((certificate) =>
       certificate === undefined || certificate.seq + 1 < this.from ? [] : [certificate],
     )
   }
 
-  /** Those who may have checkpoints: voters and standbys alike. */
+  /** Replicas that may have checkpoints: voters and standbys. */
   get holders(): ReadonlyArray<ReplicaId> {
     return [...this.#roster.voters, ...this.#roster.standbys]
   }
 
   /**
-   * The log, once more: it is read from its beginning. Rosters of the past may be missing in it, so the current one is taken from
-   * where operators write it down. Up to where it was stated the one before counts, if that is known here: its voters may have certified what those of the next one do not hold yet.
+   * Restarts the scan at `from` after attaching to the log. Roster entries may have been truncated, so
+   * `roster` comes from the stream's metadata. If the preceding roster is known, it still counts before
+   * position `since`: its voters may have certified a checkpoint that the new voters do not have yet.
    */
   attached(from: number, roster: Roster, since: number | undefined): void {
     this.from = from
@@ -69,12 +73,15 @@ export class Certificates {
     else this.#adopt(roster)
   }
 
-  /** A tick: whether what the log states cannot be judged without a roster that it no longer holds. */
+  /**
+   * Call once per tick. Returns whether to reread the roster, because the log has attestations from an epoch
+   * whose roster entry was truncated.
+   */
   needsRoster(): boolean {
     return this.#isOutdated && ++this.#outdatedTicks % ROSTER_TICKS === 0
   }
 
-  /** Entries of the log, which are not executed: only what replicas attest is heard, and who may. */
+  /** Scans entries for attestations and roster changes. Executes nothing. */
   read(entries: ReadonlyArray<Entry>): void {
     for (const entry of entries) {
       if (this.#next !== undefined && entry.seq >= this.#next.since) this.#adopt(this.#next.roster)

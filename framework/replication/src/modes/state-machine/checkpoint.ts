@@ -20,37 +20,45 @@ import type { Coding } from "../../storage/erasure-coded.ts"
 import { actorId, actorOf, damagedRow, sessionId, sessionOf } from "../../storage/row.ts"
 import { Shards } from "./shards.ts"
 
-/** What a checkpoint holds beside rows: where in the log it was taken. */
+/**
+ * A checkpoint's metadata: its log position, the replicated configuration there, and the digest of its rows.
+ */
 export interface CheckpointHeader {
   readonly seq: number
   readonly chain: Digest
   readonly chainBefore: Digest
-  /** Replicated time. */
+  /** Replicated time at this position, derived from the log's timestamps. */
   readonly timeNs: bigint
-  /** Who votes from there on. */
+  /** The roster in effect at this position. */
   readonly roster: Roster
-  /** What is executed from there on with which versions, and the position of the entry that said so; 0 where none did. */
+  /**
+   * The class versions in effect at this position. `since` is the position of the entry that declared them,
+   * or 0 if none did.
+   */
   readonly schema: Schema
   readonly since: number
-  /** Which build executes, and who runs what, as `StatedBuild` encodes it; undefined where nothing is stated. */
+  /**
+   * The encoded `ActiveBuildTracker`: the active build, and each replica's build. Undefined until a build is
+   * active.
+   */
   readonly builds?: Uint8Array | undefined
-  /** Of all rows. */
+  /** Root digest of all rows. */
   readonly root: Digest
 }
 
-/** Gathers what changed since the last checkpoint, and knows the digest of everything. */
+/** Collects the rows changed since the last checkpoint, and maintains the digest of the whole state. */
 export class Checkpointer {
   readonly #tree = new StateTree()
   readonly #shards: Shards | undefined
-  /** What changed, of the checkpoint that is gathered. */
+  /** Changed rows of the checkpoint in progress; undefined for a deleted row. */
   #rows = new Map<string, Uint8Array | undefined>()
 
-  /** With a coding, a replica keeps its shard of everything instead of rows. */
+  /** With a `coding`, checkpoints hold this replica's shards instead of rows. */
   constructor(coding?: Coding) {
     this.#shards = coding && new Shards(coding)
   }
 
-  /** Some of what changed, as it was at the position of the checkpoint. */
+  /** Adds changed rows to the checkpoint in progress. They must be as of the checkpoint's position. */
   gather(changes: {
     readonly actors?: ReadonlyArray<ActorRow>
     readonly sessions?: ReadonlyMap<SessionId, Buffer | undefined>
@@ -65,14 +73,14 @@ export class Checkpointer {
     }
   }
 
-  /** Takes the digests of so many buckets that changed. Yields whether none are left. */
+  /** Digests up to `bucketsMax` changed buckets. Returns true if none remain. */
   digestSome(bucketsMax: number): boolean {
     return this.#tree.refresh(bucketsMax)
   }
 
   /**
-   * All that was gathered since this was called last, and the digest of the whole state with it. `slot` is the replica's place among those who keep
-   * shards.
+   * Completes a checkpoint: returns the changes collected since the last call, with the digest of the whole
+   * state. `slot` is this replica's shard index.
    */
   take(position: Omit<CheckpointHeader, "root">, slot: number): CheckpointChanges {
     const rows = this.#rows
@@ -84,8 +92,8 @@ export class Checkpointer {
   }
 
   /**
-   * Takes in a checkpoint that was kept: sessions are there afterwards, actors are given to `onActor`. Throws Malformed for one whose
-   * rows are not those of its header, and whatever `onActor` throws for one that is whole.
+   * Loads a stored checkpoint: returns its sessions, and passes each actor to `onActor`. Throws Malformed if
+   * the rows do not match the header. An error from `onActor` is rethrown only if they do match.
    */
   restore(
     checkpoint: Checkpoint,
@@ -107,17 +115,20 @@ export class Checkpointer {
         try {
           onActor(actor)
         } catch (cause) {
-          refusal ??= cause // a row that is damaged may look like one of another build
+          refusal ??= cause // a damaged row may look like another build's
         }
     }
     if (this.#tree.root() !== header.root)
-      throw new Malformed("the rows of a checkpoint are not those of its header")
+      throw new Malformed("the checkpoint's rows do not match the digest in its header")
     if (refusal !== undefined) throw refusal
     this.#tree.takeChanges()
     return { header, state: digest(checkpoint.header), sessions }
   }
 
-  /** All that a replica keeps of the checkpoint that it began with, where that is not what it was given. */
+  /**
+   * Returns this replica's shards of a restored checkpoint, to be persisted. Undefined if replicas store
+   * whole copies.
+   */
   keep(checkpoint: Checkpoint, slot: number): CheckpointChanges | undefined {
     if (this.#shards === undefined) return undefined
     const { header } = checkpoint
@@ -126,7 +137,10 @@ export class Checkpointer {
     return { seq: decodeHeader(header).seq, header, state: digest(header), rows, buckets }
   }
 
-  /** The actors of the last checkpoint, where they are not in memory. Throws Malformed for a row that is not what it was. */
+  /**
+   * Returns a reader for the last checkpoint's actors that are not in memory. Its `read` throws Malformed for
+   * a damaged row.
+   */
   actorsOn(shelf: Shelf): ActorShelf {
     const read = (type: string, key: string): Uint8Array | undefined => {
       const id = actorId(type, key)
@@ -145,12 +159,12 @@ export class Checkpointer {
   }
 }
 
-/** Throws Malformed. */
+/** Decodes a checkpoint header. Throws Malformed. */
 export function decodeHeader(bytes: Uint8Array): CheckpointHeader {
   const reader = new ByteReader(bytes)
   const version = reader.byte()
   if (version !== VERSION && version !== VERSION_WITH_BUILDS)
-    throw new Malformed("not a checkpoint of this version")
+    throw new Malformed("unsupported checkpoint format version")
   const header = {
     seq: reader.varint(),
     chain: readDigest(reader),
@@ -166,10 +180,10 @@ export function decodeHeader(bytes: Uint8Array): CheckpointHeader {
   return header
 }
 
-/** The bytes of a header, which is what replicas attest. */
+/** Encodes a checkpoint header. Replicas attest the digest of these bytes. */
 export function encodeHeader(header: CheckpointHeader): Buffer {
   writer.reset()
-  // the first release reads no other header, and its replicas may be among those that have not said what they run
+  // The first release reads only `VERSION`, and its replicas may be present until a build is active.
   writer.byte(header.builds === undefined ? VERSION : VERSION_WITH_BUILDS)
   writer.varint(header.seq)
   writer.ascii(header.chain)

@@ -24,85 +24,105 @@ import { Checkpointer, type CheckpointHeader } from "./checkpoint.ts"
 import type { Voter } from "./voter.ts"
 import { type Quorum, Stability } from "./stability.ts"
 
-/** After so many ticks without hearing itself in the log, a replica attests its last checkpoint again, or keeps it again. */
+/**
+ * Retry interval, in ticks, for an attestation that is not yet in the log, and for a checkpoint write that
+ * has not completed.
+ */
 const ATTEST_AGAIN_TICKS = 4
 
-/** How many say what of a checkpoint, and what they keep of it. */
+/** The quorum sizes for checkpoints, and how replicas store them. */
 export interface Holding extends Quorum {
-  /** Undefined: whole copies. */
+  /** The erasure code; undefined if each replica stores a whole copy. */
   readonly coding: Coding | undefined
 }
 
-/** What replicas attest of one checkpoint must not make the next one due: a group that does nothing would take them without end. */
+/**
+ * Attestations per checkpoint interval that do not count towards the next checkpoint. Otherwise an idle group
+ * would take checkpoints forever.
+ */
 const ATTESTATIONS_FREE = 1024
 
-/** What this replica computed at a checkpoint. */
+/** A checkpoint that this replica computed or restored. */
 interface Taken {
   readonly chain: Digest
   readonly state: Digest
-  /** It is in the past of the log: others have attested it, or nobody will in that epoch. */
+  /**
+   * Restored, or taken while replaying old entries. Others have attested it already, or none will in that
+   * epoch.
+   */
   readonly isReplayed: boolean
-  /** Others wait for it, or may begin with it: whether or not the log shows that it was attested. */
+  /**
+   * Other replicas wait for this checkpoint or may start from it, so it is attested even if it was replayed.
+   */
   readonly isAwaited: boolean
-  /** In which it was taken. */
+  /** The epoch in which the checkpoint was taken. */
   readonly epoch: Epoch
-  /** Whether what is kept of it is what others need: a copy, or a shard. */
+  /** Whether this replica stores something that others can use: a whole copy or a shard. */
   readonly isKept: boolean
   durable: boolean
 }
 
-/** What an attestation leads to. */
+/** The consequences of an attestation for this replica. */
 export interface Heard {
-  /** f+1 replicas attest another state than this replica has. */
+  /** Set if f+1 replicas attest a state that differs from this replica's. Describes the mismatch. */
   readonly diverged?: string
   /** f+1 replicas attest the state that this replica has just computed. */
   readonly confirmed?: boolean
-  /** The log is not needed below this position any more. */
+  /** The log may be truncated below this position. */
   readonly truncatable?: number
 }
 
-/** What a checkpoint says of where it was taken. */
+/** The fields of a checkpoint header that are known before its rows are digested. */
 export type Position = Omit<CheckpointHeader, "root">
 
-/** A checkpoint whose rows are not all taken yet. */
+/** A checkpoint whose rows are still being collected. */
 interface Underway {
   readonly position: Position
   readonly slot: number
   readonly isReplayed: boolean
   readonly isAwaited: boolean
-  /** Rows that were to be taken at its position. */
+  /** Number of rows to collect when the checkpoint began. */
   readonly rows: number
 }
 
-/** When checkpoints are due, what they hold, and what all replicas say of them. */
+/** Schedules and takes this replica's checkpoints, and compares them with the attestations in the log. */
 export class Checkpoints {
   readonly #options: ReplicaOptions
   readonly #voter: Voter
   readonly #actors: Actors
   readonly #sessions: SessionTable
-  /** The last entry that was read: asked for where a checkpoint is taken, and not at each batch. */
+  /**
+   * Returns the position of the last entry read. A function, so that it is computed per checkpoint and not
+   * per batch.
+   */
   readonly #here: () => Position
   readonly #checkpointer: Checkpointer
   readonly #stability: Stability
-  /** Checkpoints of this replica from the last durable one on, by position. */
+  /** This replica's checkpoints since the latest durable one, by position. */
   readonly #taken = new Map<number, Taken>()
-  /** How many shards there are of a checkpoint; 0 of whole copies. */
+  /** Number of shards per checkpoint; 0 for whole copies. */
   readonly #shards: number
-  /** Batches, commands, bytes of entries, and attestations since the last checkpoint. */
+  /** Counters since the last checkpoint: batches, commands, entry bytes and attestations. */
   #batches = 0
   #commands = 0
   #bytes = 0
   #attestations = 0
-  /** Bytes of entries since what they changed was put to sleep. */
+  /** Entry bytes read since the changed actors were last serialized. */
   #wokenBytes = 0
-  /** The entry at which the last checkpoint is: whoever begins with it reads what follows, and counts as little. */
+  /**
+   * Position of the last checkpoint. That entry is not counted, because a replica that starts from the
+   * checkpoint would not count it either.
+   */
   #markedAt = 0
   #ticks = 0
   readonly #changes: Changes | undefined
   #underway: Underway | undefined
-  /** Whether the shell was asked for time for more of it. */
+  /** Whether a `Continue` was requested and has not arrived yet. */
   #hasAsked = false
-  /** A checkpoint at what an operator stated that is not on the disk yet: none may follow for long, so nothing makes up for it. */
+  /**
+   * A checkpoint at an operator's entry that is not yet on disk. Its write is retried, because the next
+   * checkpoint may be far off.
+   */
   #unkept: CheckpointChanges | undefined
 
   constructor(
@@ -124,24 +144,25 @@ export class Checkpoints {
     this.#shards = data + parity
     if (options.checkpointEveryBatches === undefined) return
     const { shelf, actorBytesMax: bytesMax = ACTOR_BYTES_MAX } = options
-    const mayLeave = shelf !== undefined && holding.coding === undefined // a shard is no row
+    // actors cannot be reloaded from a shard
+    const mayLeave = shelf !== undefined && holding.coding === undefined
     this.#changes = actors.noteChanges(
       mayLeave ? { shelf: this.#checkpointer.actorsOn(shelf), bytesMax } : undefined,
     )
     sessions.noteChanges()
   }
 
-  /** The last checkpoint that f+1 replicas agree on; 0 before the first. */
+  /** Position of the latest checkpoint that f+1 replicas agree on; 0 before the first. */
   get stable(): number {
     return this.#stability.stable?.seq ?? 0
   }
 
-  /** The last one that f+1 replicas hold on their disks; 0 before the first. */
+  /** Position of the latest checkpoint that enough replicas have persisted; 0 before the first. */
   get durable(): number {
     return this.#stability.durable?.seq ?? 0
   }
 
-  /** Begins where a checkpoint was taken. Throws Malformed for one that is damaged. */
+  /** Restores actors and sessions from a checkpoint. Throws Malformed if it is damaged. */
   restore(checkpoint: Checkpoint): CheckpointHeader {
     const { header, state, sessions } = this.#checkpointer.restore(checkpoint, (row) =>
       this.#actors.restore(row),
@@ -150,28 +171,35 @@ export class Checkpoints {
     const { seq, chain, roster, since, builds } = header
     const isAwaited = since === seq || builds !== undefined
     const { epoch } = roster
-    // it came from this replica's own disk, or was put there; but of shards it is not there yet, and without a disk it never is
+    // A whole copy is already on this replica's disk, if it has one. Shards must still be written.
     const durable = this.#shards === 0 && this.#options.shelf !== undefined
     const isKept = this.#shards === 0 || this.#slotIn(roster) >= 0
     this.#taken.set(seq, { chain, state, isReplayed: true, isAwaited, epoch, isKept, durable })
     return header
   }
 
-  /** What is kept before anything is executed: with which build that is. Until the first checkpoint nothing else says so. */
+  /**
+   * Returns the empty checkpoint to persist before anything is executed. Until the first real one, it is the
+   * only record of which class versions ran here.
+   */
   none(): CheckpointChanges | undefined {
     if (this.#options.checkpointEveryBatches === undefined) return undefined
     return this.#checkpointer.take(this.#here(), this.#slot)
   }
 
-  /** What is to be kept of the checkpoint that the replica began with, where that is not all that it was given. */
+  /**
+   * Returns this replica's shards of the restored checkpoint, to be persisted. Undefined if replicas store
+   * whole copies.
+   */
   keep(checkpoint: Checkpoint): CheckpointChanges | undefined {
     return this.#checkpointer.keep(checkpoint, this.#slot)
   }
 
   /**
-   * An entry was read: marks a checkpoint if one is due, at the same entry on all replicas. Of one that is under way so many rows are taken that it is
-   * complete before the next one is due, after however many batches, commands or bytes that is. Yields those that are complete. Garbage counts, too: it
-   * takes room in the log, and only a checkpoint makes some.
+   * Counts an entry, and begins a checkpoint if one is due; all replicas do so at the same entry. Also
+   * advances the checkpoint in progress fast enough to finish before the next is due, whether by batches,
+   * commands or bytes. Returns the checkpoints completed. Invalid entries count too: they use log space,
+   * which only a checkpoint frees.
    */
   read(
     { seq, payload, source }: Entry,
@@ -204,8 +232,9 @@ export class Checkpoints {
   }
 
   /**
-   * What is changed stays in memory until a checkpoint is on the disk, but little of it as objects: half of what other actors may take, because as much may
-   * be left of the checkpoint before. Replicas may differ in when they do so.
+   * Serializes the changed actors once enough entry bytes have been read. They must stay in memory until a
+   * checkpoint is persisted, but as live objects may use only half of `actorBytesMax`: the previous
+   * checkpoint may hold the other half. Replicas need not do this at the same entry.
    */
   #rest(bytes: number): void {
     this.#wokenBytes += bytes
@@ -214,7 +243,10 @@ export class Checkpoints {
     this.#changes?.rest()
   }
 
-  /** The log states another schema, or who keeps which shard: all replicas take a checkpoint at that entry, for the builds or voters that go on from there. */
+  /**
+   * Takes a complete checkpoint at an entry that changes the schema or the shard assignment. All replicas do
+   * so, because the new builds or voters start from it.
+   */
   stated(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
     if (this.#options.checkpointEveryBatches === undefined) return NONE
     const complete = this.#mark(isReplayed, Number.POSITIVE_INFINITY)
@@ -222,18 +254,24 @@ export class Checkpoints {
     return complete
   }
 
-  /** Answers wait until f+1 replicas hold a checkpoint at this entry. */
+  /**
+   * Begins a checkpoint at an entry marked during a build cutover. Results are withheld until f+1 replicas
+   * have persisted it.
+   */
   marked(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
     return this.#mark(isReplayed, this.#options.checkpointRows ?? CHECKPOINT_ROWS, true)
   }
 
-  /** A tick: what is to be kept once more, because the disk has not taken it. */
+  /** Call once per tick. Returns the checkpoint whose write should be retried now, if any. */
   overdue(): ReadonlyArray<CheckpointChanges> {
     const isTime = this.#ticks % ATTEST_AGAIN_TICKS === ATTEST_AGAIN_TICKS - 1
     return isTime && this.#unkept !== undefined ? [this.#unkept] : NONE
   }
 
-  /** What is to be in the checkpoint is what is there now; its rows are taken from here on, and those of one that is under way before. */
+  /**
+   * Finishes any checkpoint in progress, then begins one of the current state and collects up to `rows` of
+   * its rows.
+   */
   #mark(isReplayed: boolean, rows: number, isAwaited = false): ReadonlyArray<CheckpointChanges> {
     const position = this.#here()
     this.#markedAt = position.seq
@@ -245,13 +283,19 @@ export class Checkpoints {
     return [...before, ...this.#takeRows(rows)]
   }
 
-  /** There is time for more of the checkpoint that is under way. Yields it once it is complete. */
+  /**
+   * Handles `Continue`: collects more rows of the checkpoint in progress. Returns the checkpoint once it is
+   * complete.
+   */
   proceed(): ReadonlyArray<CheckpointChanges> {
     this.#hasAsked = false
     return this.#takeRows(this.#options.checkpointRows ?? CHECKPOINT_ROWS)
   }
 
-  /** Whether the shell is to be asked for time, which it is once until it says that there is some. */
+  /**
+   * Whether to emit `Continue` for the checkpoint in progress. Returns true only once until `proceed` is
+   * called.
+   */
   asks(): boolean {
     if (this.#underway === undefined || this.#hasAsked) return false
     return (this.#hasAsked = true)
@@ -279,11 +323,14 @@ export class Checkpoints {
       durable: false,
     })
     this.#ticks = 0
-    this.#unkept = undefined // this one makes up for it
+    this.#unkept = undefined // superseded by this checkpoint
     return [changes]
   }
 
-  /** The changes are on this replica's disk. */
+  /**
+   * Records that the checkpoint at `seq` is on this replica's disk. Returns the attestation to append, if
+   * any.
+   */
   persisted(seq: number): Uint8Array | undefined {
     const taken = this.#taken.get(seq)
     if (taken === undefined) return undefined
@@ -294,15 +341,18 @@ export class Checkpoints {
   }
 
   /**
-   * The roster is another one: what was said in the old epoch counts no longer, where it has not sufficed. So that replicas which
-   * join later find it attested by voters whom they know, the last checkpoint is attested again.
+   * Handles a roster change: discards the old epoch's attestations that did not reach a quorum. The last
+   * checkpoint is then attested again, so that replicas that join later find it attested by voters they know.
    */
   reconfigured(): void {
     this.#stability.adopt(this.#voter.roster.voters)
     this.#ticks = 0
   }
 
-  /** What to say of a checkpoint in the log; nothing where it is in the past of this epoch, or where it would not count. */
+  /**
+   * Returns the encoded attestation of a checkpoint. Undefined if this replica may not vote, or merely
+   * replayed the checkpoint in this epoch.
+   */
   attestation(seq: number): Uint8Array | undefined {
     const taken = this.#taken.get(seq)
     const { epoch } = this.#voter.roster
@@ -313,13 +363,13 @@ export class Checkpoints {
     return encodeAttestation({ replica, epoch, seq, chain, state, durable })
   }
 
-  /** What to say of the last checkpoint: the log may not show it. */
+  /** Returns the attestation of the latest checkpoint, which may be missing from the log. */
   last(): Uint8Array | undefined {
     const [last] = [...this.#taken.keys()].slice(-1)
     return last === undefined ? undefined : this.attestation(last)
   }
 
-  /** What to say again, because the log does not show it. */
+  /** Call once per tick. Returns an attestation to resend, if it has not appeared in the log. */
   tick(): Uint8Array | undefined {
     const [last] = [...this.#taken.keys()].slice(-1)
     if (last === undefined || ++this.#ticks % ATTEST_AGAIN_TICKS !== 0) return undefined
@@ -330,7 +380,7 @@ export class Checkpoints {
       : this.attestation(last)
   }
 
-  /** Its place among those who keep shards; −1 where it keeps none. */
+  /** This replica's shard index; −1 if it stores no shard. */
   get #slot(): number {
     return this.#slotIn(this.#voter.roster)
   }
@@ -351,13 +401,13 @@ export class Checkpoints {
     return { ...compared, truncatable: durable.seq }
   }
 
-  /** What f+1 replicas attest, beside what this one has: it may have completed it before they said so, or after. */
+  /** Compares the latest stable checkpoint with this replica's own. Either may be completed first. */
   compare(): Heard {
     const { stable } = this.#stability
     const own = stable && this.#taken.get(stable.seq)
     if (stable !== undefined && own !== undefined && own.state !== stable.state)
       return {
-        diverged: `the state here after entry ${stable.seq} is ${own.state.slice(0, 12)}, and f+1 replicas attest ${stable.state.slice(0, 12)}`,
+        diverged: `this replica's state digest at entry ${stable.seq} is ${own.state.slice(0, 12)}, but a quorum of replicas attests ${stable.state.slice(0, 12)}`,
       }
     const confirmed = own !== undefined && !own.isReplayed
     return { confirmed }

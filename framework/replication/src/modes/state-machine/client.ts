@@ -22,8 +22,8 @@ import { RosterNews } from "../../client/roster-news.ts"
 import { Verdicts } from "./verdicts.ts"
 
 /**
- * The caller's side of the state machine mode, in one partition: commands in, decisions out. It believes f+1 equal votes of
- * distinct replicas and nothing else; whatever else it is told can only cost time.
+ * Client protocol of the state machine mode, for one partition: appends commands to the log and counts the
+ * votes. It trusts only f+1 equal votes from distinct replicas. Any other input can at worst delay a call.
  */
 export class StateMachineClient<Call extends Submission> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
@@ -39,11 +39,11 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
   readonly #inbox: Inbox
   readonly #session: ClientSession<Call, Pending<Call>>
   readonly #verdicts = new Verdicts()
-  /** The last opening of a session that the log took, and too few replicas confirmed in time. */
+  /** The last session opening that the log accepted but too few replicas confirmed in time. */
   #unconfirmed: Pending<Call> | undefined
-  /** When a part of an answer came last that is not its last one. */
+  /** When a non-final part of a multi-part vote last arrived. */
   #partMs = Number.NEGATIVE_INFINITY
-  /** Openings of a session since the last one was decided. */
+  /** Session openings sent since one was last decided; drives their backoff. */
   #openings = 0
   #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
 
@@ -91,9 +91,9 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
         this.#appendUnknown(input.token, input.nowMs, input.detail)
         break
       case "Unheard":
-        break // replicas are asked again, in any case
+        break // votes are requested again on a timer anyway
       case "Compare":
-        break // what was decided is decided for all
+        break // every decision is final, so there is nothing to compare
       case "Reconnected":
         for (const pending of this.#session.inFlight.values())
           pending.appendAtMs = pending.askAtMs = input.nowMs
@@ -135,11 +135,11 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     return { needed: Math.max(this.#neededMin, ...stated), replicas }
   }
 
-  /** Sends what waits, as far as the session and the window allow. */
+  /** Sends queued batches, as far as the session and the window allow. */
   #dispatch(nowMs: number): void {
     const session = this.#session
     for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs)) {
-      // an opening that is lost is not repeated: another one is sent, and whichever is decided first counts
+      // A lost opening is not resent. A new one replaces it, and the first to be decided wins.
       if (batch.kind === "opening")
         batch.deadlineMs = Math.min(batch.deadlineMs, nowMs + APPEND_AGAIN_MS * 2 ** this.#openings++)
       this.#append(batch, nowMs)
@@ -163,7 +163,8 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
   #appendRefused(token: number, detail: string, nowMs: number): void {
     const pending = this.#session.inFlight.get(token)
     if (pending === undefined || !pending.unconfirmed) return
-    // An earlier copy may have been accepted without our knowing: only a first copy's refusal says "not executed".
+    // An earlier copy may have been accepted unnoticed. Only the refusal of a first copy proves "not
+    // executed".
     if (pending.appends > 1) return this.#appendUnknown(token, nowMs, detail)
     const what = pending.kind === "opening" ? "a session" : "the command"
     this.#session.refuse(pending, () => new Overloaded(`The log refused ${what}: ${detail}`))
@@ -209,8 +210,8 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
   }
 
   /**
-   * Other voters, other votes: whatever is undecided is asked of them, and nothing that was said before adds to what they say. A
-   * liar who was removed, and another one who was not, would be two otherwise.
+   * Switches to a new roster, and requests fresh votes on every undecided batch. Votes from different epochs
+   * must not be added up: a removed faulty replica and a remaining one could otherwise form a quorum.
    */
   #adopt(roster: Roster, nowMs: number): void {
     if (roster.epoch <= this.#epoch) return
@@ -227,12 +228,15 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     this.#quorum = quorum
     for (const batches of [this.#session.inFlight.values(), this.#session.undecided.all])
       for (const pending of batches) pending.adopt(this.#quorum, nowMs)
-    // nobody can be asked again for a session: another one is opened at once
+    // Votes on an opening cannot be requested again, so a new opening replaces it.
     for (const pending of this.#session.inFlight.values())
       if (pending.kind === "opening") this.#session.forget(pending)
   }
 
-  /** The callers have been told: of the decision, or that there is none, in which case a retry will find the vote. */
+  /**
+   * Handles a vote on a batch whose callers already have a result or an error. If the batch is undecided, the
+   * vote is kept for a retry.
+   */
   #lateVote(heard: Heard): void {
     this.#session.undecided.get(heard.statement.number)?.ballot.add(heard)
     for (const said of this.#verdicts.late(heard)) this.#session.say(said)
@@ -242,7 +246,7 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     const outcomes = pending.outcomesIn(bytes)
     if (outcomes === undefined) return pending.voteAgain()
     const { decision, statement } = pending.ballot
-    invariant(statement !== undefined, "only a decided batch is settled")
+    invariant(statement !== undefined, "a batch must be decided before it is settled")
     for (const dissent of this.#verdicts.decided(pending, decision, nowMs)) this.#session.say(dissent)
     if (pending.kind === "opening") {
       this.#session.opened(pending, statement.session)
@@ -265,15 +269,15 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     this.#dispatch(nowMs)
   }
 
-  /** Why a command was not sent before its deadline. */
+  /** Returns the error for a command that was still unsent at its deadline. */
   #unsent(): LockstepError {
     if (this.#session.isOpen)
-      return new Overloaded("Earlier commands waited for their answers until the call's deadline")
-    // an opening that was sent again for a new quorum outlasts the call
+      return new Overloaded("The call's deadline passed while it was queued behind earlier commands")
+    // An opening that was resent for a new quorum can outlive the call.
     const opening =
       this.#unconfirmed ??
       this.#session.inFlight.values().find(({ kind, isOrdered }) => kind === "opening" && isOrdered)
-    return opening?.unopened() ?? new Overloaded("The log took no new entries until the call's deadline")
+    return opening?.unopened() ?? new Overloaded("The log accepted no new entries before the call's deadline")
   }
 
   #expire(pending: Pending<Call>, nowMs: number): void {
@@ -284,8 +288,8 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
   }
 
   /**
-   * Sends again what the log did not confirm, and asks for the votes, or the bytes, that are missing: nothing that may be on its way here. Bytes are
-   * asked of one replica at a time.
+   * Resends a batch that the log has not confirmed, and requests missing votes or outcome bytes, unless they
+   * may still be in transit. Bytes are requested from one replica at a time.
    */
   #chase(pending: Pending<Call>, times: Times): void {
     const { ballot } = pending
@@ -300,7 +304,8 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     if (isDecided && next !== undefined) this.#ask(pending, next, "bytes")
     else
       for (const replica of missing)
-        // without votes nobody knows whether there are bytes at all; replicas of earlier releases always send them
+        // Without a vote it is unknown whether there are bytes to fetch. Replicas of earlier releases always
+        // send them.
         this.#ask(pending, replica, pending.asks > 0 && replica === next ? "bytes" : "vote")
     pending.asked(nowMs)
   }

@@ -12,7 +12,7 @@ import {
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import { Ballot } from "./ballot.ts"
 
-/** A call that a build answers otherwise than the voters did. */
+/** A call for which the build under test produced a different outcome than the voters. */
 export interface Difference {
   readonly seq: number
   readonly type: string
@@ -22,26 +22,28 @@ export interface Difference {
   readonly own: Outcome
 }
 
-/** What was found of one method. */
+/** Comparison results for one method: how many calls were compared, and how many differed. */
 export interface MethodFindings {
   readonly compared: number
   readonly differing: number
-  /** The earliest in the log. */
+  /** The differing call with the lowest log position. */
   readonly first: Difference | undefined
 }
 
-/** A batch of which the votes are known, or the own answer, and not yet both. */
+/** A batch that is still waiting for the voters' decision or for the local result. */
 interface Open {
   readonly ballot: Ballot
   own?: { readonly batch: Batch; readonly answer: Answer }
   bytes: number
 }
 
-/** What open batches may take in memory, about: the oldest go uncompared. */
+/** Approximate memory limit for open batches. Beyond it, the oldest are dropped without being compared. */
 const BYTES_MAX = 64 * 1024 * 1024
 const OVERHEAD_BYTES = 1024
 
-/** Holds a build's answers against those that f+1 voters gave to callers, whichever comes first. */
+/**
+ * Compares a build's results with those that f+1 voters sent to callers. The two may arrive in either order.
+ */
 export class Comparison {
   readonly #of: Pick<ReplicaOptions, "partition" | "roster">
   readonly #needed: number
@@ -54,19 +56,19 @@ export class Comparison {
     this.#needed = needed
   }
 
-  /** By `type.member`. */
+  /** Comparison results, keyed by `type.member`. */
   get methods(): ReadonlyMap<string, MethodFindings> {
     return this.#methods
   }
 
-  /** An answer whose votes have come, or may come yet. */
+  /** Records the local result of a batch, and compares it once the votes are decided. */
   executed(batch: Batch, answer: Answer, entryBytes: number): void {
     const open = this.#grow(answer, entryBytes + answer.outcomes.length)
     open.own = { batch, answer }
     this.#settle(open)
   }
 
-  /** What a replica has sent to any caller. */
+  /** Records a vote that a replica sent to any caller. */
   hear(from: string, bytes: Uint8Array): void {
     const { partition, roster } = this.#of
     try {
@@ -108,12 +110,15 @@ export class Comparison {
     this.compare(own.batch, own.answer, decided)
   }
 
-  /** Where it is known what was decided. */
+  /** Compares the local result of a batch with its decided outcomes, call by call. */
   compare(batch: Batch, { seq, count, outcomes }: Answer, decided: Uint8Array): void {
     const [theirs, ours] = [splitOutcomes(decided, count), splitOutcomes(outcomes, count)]
     for (const [index, { method, key }] of batch.commands.entries()) {
       const [name, voted, mine] = [batch.methods[method], theirs[index], ours[index]]
-      invariant(name !== undefined && voted !== undefined && mine !== undefined, "each call has an outcome")
+      invariant(
+        name !== undefined && voted !== undefined && mine !== undefined,
+        "each call must have an outcome",
+      )
       const difference = voted.equals(mine)
         ? undefined
         : { seq, ...name, key, voted: outcomeIn(voted), own: outcomeIn(mine) }
@@ -134,11 +139,11 @@ export class Comparison {
 
 type Named = Pick<Answer, "seq" | "count">
 
-/** An entry holds one batch. */
+/** Returns the key of a batch. Its position identifies it, because an entry holds one batch. */
 function nameOf({ seq, count }: Named): string {
   return `${seq} ${count}`
 }
 
 function outcomeIn(bytes: Uint8Array): Outcome {
-  return decodeOutcomes(bytes, 1)[0] as Outcome // as many as were asked for
+  return decodeOutcomes(bytes, 1)[0] as Outcome // exactly one was decoded
 }

@@ -24,7 +24,10 @@ import {
 } from "@lockstep/core"
 import type { Past } from "../../replica/past.ts"
 
-/** Executes what clients put into the log, at the position that was read last: each batch once, however often it is there. */
+/**
+ * Executes the batches and session openings in the log, at the cursor's position. A batch is executed once,
+ * however often it appears.
+ */
 export class Execution {
   readonly #log: string
   readonly #past: Past
@@ -33,7 +36,10 @@ export class Execution {
   readonly #observer: Observer | undefined
   readonly #stopwatch: Stopwatch | undefined
   readonly #outcomes = new ByteWriter(64 * 1024)
-  /** Of answers to commands that are traced. Another replica has others: they stand beside what is replicated. */
+  /**
+   * Span ids of traced commands, by result. They differ between replicas, so they are kept outside the
+   * replicated state.
+   */
   readonly #spans = new WeakMap<Answer, VoteSpans>()
   #executed = 0
   #repeated = 0
@@ -54,29 +60,32 @@ export class Execution {
     this.#stopwatch = options.stopwatch
   }
 
-  /** Commands that were executed. */
+  /** Number of commands executed. */
   get executed(): number {
     return this.#executed
   }
 
-  /** Batches that had been executed before. */
+  /** Number of duplicate batches, which were not executed again. */
   get repeated(): number {
     return this.#repeated
   }
 
-  /** Where this replica tells of the commands that the answer is to. */
+  /** Returns this replica's span ids for the traced commands of a result. */
   spansOf(answer: Answer): VoteSpans | undefined {
     return this.#spans.get(answer)
   }
 
-  /** A session, whose id is this position. */
+  /** Opens a session. Its id is the current log position. */
   open(opening: Opening): Answer {
     const session = SessionId(this.#past.seq)
     this.#sessions.open(session, opening.client)
     return this.#answerHere(session, opening.number, 0, NO_OUTCOMES)
   }
 
-  /** Exactly once: only a batch that was never seen is executed. One that is executed once more after a restart is not watched. */
+  /**
+   * Executes a batch unless the session table has seen it (exactly once). Returns its result; undefined if
+   * the client has already settled it. A batch replayed after a restart is neither traced nor timed.
+   */
   admit(batch: Batch, isReplayed: boolean, semantics: number): Answer | undefined {
     const admission = this.#sessions.admit(batch, this.#past.seq)
     switch (admission._tag) {
@@ -115,7 +124,7 @@ export class Execution {
     const nowMs = Number(this.#past.timeNs / 1_000_000n)
     const targets = batch.methods.map(({ type, member }) => this.#actors.find(type, member, semantics))
     const { client: caller, session, number } = batch
-    // one for all of them: nobody looks at it once a command has ended
+    // One object is reused for all commands: nothing reads it after a command ends.
     const position = { log: this.#log, seq: this.#past.seq, index: 0, nowMs, caller, session, number }
     observer?.batchBegins?.(this.#past.seq, nowMs)
     let spans: Map<number, string> | undefined
@@ -124,7 +133,7 @@ export class Execution {
         writeRefused(writer, "Postponed", "")
         continue
       }
-      const command = batch.commands[index] as Command // inside the bounds
+      const command = batch.commands[index] as Command // the index is in bounds
       const target = targets[command.method] as Target | "UnknownActor" | "UnknownMethod" // the decoder checked the index
       if (typeof target === "string") {
         const name = batch.methods[command.method]
@@ -156,7 +165,10 @@ export class Execution {
     return answer
   }
 
-  /** Executes a command that is traced. (Apart, because a function made in the loop above costs each command a context, traced or not.) */
+  /**
+   * Executes a traced command. A separate method, because a closure in the loop above would allocate a
+   * context for every command, traced or not.
+   */
   #observe(
     observer: Observer,
     trace: string,

@@ -1,21 +1,21 @@
 import type { Digest, PeerReport, ReplicaId } from "@lockstep/core"
 
-/** How many of the last positions a replica remembers its chain at. */
+/** Number of recent positions for which a replica remembers its chain digest. */
 const REMEMBERED = 1024
 
 /**
- * Compares this replica's chain with what its peers report. One peer may lie; of f+1 that report another chain, at least one
- * is correct, and has read another log.
+ * Detects a forked log by comparing this replica's hash chain with its peers' reports. One peer may lie. If
+ * f+1 report a different chain, at least one of them is correct and has read a different log.
  */
 export class ForkDetector {
   readonly #needed: number
-  /** By position modulo {@link REMEMBERED}. */
+  /** Chain digests, indexed by position modulo {@link CHAIN_HISTORY_LENGTH}. */
   readonly #chains: Array<Digest | undefined> = Array.from({ length: REMEMBERED })
-  /** The latest report of each peer about a position that is not executed here yet. */
+  /** One report per peer about a position that this replica has not reached yet. */
   readonly #ahead = new Map<ReplicaId, PeerReport>()
-  /** Peers that read another log, and the first position where that showed. */
+  /** Peers whose chain differs, with the first position at which that was seen. */
   readonly #differing = new Map<ReplicaId, number>()
-  /** The position at which each peer was contradicted last. */
+  /** The position of the last contradicting report sent for each peer. */
   readonly #contradicted = new Map<ReplicaId, number>()
   #applied = 0
 
@@ -23,7 +23,7 @@ export class ForkDetector {
     this.#needed = needed
   }
 
-  /** An entry was executed. */
+  /** Records the chain after an entry, and checks the reports that were waiting for that position. */
   executed(seq: number, chain: Digest): void {
     this.#applied = seq
     this.#chains[seq % REMEMBERED] = chain
@@ -35,19 +35,23 @@ export class ForkDetector {
       }
   }
 
-  /** All peers are told where this replica is: whoever is contradicted from here on may be so once more, because messages may be lost. */
+  /**
+   * Allows each peer to be contradicted again, because messages may be lost. Call it when this replica
+   * broadcasts its own report.
+   */
   told(): void {
     this.#contradicted.clear()
   }
 
   /**
-   * A peer reported. What is too old to be remembered says nothing. Yields the chain here where it is another one, once for
-   * each position until all are told again: the peer may be the one that is alone, and must hear of it to notice.
+   * Checks a peer's report; one older than the history is ignored. If the chains differ, returns the local
+   * chain to send back, since the peer may be the one that forked. Does so once per position until
+   * `resetContradictions`.
    */
   reported(report: PeerReport): { readonly seq: number; readonly chain: Digest } | undefined {
     const { replica, seq } = report
     if (seq > this.#applied) {
-      // the first one is compared for sure; a later one may always be replaced before this replica gets there
+      // Keep the earliest report: if later ones replaced it, a lagging replica might never compare any.
       if (seq < (this.#ahead.get(replica)?.seq ?? Number.POSITIVE_INFINITY)) this.#ahead.set(replica, report)
       return undefined
     }
@@ -58,20 +62,20 @@ export class ForkDetector {
     return { seq, chain }
   }
 
-  /** Only these count from here on. */
+  /** Forgets all peers except these. */
   retain(peers: ReadonlyArray<ReplicaId>): void {
     for (const known of [this.#ahead, this.#differing, this.#contradicted])
       for (const peer of known.keys()) if (!peers.includes(peer)) known.delete(peer)
   }
 
-  /** Why this replica's log must have forked, if it must. */
+  /** Describes the fork once enough peers report a different chain; undefined otherwise. */
   get verdict(): string | undefined {
     if (this.#differing.size < this.#needed) return undefined
     const peers = [...this.#differing].map(([peer, seq]) => `${peer} (at ${seq})`)
-    return `${peers.join(", ")} executed another log than this replica`
+    return `this replica's log differs from the log executed by ${peers.join(", ")}`
   }
 
-  /** Yields the chain here where it is another one. */
+  /** Returns the local chain if it differs from the reported one. */
   #compare(report: PeerReport): Digest | undefined {
     const own = this.#chains[report.seq % REMEMBERED]
     if (own === undefined || own === report.chain) {

@@ -14,7 +14,7 @@ import type { Quorum } from "./stability.ts"
 import { type Asked, Transfer } from "./transfer.ts"
 import { Turn } from "./turn.ts"
 
-/** What a gate is told. */
+/** Inputs of a `BuildGate`: log entries, checkpoint transfer replies, the voters' votes, and ticks. */
 export type GateInput =
   | { readonly _tag: "Attached"; readonly log: Pick<Attached, "lastSeq"> }
   | { readonly _tag: "Entries"; readonly entries: ReadonlyArray<Entry> }
@@ -22,23 +22,26 @@ export type GateInput =
   | { readonly _tag: "Vote"; readonly from: string; readonly bytes: Uint8Array }
   | { readonly _tag: "Tick" }
 
-/** It only asks: nothing of it reaches the log. */
+/** Outputs of a `BuildGate`. It only reads from peers and the log, and never appends. */
 export type GateOutput = Asked | { readonly _tag: "Reattach" }
 
-/** How far a gate is, and what it has found. */
+/** A `BuildGate`'s progress and comparison results. */
 export interface GateStatus {
-  /** Where to read the log from. */
+  /** The log position to read from. */
   readonly from: number
-  /** The entry of the checkpoint that it began with; undefined while that is fetched. */
+  /** Position of the checkpoint that the gate started from; undefined while it is being fetched. */
   readonly checkpoint: number | undefined
   readonly caughtUp: boolean
-  /** Calls. */
+  /** Number of calls executed. */
   readonly executed: number
-  /** By `type.member`. */
+  /** Comparison results, keyed by `type.member`. */
   readonly methods: ReadonlyMap<string, MethodFindings>
 }
 
-/** A build on trial, in one partition: it executes the log from a certified checkpoint, has no vote, and is compared with those who have. */
+/**
+ * Tests a candidate build against one partition of a live group. It executes the log from a certified
+ * checkpoint without voting, and compares its results with the voters'.
+ */
 export class Gate {
   readonly #options: ReplicaOptions
   readonly #votes: number
@@ -52,8 +55,9 @@ export class Gate {
   #lastSeq = Number.POSITIVE_INFINITY
 
   /**
-   * `options.roster` is the current one. Attestations are looked for from the entry `from` on. Nobody keeps old votes, but they follow from the log: given the
-   * classes of the `stated` build, it executes those as well, and compares all entries since the checkpoint.
+   * `options.roster` is the current roster. The log is scanned for attestations from position `from`. Old
+   * votes are not stored, but can be recomputed: given the active build's classes in `stated`, the gate
+   * executes those too, and compares every entry since the checkpoint.
    */
   constructor(
     options: ReplicaOptions,
@@ -84,7 +88,9 @@ export class Gate {
     }
   }
 
-  /** Throws WrongBuild where replicas would not start with this build, and Error where the log has moved on without it. */
+  /**
+   * Throws WrongBuild if replicas would refuse to start with this build, and Error if the log skips entries.
+   */
   step(input: GateInput): ReadonlyArray<GateOutput> {
     const isFetching = this.#checkpoint === undefined
     switch (input._tag) {
@@ -116,7 +122,7 @@ export class Gate {
 
   #restore(checkpoint: Checkpoint): void {
     const header = decodeHeader(checkpoint.header)
-    // refuses what a replica refuses when it starts
+    // Apply the same build checks as a replica does at startup.
     const turn = new Turn(this.#options, { votes: this.#votes, roster: header.roster, keepsCopies: true })
     turn.restore(header)
     if (this.#stated !== undefined) this.#stated.semantics = turn.semantics
@@ -130,7 +136,7 @@ export class Gate {
   #execute(entry: Entry): void {
     if (this.#past.follow(entry) !== "next")
       throw new Error(
-        `the log went on with entry ${entry.seq} after ${this.#past.seq}: it may have been truncated`,
+        `the log skipped from entry ${this.#past.seq} to entry ${entry.seq}; it may have been truncated`,
       )
     const [own, stated] = [this.#own.execute(entry), this.#stated?.execute(entry)]
     if (own === undefined) return
@@ -139,7 +145,7 @@ export class Gate {
   }
 }
 
-/** The state that one build makes of a log. */
+/** The actors and sessions that one build computes from the log. */
 class Machine {
   semantics: number = SEMANTICS
   readonly #actors: Actors
@@ -161,14 +167,14 @@ class Machine {
     this.#sessions.restore(sessions)
   }
 
-  /** Undefined unless the entry holds new calls. */
+  /** Executes an entry. Returns undefined unless it holds a batch that was not executed before. */
   execute(entry: Entry): { readonly batch: Batch; readonly answer: Answer } | undefined {
     const envelope = authentic(entry)
     if (envelope?._tag === "Opening") this.#execution.open(envelope)
     if (envelope?._tag !== "Batch") return undefined
     const before = this.executed
     const answer = this.#execution.admit(envelope, true, this.semantics)
-    this.#actors.takeUncaught() // they are in the answer
+    this.#actors.takeUncaught() // already part of the outcomes
     return answer !== undefined && this.executed > before ? { batch: envelope, answer } : undefined
   }
 }

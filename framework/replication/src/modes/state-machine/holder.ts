@@ -1,19 +1,22 @@
 import type { Wanted } from "../../protocol/checkpoint.ts"
 import { Parts } from "../../wire/parts.ts"
 
-/** A peer is silent for so many ticks before it is asked again: the last answer may have been lost. */
+/** Ticks without data from a peer before the request is resent, in case a reply was lost. */
 const ASK_AGAIN_TICKS = 2
 
-/** A peer that has a checkpoint, and what it has sent of it. */
+/** Tracks the download from one peer during a state transfer. */
 export class Holder {
-  /** Parts of buckets that are not whole yet. */
+  /** Parts of incomplete buckets, by bucket index. */
   readonly #parts = new Map<number, Parts>()
-  /** Something came since it was asked last. */
+  /** New data has arrived since the last request. */
   #hasMore = false
-  /** Ticks in which nothing came. */
+  /** Ticks since new data last arrived. */
   idleTicks = 0
 
-  /** A part of what it keeps of a bucket: all of that, once all parts are here. */
+  /**
+   * Adds one part of the peer's copy or shard of a bucket. Returns the complete bytes once all parts have
+   * arrived.
+   */
   add(piece: {
     readonly index: number
     readonly part: number
@@ -31,22 +34,24 @@ export class Holder {
     return whole
   }
 
-  /** How to ask for a bucket: for those parts that are missing. */
+  /** Returns the request for a bucket, starting at its first missing part. */
   wanted(index: number): Wanted {
     return { index, part: this.#parts.get(index)?.firstMissing ?? 0 }
   }
 
-  /** It was asked. */
   asked(): void {
     this.#hasMore = false
   }
 
-  /** It has paused. Whether to ask it for more: one that sends nothing must not be asked as fast as it answers. */
+  /**
+   * Whether the last request brought new data. If not, the next request waits for a tick, to avoid a busy
+   * loop with a peer that sends nothing.
+   */
   paused(): boolean {
     return this.#hasMore
   }
 
-  /** Time passes. Whether to ask it again. */
+  /** Call once per tick. Returns whether to resend the request. */
   tick(): boolean {
     return ++this.idleTicks >= ASK_AGAIN_TICKS
   }

@@ -8,16 +8,16 @@ import {
 } from "@lockstep/core"
 import type { ClientOptions } from "../../protocol/mode.ts"
 
-/** Statements that are remembered: replicas that agree send the same one. */
+/** Size of the cache of decoded statements. Replicas that agree send the same text, so it is decoded once. */
 const REMEMBERED = 2048
 
-/** A vote that concerns this client. */
+/** A valid vote addressed to this client, with its decoded statement. */
 export interface Heard {
   readonly vote: Vote
   readonly statement: Statement
 }
 
-/** Reads what arrives on the votes' subjects, where anybody may write anything. */
+/** Decodes and validates the messages on a client's vote subjects, which are untrusted input. */
 export class Inbox {
   readonly #options: Pick<ClientOptions, "client" | "group" | "partition">
   readonly #statements = new Map<string, Statement>()
@@ -28,15 +28,16 @@ export class Inbox {
     this.#roster = options.roster
   }
 
-  /** Others vote from here on. */
+  /** Switches to a new roster. */
   adopt(roster: Roster): void {
     this.#roster = roster
     this.#statements.clear()
   }
 
   /**
-   * The vote, if it is one, of a voter, under its own name, in this epoch, about this group, log and client. `"later"`: somebody
-   * votes in an epoch that is not known here. Nothing is believed for it: a replica that is fenced may claim any epoch.
+   * Returns the vote if a voter of the current epoch sent it under its own name, for this group, partition
+   * and client. Returns `"later"` for a vote from a later epoch. That is only a hint to reread the roster,
+   * because a fenced replica may claim any epoch.
    */
   read(from: string, bytes: Uint8Array): Heard | "later" | undefined {
     try {

@@ -5,28 +5,51 @@ import { Certificates } from "./certificates.ts"
 import { StateMachineClient } from "./client.ts"
 import { StateMachineReplica } from "./replica.ts"
 
-/** What is to be masked. */
+/** Options of `stateMachine()`: the faults to tolerate, and how to store checkpoints. */
 export interface StateMachineOptions {
-  /** f: how many replicas may be faulty at a time. */
+  /** How many replicas may be faulty at the same time (f). */
   readonly faults: number
-  /** `"byzantine"`: 2f+1 replicas, decided at f+1 equal votes. `"crash"`: f+1 replicas, decided at one vote. */
+  /**
+   * The kind of fault to tolerate. `"byzantine"` (wrong results too): 2f+1 replicas, and f+1 equal votes
+   * decide. `"crash"`: f+1 replicas, and one vote decides.
+   */
   readonly faultModel: FaultModel
-  /** How checkpoints are kept. Default: each replica has a whole copy. */
+  /** Pass `erasureCoded(…)` to store checkpoints as shards. Default: each replica stores a whole copy. */
   readonly checkpoints?: Coding
 }
 
 /**
- * Every replica executes every command, in the order of the log, and the caller believes f+1 equal answers. Survives f
- * faulty replicas: ones that crash, stall or (with `"byzantine"`) answer wrongly. (Schneider 1990.)
+ * State machine replication (Schneider 1990): every replica executes every command in log order, and the
+ * caller waits for enough equal results. Tolerates f replicas that crash, stall or (with `"byzantine"`)
+ * return wrong results.
  *
- * Throws RangeError where `checkpoints` is a code of another number of shards than there are replicas, or one that f of them can
- * destroy.
+ * Throws RangeError unless `checkpoints`, if given, has one shard per replica and at least f parity shards.
+ *
+ * @example
+ * ```ts
+ * import { Command, Replicated, stateMachine } from "lockstep"
+ *
+ * @Replicated({
+ *   name: "Counter",
+ *   version: 1,
+ *   onError: "rollback",
+ *   mode: stateMachine({ faults: 1, faultModel: "byzantine" }), // 3 replicas
+ * })
+ * class Counter {
+ *   value = 0
+ *
+ *   @Command()
+ *   increment(): number {
+ *     return ++this.value
+ *   }
+ * }
+ * ```
  */
 export function stateMachine(options: StateMachineOptions): StateMachineMode {
   const { replicas, votes } = quorum(options.faults, options.faultModel)
   const { checkpoints: coding, faults } = options
   if (coding !== undefined) checkCoding(coding, { faults, replicas })
-  // what f+1 replicas hold survives f of them, whatever the fault model; of shards, f more than it takes must be there
+  // To survive f failures in either fault model, a checkpoint needs f+1 copies, or `data` + f shards.
   const holding = { votes, holders: faults + (coding?.data ?? 1), coding }
   return Object.freeze({
     kind: "state-machine",
@@ -54,10 +77,10 @@ export function stateMachine(options: StateMachineOptions): StateMachineMode {
 
 const TRAITS = { executes: "all", decides: "votes", reads: ["linearizable"] } as const
 
-/** What `stateMachine` makes. */
+/** The replication mode returned by `stateMachine()`. */
 export interface StateMachineMode extends ReplicationMode {
   readonly traits: typeof TRAITS
-  /** @deprecated Say `traits.executes`, which is `"all"`. */
+  /** @deprecated Use `traits.executes`, which is `"all"`. */
   readonly execution: "everywhere"
 }
 
@@ -67,8 +90,7 @@ function checkCoding(
 ): void {
   if (data + parity !== replicas)
     throw new RangeError(
-      `checkpoints have ${data} + ${parity} shards, one for each replica, and there are ${replicas} replicas`,
+      `\`data\` (${data}) + \`parity\` (${parity}) must equal the number of replicas (${replicas}), because each replica stores one shard.`,
     )
-  if (parity < faults)
-    throw new RangeError(`${faults} faulty replicas destroy a checkpoint that has ${parity} shards to spare`)
+  if (parity < faults) throw new RangeError(`\`parity\` (${parity}) must be at least \`faults\` (${faults}).`)
 }

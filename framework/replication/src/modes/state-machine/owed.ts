@@ -1,16 +1,18 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { Quorum } from "./pending.ts"
 
-/** A vote may come after the decision. One that has not come after so long is missing, milliseconds. */
+/** How long after a decision a vote may still arrive before its voter counts as unhealthy. */
 export const LATE_MS_MAX = 1000
 
-/** Which voters have not done their part of what was decided: their votes are missing, or were for something else. */
+/** Tracks which voters missed or dissented from recent decisions, to compute the fault margin. */
 export class Owed {
-  /** Since when: of the first decision that a voter has said nothing to since its vote counted last. */
+  /**
+   * Per voter, the time of the first decision it has missed since its last matching vote. −∞ after a dissent.
+   */
   readonly #sinceMs = new Map<ReplicaId, number>()
   #isDecided = false
 
-  /** Something was decided without these. */
+  /** Records a decision that was reached without the votes of `missing`. */
   decided(missing: ReadonlyArray<ReplicaId>, nowMs: number): void {
     this.#isDecided = true
     for (const replica of missing) if (!this.#sinceMs.has(replica)) this.#sinceMs.set(replica, nowMs)
@@ -24,13 +26,13 @@ export class Owed {
     this.#sinceMs.set(replica, Number.NEGATIVE_INFINITY)
   }
 
-  /** Others vote from here on. */
+  /** Resets all state after a roster change. */
   clear(): void {
     this.#sinceMs.clear()
     this.#isDecided = false
   }
 
-  /** How many voters do their part beyond those that a decision needs. Undefined where nothing was decided yet. */
+  /** Returns the number of healthy voters beyond the quorum. Undefined before the first decision. */
   margin({ needed, replicas }: Quorum, nowMs: number): number | undefined {
     if (!this.#isDecided) return undefined
     const isThere = (replica: ReplicaId): boolean =>

@@ -11,24 +11,27 @@ import type { Build } from "./build.ts"
 import { ForkDetector } from "./fork.ts"
 import type { Voter } from "./voter.ts"
 
-/** After so many ticks without news, peers are told again where this replica is: reports may be lost. */
+/** Interval, in ticks, at which an unchanged position is reported again, because reports may be lost. */
 const TELL_AGAIN_TICKS = 10
 
-/** What this replica and its peers tell each other of the logs that they read. */
+/** Exchanges position and chain reports with the other replicas, to detect a forked log. */
 export class Peers {
   readonly #options: ReplicaOptions
   readonly #voter: Voter
   readonly #build: Build
   readonly #votes: number
   readonly #fork: ForkDetector
-  /** How far voters were when they were heard first after this replica had halted, and those who have gone on since. */
+  /**
+   * Each voter's position in its first report after this replica halted. `#progressing` holds those that have
+   * advanced since.
+   */
   readonly #heardFirst = new Map<ReplicaId, number>()
   readonly #goingOn = new Set<ReplicaId>()
-  /** The position that peers were told of last. */
+  /** The position in this replica's last broadcast report. */
   #told = -1
   #ticksSinceTold = 0
 
-  /** `votes` voters that say the same cannot all be wrong. */
+  /** `votes` is the quorum: that many voters that agree cannot all be wrong. */
   constructor(options: ReplicaOptions, voter: Voter, build: Build, votes: number) {
     this.#options = options
     this.#voter = voter
@@ -37,7 +40,7 @@ export class Peers {
     this.#fork = new ForkDetector(votes)
   }
 
-  /** Why this replica's log must have forked, if it must. */
+  /** Describes the fork once enough peers report a different chain; undefined otherwise. */
   get verdict(): string | undefined {
     return this.#fork.verdict
   }
@@ -46,12 +49,15 @@ export class Peers {
     this.#fork.executed(seq, chain)
   }
 
-  /** Those who vote no longer cannot accuse this replica of anything. */
+  /** Handles a roster change: discards the reports of replicas that are not voters now. */
   reconfigured(): void {
     this.#fork.retain(this.#voter.roster.voters)
   }
 
-  /** What to tell all peers now, if anything. An operator listens too, to see who is up and how far. */
+  /**
+   * Returns the report to broadcast now, if any. Operators' tools also use these reports to see which
+   * replicas are up, and their positions.
+   */
   tick(applied: number, chain: Digest): Uint8Array | undefined {
     if (this.#told === applied && ++this.#ticksSinceTold < TELL_AGAIN_TICKS) return undefined
     this.#told = applied
@@ -60,7 +66,7 @@ export class Peers {
     return this.#report(applied, chain)
   }
 
-  /** A peer's report: what to answer, where this replica has read something else. */
+  /** Handles a peer's report. Returns a report to send back if this replica's chain differs. */
   hear(from: string, bytes: Uint8Array): Uint8Array | "malformed" | undefined {
     const report = this.#understand(from, bytes)
     if (report === undefined) return "malformed"
@@ -70,8 +76,9 @@ export class Peers {
   }
 
   /**
-   * Hears a report after this replica has halted at this position: whether f+1 voters go on. One counts that was heard twice, and was further the
-   * second time: what was under way says nothing of who goes on. Where one voter would be enough, none is: each would believe the other.
+   * Handles a report after this replica halted at position `applied`. Returns whether f+1 voters are still
+   * advancing. A voter counts only after two reports with increasing positions, because a single one may have
+   * been in transit. Always false with a quorum of one, as two replicas would each defer to the other.
    */
   goOn(from: string, bytes: Uint8Array, applied: number): boolean {
     const report = this.#understand(from, bytes)
@@ -96,15 +103,15 @@ export class Peers {
       chain,
       schema: this.#build.schema,
       onProbation: probation === "open",
-      // what a decision needs is stated by each class, and counted by its callers
+      // Each class declares its own quorum, and callers enforce it.
       setting: "state-machine",
       votersMin: quorum,
     })
   }
 
   /**
-   * The report, if it is one, of a peer, under its own name, about this partition. Of any epoch: a log that forked may hide from
-   * this replica that there is a later one.
+   * Returns the report if a peer sent it under its own name, for this partition. Any epoch is accepted,
+   * because a forked log may hide a later epoch from this replica.
    */
   #understand(from: string, bytes: Uint8Array): PeerReport | undefined {
     try {

@@ -12,37 +12,46 @@ import {
 import { Batch, type Sealed } from "../../client/batch.ts"
 import { Ballot } from "./ballot.ts"
 
-/** An entry that the log has not confirmed is sent again after this long. */
+/** Delay before resending an entry that the log has not acknowledged. */
 export const APPEND_AGAIN_MS = 1000
-/** The same, where the log said that it does not know. */
+/** Delay before resending an entry whose append failed with an unknown result. */
 const APPEND_UNKNOWN_MS = 100
-/** Votes that are missing are asked for after this long, then half as often each time. */
+/** Initial delay before requesting missing votes; doubles up to `VOTE_REQUEST_MS_MAX`. */
 const ASK_MS = 100
 const ASK_MS_MAX = 1000
-/** Bytes of outcomes that nobody sent are asked for after this long. */
+/** Delay before requesting the outcome bytes of a decided batch, if no replica has sent them. */
 const ASK_BYTES_MS = 20
-/** A batch that was asked about so often may wait for replicas that vote no longer. */
+/**
+ * After this many rounds of requests a batch is late: it may be waiting for replicas that have left the
+ * roster.
+ */
 const LATE_ASKS = 3
-/** While the parts of an answer come, what is missing may be behind them: for so long at most. */
+/**
+ * While a multi-part vote is arriving, missing votes may be queued behind it. Requests are deferred for at
+ * most this long.
+ */
 const PATIENCE_MS = 1000
 
-/** A batch that was sent, until it is decided. */
+/** A batch that was sent to the log and is waiting for a quorum of votes. */
 export class Pending<Call> extends Batch<Call> {
   ballot: Ballot
-  /** How often it was sent to the log. */
+  /** Number of times the batch was sent to the log. */
   appends = 0
   ackedSeq: number | undefined
-  /** The log is asked to take it (again): it has not said so since, and no correct replica has. */
+  /**
+   * The batch may need resending: the log has not acknowledged it since it was first sent or the vote was
+   * restarted.
+   */
   unconfirmed = true
   appendAtMs = 0
   askAtMs = 0
-  /** From then on it is asked about whatever else comes. */
+  /** After this time, missing votes are requested even while a multi-part vote is arriving. */
   #patientUntilMs: number | undefined
-  /** What the log said last instead of taking it. */
+  /** The log's last error for an append of this batch. */
   #doubt: string | undefined
   asks = 0
   #quorum: Quorum
-  /** f+1 voters of an earlier epoch said what they answered: so the log holds it. */
+  /** f+1 voters of an earlier epoch voted on the batch, which proves that it is in the log. */
   #wasOrdered = false
 
   constructor(batch: Sealed<Call>, quorum: Quorum) {
@@ -55,25 +64,33 @@ export class Pending<Call> extends Batch<Call> {
     return new Ballot({ ...this.#quorum, count: this.calls.length })
   }
 
-  /** The log holds it: the log said so, or at least one correct replica has executed it. */
+  /**
+   * Whether the batch is known to be in the log: the log acknowledged it, or at least one correct replica
+   * executed it.
+   */
   get isOrdered(): boolean {
     return this.ackedSeq !== undefined || this.#wasOrdered || this.ballot.ordered
   }
 
-  /** The opening of a session is answered with the session's id; everything else with the session that asked. */
+  /**
+   * Whether a statement matches this batch. The session is not compared for an opening, whose votes carry the
+   * new session's id.
+   */
   isAnsweredBy(statement: Statement): boolean {
     const isOurs = this.kind === "opening" || statement.session === this.session
     return isOurs && statement.count === this.calls.length
   }
 
-  /** It was handed to the log. */
+  /** Starts the retry timers after the batch was sent to the log. */
   sent(nowMs: number): void {
     this.appendAtMs = nowMs + APPEND_AGAIN_MS
     this.askAtMs = Math.max(this.askAtMs, nowMs + ASK_MS)
     this.#patientUntilMs ??= nowMs + PATIENCE_MS
   }
 
-  /** The log does not know whether it took it, and may say why. */
+  /**
+   * Schedules an early resend after an append with an unknown result. `detail` is the log's error, if any.
+   */
   appendSoon(nowMs: number, detail?: string): void {
     this.#doubt = detail ?? this.#doubt
     this.appendAtMs = nowMs + APPEND_UNKNOWN_MS
@@ -83,7 +100,7 @@ export class Pending<Call> extends Batch<Call> {
     return this.asks >= LATE_ASKS
   }
 
-  /** It was sent once, not long ago: its answer is to come soon. */
+  /** Whether the batch was sent once, recently, so that its votes are expected soon. */
   get isPrompt(): boolean {
     return this.appends === 1 && !this.isLate
   }
@@ -92,12 +109,15 @@ export class Pending<Call> extends Batch<Call> {
     return this.ballot.decided !== undefined
   }
 
-  /** It is decided, and nobody has sent the outcomes' bytes. */
+  /** Schedules an early request for a batch that is decided but whose outcome bytes are missing. */
   lacksBytes(nowMs: number): void {
     this.askAtMs = Math.min(this.askAtMs, nowMs + ASK_BYTES_MS)
   }
 
-  /** Whether it is time to ask replicas about it. `partMs`: when a part of an answer, to whatever, came last that others are to follow. */
+  /**
+   * Whether to request missing votes now. `partMs` is when a non-final part of any multi-part vote last
+   * arrived.
+   */
   isToAsk({ nowMs, heardMs }: Times, partMs: number): boolean {
     const mayCome = nowMs < partMs + ASK_MS && nowMs < (this.#patientUntilMs ?? 0)
     return heardMs >= this.askAtMs && !mayCome
@@ -107,7 +127,10 @@ export class Pending<Call> extends Batch<Call> {
     this.askAtMs = nowMs + Math.min(ASK_MS * 2 ** this.asks++, ASK_MS_MAX)
   }
 
-  /** What was decided; undefined where it is none: then a replica that should only crash did something else. */
+  /**
+   * Decodes the decided outcomes. Returns undefined if they are malformed, which means that a replica did
+   * worse than crash under the `"crash"` fault model.
+   */
   outcomesIn(bytes: Buffer): ReadonlyArray<Outcome> | undefined {
     try {
       return this.kind === "opening" ? [] : decodeOutcomes(bytes, this.calls.length)
@@ -117,27 +140,33 @@ export class Pending<Call> extends Batch<Call> {
     }
   }
 
-  /** Others vote from here on: all of them are asked, and what was said before counts no longer. */
+  /**
+   * Switches to a new quorum. Unless the batch is decided, discards its votes and schedules a request to all
+   * voters.
+   */
   adopt(quorum: Quorum, nowMs: number): void {
     this.#wasOrdered ||= this.ballot.ordered
     if (this.#wasOrdered) this.unconfirmed = false
     this.#quorum = quorum
-    if (this.isDecided) return // replicas may have been told that it is settled
+    if (this.isDecided) return // replicas may already consider it settled
     this.ballot = this.#newBallot()
     this.asks = 0
     this.askAtMs = nowMs
   }
 
   /**
-   * Replicas that were wrong may have been mended since: all are asked anew. And the batch is sent to the log again, although
-   * the log may hold it: replicas that no longer keep the answer say so at that entry, all alike.
+   * Discards the votes, because faulty replicas may have been repaired since. Also marks the batch for
+   * resending, even if it is in the log: replicas that have discarded its result then all report that at the
+   * same entry.
    */
   voteAgain(): void {
     this.unconfirmed = true
     this.ballot = this.#newBallot()
   }
 
-  /** What to tell the caller of a command that waited for this opening of a session, which too few replicas confirmed. */
+  /**
+   * Returns the error for a command that waited for this session opening, which too few replicas confirmed.
+   */
   unopened(): NoQuorum {
     return new NoQuorum({
       needed: this.#quorum.needed,
@@ -145,11 +174,11 @@ export class Pending<Call> extends Batch<Call> {
       missing: this.ballot.missing,
       command: undefined,
       seq: undefined,
-      detail: "Too few replicas confirmed a session in which the command could be sent.",
+      detail: "Could not open a session for the command: too few replicas confirmed it.",
     })
   }
 
-  /** What to tell the caller of one of the commands when there is no decision. */
+  /** Returns the error for the command at `index` when the batch has no decision. */
   error(
     reason: "diverged" | "too-late",
     index: number,
@@ -164,17 +193,27 @@ export class Pending<Call> extends Batch<Call> {
     }
     const seq = this.ackedSeq ?? testimonies[0]?.seq ?? 0
     if (reason === "diverged")
-      return new Diverged({ ...undecided, detail: `The replicas disagree on the command at ${seq}.` })
-    const doubt = this.#doubt === undefined ? "" : ` (it said: ${this.#doubt})`
+      return new Diverged({
+        ...undecided,
+        detail: `The replicas returned different results for the command at log position ${seq}.`,
+      })
+    const doubt = this.#doubt === undefined ? "" : ` (last error: ${this.#doubt})`
     return this.isOrdered
-      ? new NoQuorum({ ...undecided, seq, detail: `Too few equal answers came to the command at ${seq}.` })
+      ? new NoQuorum({
+          ...undecided,
+          seq,
+          detail: `Too few matching votes arrived for the command at log position ${seq}.`,
+        })
       : new OutcomeUnknown({ ...undecided, detail: `The log did not confirm the command in time${doubt}.` })
   }
 }
 
 export interface Times {
   readonly nowMs: number
-  /** What the server had for this client by then is here: whatever was to come by then, and is not, has to be asked for. */
+  /**
+   * All messages that the server had for this client by this time have arrived. A vote that was due by then
+   * must be requested.
+   */
   readonly heardMs: number
 }
 

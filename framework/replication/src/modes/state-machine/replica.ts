@@ -36,14 +36,15 @@ import { Transfer } from "./transfer.ts"
 import { Turn } from "./turn.ts"
 
 /**
- * A replica of the state machine mode, in one partition: entries in, votes out. All state follows from the log alone, so
- * two replicas that are given the same log are equal, whenever and in whatever pieces they are given it.
+ * Replica protocol of the state machine mode, for one partition: executes log entries and emits votes. Its
+ * state depends only on the log. Two replicas that read the same log are equal, however the entries are timed
+ * or chunked.
  */
 export class StateMachineReplica implements ReplicaProtocol {
   readonly #options: ReplicaOptions
   readonly #voter: Voter
   readonly #build: Build
-  /** Whether this replica's build is the one that executes. */
+  /** Tracks whether this replica runs the active build. */
   readonly #turn: Turn
   readonly #actors: Actors
   readonly #sessions: SessionTable
@@ -51,27 +52,33 @@ export class StateMachineReplica implements ReplicaProtocol {
   readonly #peers: Peers
   readonly #checkpoints: Checkpoints
   readonly #holding: Holding
-  /** Where the log is read for a checkpoint that this build can begin with, in place of what it has. */
+  /**
+   * Set if the local state must be replaced by a peer's checkpoint: the position from which to scan the log
+   * for one.
+   */
   #fetchFrom: number | undefined
-  /** Where this build has executed its last entry: another one goes on from there. */
+  /** The last entry that this build executed, if an upgrade handed execution to another build there. */
   #stoppedAt: { readonly seq: number; readonly chain: Digest } | undefined
   #told: string | undefined
-  /** It has read all that was there, and has said what of its own the log may not show. */
+  /** The replica has caught up once, and resent the attestation that may be missing from the log. */
   #hasSpoken = false
-  /** f+1 others attest another state than this replica has. */
+  /** Set if f+1 other replicas attest a different state. Describes the mismatch. */
   #divergence: string | undefined
-  /** A checkpoint is fetched from peers. */
+  /** The state transfer in progress, if any. */
   #transfer: Transfer | undefined
-  /** What is not on the disk of the checkpoint that it began with. */
+  /** Changes of the starting checkpoint that still have to be persisted. */
   #toKeep: CheckpointChanges | undefined
-  /** The checkpoint is there: another protocol begins with it. */
+  /** This instance has emitted `Install` or `Rejoin`, and the shell will replace it. */
   #isDone = false
   readonly #past: Past
-  /** Entries up to here were in the log before this replica was: others have voted on them, or clients will ask. */
+  /**
+   * The end of the log when this replica first attached. Entries up to it are replayed without voting: others
+   * have voted, or clients will request the votes.
+   */
   #replayUntil: number | undefined
   #halted: HaltReport | undefined
   #malformed = 0
-  /** By the shell's clock, monotonic milliseconds. */
+  /** The shell's monotonic clock at the last step. */
   #nowMs = 0
 
   constructor(options: ReplicaOptions, holding: Holding) {
@@ -97,7 +104,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     const kept = restore?.header ?? shardOf
     if (kept === undefined) this.#toKeep = this.#checkpoints.none()
     const found = kept && decodeHeader(kept)
-    // before the first entry there is nothing to restore, but another build must not execute it
+    // A checkpoint at position 0 has nothing to restore, but still keeps a different build from executing.
     if (found === undefined || (found.seq === 0 && this.#build.fits(found))) return
     this.#voter.held(found.roster)
     this.#turn.restore(found)
@@ -111,7 +118,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     const goesOn = this.#turn.isStated && (this.#turn.takesOver || this.#build.fits(found))
     const beginning = goesOn ? "goes-on" : this.#build.begin(found, restore === undefined ? "shard" : "whole")
     if (beginning === "fetches") {
-      // what this build has executed it can execute again: of its own checkpoint others may know nothing
+      // This build can replay its own entries. Peers may not know this replica's checkpoint.
       this.#fetchFrom = (this.#build.fits(found) ? found.since : found.seq) + 1
       this.#voter.restore(found.roster)
     }
@@ -134,7 +141,7 @@ export class StateMachineReplica implements ReplicaProtocol {
       caughtUp:
         this.#transfer === undefined &&
         this.#build.waits === undefined &&
-        // one on probation says nothing, and nobody waits for it
+        // A replica on probation announces no build, and no peer waits for it.
         (this.#turn.isReady || this.#voter.probation === "open") &&
         this.#replayUntil !== undefined &&
         this.#past.seq >= this.#replayUntil,
@@ -175,7 +182,10 @@ export class StateMachineReplica implements ReplicaProtocol {
     return outputs
   }
 
-  /** What the log states of builds, this replica's part in it, and what follows for it. */
+  /**
+   * Advances the build cutover: releases held votes, announces this replica's build, and starts a state
+   * transfer if that build takes over.
+   */
   #takePart(outputs: Array<ReplicaOutput>): void {
     for (const { client, answer } of this.#turn.released()) this.#vote(client, answer, outputs, "designated")
     if (this.#transfer !== undefined || !this.#hasReadAll) return
@@ -225,12 +235,12 @@ export class StateMachineReplica implements ReplicaProtocol {
         this.#attest(this.#checkpoints.tick(), outputs)
         break
       }
-      default: // what concerns an attachment or a transfer was seen to before; the rest is of other modes
+      default: // attachment and transfer inputs are handled in step(); the rest belong to other modes
     }
   }
 
   #tellWhyItWaits(outputs: Array<ReplicaOutput>): void {
-    // what its own checkpoint states may be over long since
+    // The active build in the restored checkpoint may be long outdated.
     const turn = this.#hasReadAll ? this.#turn.waits : undefined
     const waits = this.#build.waits ?? turn ?? this.#transfer?.waits
     if (waits !== undefined && waits !== this.#told && this.#halted === undefined && !this.#isDone)
@@ -240,7 +250,11 @@ export class StateMachineReplica implements ReplicaProtocol {
 
   #attach(log: Attached, outputs: Array<ReplicaOutput>): void {
     if (log.logId !== this.#options.logId)
-      return this.#halt(outputs, "log-recreated", `the log is ${log.logId}, and was ${this.#options.logId}`)
+      return this.#halt(
+        outputs,
+        "log-recreated",
+        `the log was recreated: its id is ${log.logId}, but this replica has executed log ${this.#options.logId}`,
+      )
     const isFetching = this.#transfer !== undefined || this.#fetchFrom !== undefined
     if (log.firstSeq > Math.max(1, this.#past.seq) || isFetching) return this.#catchUpFromPeers(log, outputs)
     if (this.#toKeep !== undefined) outputs.push({ _tag: "Persist", changes: this.#toKeep })
@@ -249,26 +263,33 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#past.attached(log, this.#nowMs)
   }
 
-  /** The log begins after what was executed here: a checkpoint of the others is the only way on. */
+  /**
+   * Starts a state transfer, because the log cannot be replayed from this replica's position. Halts if
+   * checkpoints are disabled.
+   */
   #catchUpFromPeers(log: Attached, outputs: Array<ReplicaOutput>): void {
     const { checkpointEveryBatches } = this.#options
     const firstSeq = Math.max(log.firstSeq, this.#fetchFrom ?? 0)
     if (checkpointEveryBatches === undefined)
-      return this.#halt(outputs, "log-gap", `the log begins at ${firstSeq}, after what was executed here`)
+      return this.#halt(
+        outputs,
+        "log-gap",
+        `the log starts at entry ${firstSeq}, beyond this replica's position, and checkpoints are disabled, so it cannot catch up`,
+      )
     const known = this.#voter.latest
     this.#transfer ??= this.#newTransfer(firstSeq)
     this.#transfer.attached(firstSeq, log.roster ?? known, log.rosterSince)
     outputs.push(...this.#transfer.tick())
   }
 
-  /** `due`: the checkpoint that this build begins with, where it is its turn. */
+  /** `due` is the checkpoint to fetch if this replica's build is taking over. */
   #newTransfer(from: number, due?: Turn["due"]): Transfer {
     const { replica, staged = [] } = this.#options
     const [roster, holding, build] = [this.#voter.latest, this.#holding, this.#build]
     return new Transfer({ from, replica, roster, holding, build, staged, due })
   }
 
-  /** While a checkpoint is fetched, nothing is executed and nothing is answered. */
+  /** Handles an input during a state transfer. The replica neither executes nor votes meanwhile. */
   #stepTransfer(transfer: Transfer, input: ReplicaInput, outputs: Array<ReplicaOutput>): void {
     if (input._tag === "Entries") transfer.read(input.entries)
     else if (input._tag === "Answer") {
@@ -287,20 +308,25 @@ export class StateMachineReplica implements ReplicaProtocol {
     outputs.push({ _tag: "Install", checkpoint, ...(takesOverAt !== undefined && { takesOverAt }) })
   }
 
-  /** Nobody holds what this build was to begin with: the log may name a later checkpoint by now. */
+  /**
+   * Abandons a transfer whose checkpoint no peer offers, and resumes reading the log, which may name a later
+   * one.
+   */
   #followAgain(outputs: Array<ReplicaOutput>): void {
     this.#transfer = this.#fetchFrom = this.#replayUntil = undefined
     outputs.push({ _tag: "Reattach" })
   }
 
-  /** What came does not continue the past. */
+  /** Handles a log that does not continue from the cursor: reattaches, or reports the violation. */
   #stay(why: "reattach" | Broken, outputs: Array<ReplicaOutput>): false {
     if (why === "reattach") outputs.push({ _tag: "Reattach" })
     else this.#complain(outputs, why)
     return false
   }
 
-  /** Executes the entry, if it continues the past. False where nothing may follow it. */
+  /**
+   * Executes the entry if it continues the log. Returns false if the following entries must not be processed.
+   */
   #follow(entry: Entry, outputs: Array<ReplicaOutput>): boolean {
     const continuation = this.#past.follow(entry)
     if (continuation === "again") return true
@@ -336,7 +362,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   #haltIfForked(outputs: Array<ReplicaOutput>): boolean {
     const verdict = this.#peers.verdict
     if (verdict === undefined) return false
-    // where one vote decides, both sides would forget what they know on each other's word
+    // With a quorum of one, both sides would discard their state on each other's report.
     if (this.#holding.votes === 1) this.#halt(outputs, "log-forked", verdict)
     else this.#rejoin(outputs, "log-forked", verdict)
     return true
@@ -354,7 +380,10 @@ export class StateMachineReplica implements ReplicaProtocol {
       this.#keep(this.#checkpoints.read(entry, envelope, this.#isReplaying), outputs)
   }
 
-  /** Another build executes, from an entry on that this one may have executed already. */
+  /**
+   * Handles a change of the active build. The new build may start at an entry that this replica has already
+   * executed.
+   */
   #succeed(news: Statement, outputs: Array<ReplicaOutput>): void {
     this.#build.succeeded(news)
     if (this.#isReplaying) return
@@ -366,14 +395,14 @@ export class StateMachineReplica implements ReplicaProtocol {
   #apply(envelope: Envelope | undefined, source: string, outputs: Array<ReplicaOutput>): void {
     if (envelope === undefined || envelope._tag === "ModeEntry") return void this.#malformed++
     if (envelope._tag === "Reconfiguration") return this.#reconfigure(envelope.roster, source, outputs)
-    // what another build executes is not read here; who votes is, and what they attest
-    if (envelope._tag === "Runs" || envelope._tag === "Waiver") return // the turn has read them
+    // A replica whose build is inactive skips commands, but still tracks rosters and attestations.
+    if (envelope._tag === "Runs" || envelope._tag === "Waiver") return // already handled by the cutover
     if (this.#stoppedAt !== undefined && envelope._tag !== "Attestation") return
     if (envelope._tag === "Upgrade") return this.#upgrade(envelope.schema, source, outputs)
     if (this.#turn.follows) return
     if (envelope._tag === "Attestation")
       return this.#turn.counts(envelope) ? this.#judge(this.#checkpoints.hear(envelope), outputs) : undefined
-    // what is executed in place of another build nobody has answered
+    // Entries re-executed after a takeover have never been answered, so they get votes.
     const isReplayed = this.#isReplaying && this.#options.takesOverAt === undefined
     const execution = this.#execution
     const answer =
@@ -384,13 +413,16 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#vote(envelope.client, answer, outputs, "designated")
   }
 
-  /** Whether this build should have executed all this: where nothing was stated, what is not read yet may say otherwise, and nothing is said or concluded. */
+  /**
+   * Whether this build is known to be the right one for the entries executed. Until then, unread entries may
+   * name another build, so the replica does not vote, attest or act on a divergence.
+   */
   get #isSure(): boolean {
     if (this.#turn.isStated) return this.#hasReadAll && !this.#turn.follows
     return this.#build.schema.number > 0 || this.#past.seq >= (this.#replayUntil ?? 0)
   }
 
-  /** It knows what the log held when it was attached to. */
+  /** Whether the replica has read the log up to where it ended at the first attachment. */
   get #hasReadAll(): boolean {
     return this.#replayUntil !== undefined && this.#past.seq >= this.#replayUntil
   }
@@ -399,7 +431,7 @@ export class StateMachineReplica implements ReplicaProtocol {
     return this.#replayUntil !== undefined && this.#past.seq <= this.#replayUntil
   }
 
-  /** The log states what executes the entries that follow. */
+  /** Applies an operator's schema entry, which sets the class versions for the entries after it. */
   #upgrade(schema: Schema, source: string, outputs: Array<ReplicaOutput>): void {
     const { seq, chain } = this.#past
     const effect = this.#build.follow(schema, { source, seq })
@@ -407,7 +439,11 @@ export class StateMachineReplica implements ReplicaProtocol {
     this.#turn.upgraded(schema)
     if (this.#turn.follows) return
     if (effect !== "goes-on" && this.#options.checkpointEveryBatches === undefined)
-      return this.#halt(outputs, "wrong-build", `${this.#build.waits}, and nobody takes checkpoints here`)
+      return this.#halt(
+        outputs,
+        "wrong-build",
+        `${this.#build.waits}. This replica halted, because a schema change needs checkpoints and they are disabled`,
+      )
     if (effect === "wrong-past") {
       this.#fetchFrom = seq + 1
       return void outputs.push({ _tag: "Reattach" })
@@ -417,11 +453,12 @@ export class StateMachineReplica implements ReplicaProtocol {
   }
 
   #reconfigure(roster: Roster, source: string, outputs: Array<ReplicaOutput>): void {
-    if (!this.#voter.follow(roster, source)) return void this.#malformed++ // of two operators one comes too late
+    // e.g. another operator's change came first
+    if (!this.#voter.follow(roster, source)) return void this.#malformed++
     this.#turn.reconfigured(roster, this.#past.seq, this.#past.timeNs)
     this.#checkpoints.reconfigured()
     this.#peers.reconfigured()
-    // who has a vote now has another shard, or none yet: without commands no other checkpoint would follow
+    // Voters' shard indexes may have changed, and an idle group would take no other checkpoint.
     if (this.#holding.coding !== undefined && this.#stoppedAt === undefined)
       this.#keep(this.#checkpoints.stated(this.#isReplaying), outputs)
     outputs.push({ _tag: "Report", event: { event: "membership", ...roster, role: this.#voter.role } })
@@ -440,14 +477,17 @@ export class StateMachineReplica implements ReplicaProtocol {
     if (bytes !== undefined && this.#isSure) outputs.push({ _tag: "Attest", bytes })
   }
 
-  /** What replicas attest is heard by all of them at one position. One that finds itself alone must not vote any more. */
+  /**
+   * Acts on the attestations, which all replicas see at the same position. A replica that the quorum
+   * contradicts must stop voting.
+   */
   #judge({ confirmed, diverged, truncatable }: Heard, outputs: Array<ReplicaOutput>): void {
     if (confirmed === true && this.#voter.confirm()) outputs.push({ _tag: "Trusted" })
     if (diverged !== undefined) this.#divergence ??= diverged
     else if (truncatable !== undefined) outputs.push({ _tag: "Truncatable", below: truncatable })
   }
 
-  /** A client asks for a vote once more: it gets the kept answer, with its bytes if it wants them. */
+  /** Handles a client's request to resend a vote: sends the stored result, with its bytes if requested. */
   #answer(bytes: Uint8Array, outputs: Array<ReplicaOutput>): void {
     try {
       const ask = decodeAsk(bytes)
@@ -466,26 +506,35 @@ export class StateMachineReplica implements ReplicaProtocol {
       outputs.push({ _tag: "Send", to: client, bytes })
   }
 
-  /** The log, as this server shows it, is not what it was. Another server may show it whole; where it does not, nobody goes on here. */
+  /**
+   * Handles a log that is inconsistent on the current server. Tries another server first. If the log is
+   * inconsistent there too, fetches a checkpoint past the gap if possible, or halts.
+   */
   #complain(outputs: Array<ReplicaOutput>, { reason, detail, goesOnAt }: Broken): void {
     const mayBeWhole = this.#past.suspect()
     if (mayBeWhole) outputs.push({ _tag: "Reattach", complaint: this.#report(reason, detail) })
     else if (goesOnAt === undefined || this.#options.checkpointEveryBatches === undefined)
       this.#halt(outputs, reason, detail)
     else {
-      // whoever attests a checkpoint behind the gap has executed what is missing in it
+      // A replica that attests a checkpoint past the gap has executed the missing entries.
       this.#fetchFrom = goesOnAt
       outputs.push({ _tag: "Reattach" })
     }
   }
 
-  /** f+1 voters that go on where this replica halted prove that it is wrong: any f+1 who read what it read would have halted as well. */
+  /**
+   * Rejoins if f+1 voters advance past the entry at which this replica halted. That proves the fault is
+   * local: they would have halted too on the same entries.
+   */
   #hearAfterHalt(report: HaltReport, from: string, bytes: Uint8Array, outputs: Array<ReplicaOutput>): void {
-    if (report.reason === "log-recreated") return // there is nothing to go on with
+    if (report.reason === "log-recreated") return // the old log is gone
     if (this.#peers.goOn(from, bytes, this.#past.seq)) this.#rejoin(outputs, report.reason, report.detail)
   }
 
-  /** Begins anew; but only once: a second time is no accident. */
+  /**
+   * Discards the state and rejoins on probation. A second failure halts the replica, as it is unlikely to be
+   * transient.
+   */
   #rejoin(outputs: Array<ReplicaOutput>, reason: HaltReport["reason"], detail: string): void {
     if (this.#voter.probation !== undefined) return this.#halt(outputs, reason, detail)
     this.#isDone = true

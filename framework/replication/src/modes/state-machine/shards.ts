@@ -2,13 +2,15 @@ import { bucketDigest, type Digest, ErasureCode, Malformed } from "@lockstep/cor
 import { decodeBucket, encodeBucket, placeOf, shardId, slotOf } from "../../storage/bucket.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 
-/** What is not a shard of this replica's: it has none. */
+/** The shard index of a replica that stores no shard. */
 const NO_SLOT = -1
 
-/** Cuts checkpoints into shards, one for each voter, and puts them together again. */
+/** Erasure-codes checkpoints into one shard per voter, and reassembles them. */
 export class Shards {
   readonly #code: ErasureCode
-  /** All rows of the last checkpoint: a bucket is coded whole. */
+  /**
+   * All rows of the last checkpoint, by bucket. They stay in memory because a bucket is encoded as a whole.
+   */
   readonly #buckets = new Map<number, Map<string, Uint8Array>>()
   #slot = NO_SLOT
 
@@ -16,19 +18,19 @@ export class Shards {
     this.#code = new ErasureCode(coding)
   }
 
-  /** Shards that restore a bucket. */
+  /** Number of shards needed to restore a bucket. */
   get needed(): number {
     return this.#code.data
   }
 
-  /** Rows of the checkpoint that a replica begins with. */
+  /** Adds a row of the checkpoint that the replica starts from. */
   restore(id: string, bytes: Uint8Array): void {
     this.#bucket(placeOf(id)).set(id, bytes)
   }
 
   /**
-   * What this replica keeps of changed rows: its shards of their buckets. `slot` is its place among those who keep shards, −1 where
-   * it keeps none; in another place it keeps another shard of everything.
+   * Applies changed rows, and returns this replica's shards of the affected buckets. `slot` is its shard
+   * index, or −1 if it stores none. If `slot` has changed, the shards of all buckets are replaced.
    */
   take(
     changes: ReadonlyMap<string, Uint8Array | undefined>,
@@ -52,7 +54,10 @@ export class Shards {
     return rows
   }
 
-  /** All that this replica keeps, in place of whatever an earlier life of it has kept in another place. */
+  /**
+   * Returns all of this replica's shards, plus deletions for any that an earlier incarnation stored under
+   * another index.
+   */
   takeAll(slot: number): ReadonlyMap<string, Uint8Array | undefined> {
     const rows = new Map<string, Uint8Array | undefined>()
     for (const index of this.#buckets.keys())
@@ -63,8 +68,9 @@ export class Shards {
   }
 
   /**
-   * The rows of a bucket that has this digest, from what peers keep of it; undefined while there are too few right shards. Which
-   * ones are wrong nobody knows beforehand, so each choice is tried.
+   * Reassembles a bucket's rows from the peers' shards; undefined until enough correct shards have arrived.
+   * Corrupt shards cannot be identified in advance, so each combination is checked against the digest
+   * `wanted`.
    */
   restoreBucket(
     index: number,
@@ -107,7 +113,7 @@ type Shard = readonly [slot: number, bytes: Uint8Array]
 
 function shardsOf(bytes: Uint8Array, index: number): ReadonlyArray<Shard> {
   try {
-    // one of each peer: there are not so many choices, then
+    // Take one shard per peer, which bounds the number of combinations.
     const [first] = decodeBucket(bytes, index)
     const slot = first && slotOf(first[0])
     return first === undefined || slot === undefined ? [] : [[slot, first[1]]]
@@ -117,9 +123,9 @@ function shardsOf(bytes: Uint8Array, index: number): ReadonlyArray<Shard> {
   }
 }
 
-/** Every choice of so many of these. */
+/** Generates all combinations of `count` shards. */
 function* choices(shards: ReadonlyArray<Shard>, count: number, from = 0): Generator<ReadonlyArray<Shard>> {
   if (count === 0) return yield []
   for (let i = from; i <= shards.length - count; i++)
-    for (const rest of choices(shards, count - 1, i + 1)) yield [shards[i] as Shard, ...rest] // i is an index
+    for (const rest of choices(shards, count - 1, i + 1)) yield [shards[i] as Shard, ...rest] // i is in bounds
 }

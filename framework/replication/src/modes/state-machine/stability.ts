@@ -8,55 +8,69 @@ import {
   ReplicaId,
 } from "@lockstep/core"
 
-/** A checkpoint that f+1 replicas attested alike: at least one of them is correct, so it is right. */
+/**
+ * A checkpoint with f+1 equal attestations. At least one comes from a correct replica, so the checkpoint is
+ * correct.
+ */
 export interface StableCheckpoint {
   readonly seq: number
   readonly chain: Digest
   readonly state: Digest
 }
 
-/** How many replicas are enough for what. */
+/** The numbers of replicas that make a checkpoint stable and durable. */
 export interface Quorum {
-  /** Before one of those that say the same is surely correct: f+1 where replicas may lie, one elsewhere. */
+  /** Equal attestations needed to include a correct replica: f+1 if replicas may lie, otherwise 1. */
   readonly votes: number
-  /** Before something is surely still there when f of those that hold it are gone: f+1 of whole copies, f more than it takes of shards. */
+  /**
+   * Replicas that must persist a checkpoint for it to survive f failures: f+1 for whole copies, `data` + f
+   * for shards.
+   */
   readonly holders: number
 }
 
-/** Positions that are remembered before they are stable: replicas that are far behind do not hold up the others. */
+/**
+ * Number of attested positions remembered per voter. Older ones are dropped, so that a lagging replica does
+ * not hold up the others.
+ */
 const PENDING_MAX = 16
 
-/** Counts what replicas attest in the log. All replicas read the same, so all of them see a checkpoint become stable alike. */
+/**
+ * Counts the checkpoint attestations in the log. All replicas read the same log, so they see a checkpoint
+ * become stable at the same entry.
+ */
 export class Stability {
   readonly #quorum: Quorum
   #voters: ReadonlyArray<ReplicaId>
-  /** By position; the first word of each voter counts. */
+  /** Attestations by position and voter. A voter's first attestation of a position is binding. */
   readonly #said = new Map<number, Map<ReplicaId, Attestation>>()
   #stable: StableCheckpoint | undefined
   #durable: StableCheckpoint | undefined
 
-  /** `votes` attestations certify, `holders` durable ones keep. */
   constructor(quorum: Quorum, voters: ReadonlyArray<ReplicaId>) {
     this.#quorum = quorum
     this.#voters = voters
   }
 
-  /** The last checkpoint that f+1 replicas agree on. */
+  /** The latest checkpoint that f+1 replicas agree on. */
   get stable(): StableCheckpoint | undefined {
     return this.#stable
   }
 
-  /** The last one of those that f+1 replicas have on their disks: nobody needs what the log holds before it. */
+  /** The latest checkpoint that `holders` replicas have persisted. The log before it may be truncated. */
   get durable(): StableCheckpoint | undefined {
     return this.#durable
   }
 
-  /** What this replica said of this position, as far as it is remembered. */
+  /** Returns a replica's attestation of this position, if it is still remembered. */
   said(seq: number, replica: ReplicaId): Attestation | undefined {
     return this.#said.get(seq)?.get(replica)
   }
 
-  /** Others vote from here on. Words of two epochs never add up; what is certified stays so. */
+  /**
+   * Switches to new voters. Attestations from different epochs are never added up, but certified checkpoints
+   * stay certified.
+   */
   adopt(voters: ReadonlyArray<ReplicaId>): void {
     this.#voters = voters
     this.#said.clear()
@@ -68,7 +82,7 @@ export class Stability {
     let said = this.#said.get(seq)
     if (said === undefined) this.#said.set(seq, (said = new Map()))
     const earlier = said.get(replica)
-    // a replica may add that it is durable; it may not say something else
+    // A replica may upgrade its attestation to durable, but not change the digests.
     if (earlier !== undefined && (!attestation.durable || !isSame(earlier, attestation))) return
     said.set(replica, attestation)
     const alike = this.#alike(attestation)
@@ -82,7 +96,9 @@ export class Stability {
     this.#forget(replica)
   }
 
-  /** All of it: whoever goes on from there counts as those do who were there before. */
+  /**
+   * Serializes the whole tally, so that a replica that restores it counts exactly like one that read the log.
+   */
   write(writer: ByteWriter): void {
     for (const checkpoint of [this.#stable, this.#durable]) {
       writer.varint(checkpoint?.seq ?? 0)
@@ -101,7 +117,7 @@ export class Stability {
     }
   }
 
-  /** Throws Malformed. */
+  /** Restores the state serialized by `write`. Throws Malformed. */
   read(reader: ByteReader): void {
     const checkpoint = (): StableCheckpoint | undefined => {
       const seq = reader.varint()
@@ -115,7 +131,7 @@ export class Stability {
       const words = new Map<ReplicaId, Attestation>()
       for (let more = reader.count(); more > 0; more--) {
         const replica = reader.name(ReplicaId)
-        const epoch = reader.varint() as Epoch // as it was written
+        const epoch = reader.varint() as Epoch // written from an Epoch
         const durable = reader.flag()
         words.set(replica, { _tag: "Attestation", replica, epoch, seq, durable, ...readState(reader) })
       }
@@ -128,7 +144,9 @@ export class Stability {
     return [...said].filter((other) => isSame(other, attestation))
   }
 
-  /** Each voter has its own bound: a liar may name as many positions as it likes. */
+  /**
+   * Drops old attestations. The limit is per voter, because a faulty one may attest any number of positions.
+   */
   #forget(replica: ReplicaId): void {
     for (const seq of this.#said.keys()) if (seq < (this.#durable?.seq ?? 0)) this.#said.delete(seq)
     const own = [...this.#said].filter(([, words]) => words.has(replica))

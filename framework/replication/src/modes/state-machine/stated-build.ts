@@ -19,22 +19,28 @@ import {
 } from "@lockstep/core"
 import { Stability, type StableCheckpoint } from "./stability.ts"
 
-/** After so long without news of a build, f+1 replicas that run the stated one answer at once again, whatever the others do; nanoseconds of the log's time. */
+/**
+ * After this much log time without a build change, results are sent at once again if f+1 voters run the
+ * active build, whatever the others run.
+ */
 const SETTLED_NS = 600_000_000_000n
 
-/** Which build executes, and from where on. */
+/** The log's record of which build is active, and since which entry. */
 export interface Statement {
   readonly build: Build
-  /** It begins with the checkpoint at this entry, and executes everything after it; 0 for the first one. */
+  /**
+   * The build starts from the checkpoint at this position and executes all later entries. 0 for the first
+   * build.
+   */
   readonly since: number
-  /** The entry that came to it. */
+  /** Position of the entry that activated the build. */
   readonly at: number
-  /** It has other versions of classes than the one before. */
+  /** Whether the build's class versions differ from the previous build's. */
   readonly isUpgrade: boolean
   readonly before: Build | undefined
 }
 
-/** What a replica said last. */
+/** A replica's latest announcement of the build it runs. */
 interface Word {
   readonly build: Build
   readonly isLeaving: boolean
@@ -43,13 +49,16 @@ interface Word {
 }
 
 /**
- * Which build executes the log, as the log itself says. All replicas fold the same entries, whatever they run, and so agree at each position.
+ * Derives the active build, the one that executes the log, from the log itself. All replicas process the same
+ * entries whatever they run, so they agree at every position.
  *
- * While all voters run one build, they answer at once. While they do not, an answer waits until f+1 of them hold a checkpoint at or
- * after its entry. So all that callers know of is certified, and another build can begin at the last certificate: what the one before
- * made of the entries behind that is void, and was never told.
+ * While all voters run one build, they reply at once. Otherwise a result is withheld until f+1 of them have
+ * persisted a checkpoint at or after its entry. Every result that callers have seen is thus certified, and
+ * another build can start from the last certified checkpoint. The old build's results after it were never
+ * sent, and are discarded.
  *
- * Nothing is stated before every voter has said what it runs, and that it heard the others: until then there may be replicas that do not know of this.
+ * No build is active until every voter has announced its build and confirmed the others' announcements. Until
+ * then, some replicas may be of a release without this protocol.
  */
 export class StatedBuild {
   readonly #votes: number
@@ -57,17 +66,17 @@ export class StatedBuild {
   #stated: Statement | undefined
   readonly #words = new Map<ReplicaId, Word>()
   #certificates: Stability
-  /** Where replicas that run the stated build were to take a checkpoint, and too few have yet; 0: nowhere. */
+  /** Position of a requested checkpoint that is not yet certified; 0 if there is none. */
   #mark = 0
-  /** The last entry that somebody waits for an answer to. */
+  /** Position of the last entry that a caller expects a result for. */
   #lastCall = 0
-  /** Callers may have been answered up to here without a certificate. */
+  /** Callers may have received uncertified results up to this position. */
   #answered = 0
   #isImmediate = false
-  /** The last news of who runs what. */
+  /** Position and log time of the last change to the roster or to a replica's build. */
   #newsAt = 0
   #newsNs = 0n
-  /** An operator has stated other versions: the stated build executes nothing more. */
+  /** An operator has declared other class versions, so the active build executes nothing more. */
   #hasEnded = false
 
   /** `votes` equal attestations certify a checkpoint. */
@@ -77,29 +86,33 @@ export class StatedBuild {
     this.#certificates = this.#newCertificates()
   }
 
-  /** Undefined: nothing is stated, and each replica executes with what it has. */
+  /**
+   * The active build. Undefined before the first is activated; until then each replica executes with its own.
+   */
   get statement(): Statement | undefined {
     return this.#stated
   }
 
-  /** The last checkpoint that f+1 replicas hold, of the stated build or the one before. */
+  /** The latest checkpoint that f+1 replicas have persisted, taken by the active build or its predecessor. */
   get certified(): StableCheckpoint | undefined {
     return this.#certificates.durable
   }
 
-  /** Whether a checkpoint is to be taken at this entry. */
+  /** Whether replicas must take a checkpoint at this entry. */
   isMarked(seq: number): boolean {
     return this.#mark === seq && seq > 0
   }
 
-  /** Whether what the stated build makes of this entry may be told to callers. */
+  /** Whether the active build's result for this entry may be sent to callers. */
   mayAnswer(seq: number): boolean {
     return (
       this.#stated === undefined || this.#isImmediate || seq <= this.#answered || seq <= this.#certifiedSeq
     )
   }
 
-  /** What callers may know of, and too few replicas can vouch for. */
+  /**
+   * The range of entries whose results callers may have seen, but that no certified checkpoint covers yet.
+   */
   get unvouched(): { readonly from: number; readonly to: number } | undefined {
     const from = this.#certifiedSeq + 1
     return this.#stated === undefined || this.#isImmediate || this.#answered < from
@@ -107,29 +120,35 @@ export class StatedBuild {
       : { from, to: this.#answered }
   }
 
-  /** Up to where callers may have answers that nobody can vouch for any more: no voter runs the stated build, and another one waits. */
+  /**
+   * The last position of results that can never be certified, because no voter runs the active build and a
+   * successor is waiting. Undefined otherwise.
+   */
   get forsaken(): number | undefined {
     const { unvouched } = this
     const isGone = this.#runners(this.#stated?.build.digest) === 0
     return unvouched !== undefined && isGone && this.#successor() !== undefined ? unvouched.to : undefined
   }
 
-  /** What this replica has said, as far as the log shows it. */
+  /** Returns a replica's latest announcement in the log. */
   wordOf(replica: ReplicaId): Pick<Word, "build" | "isLeaving" | "knowsAll"> | undefined {
     return this.#words.get(replica)
   }
 
-  /** Whether every voter has said what it runs. */
+  /** Whether every voter has announced its build. */
   get knowsAll(): boolean {
     return this.#roster.voters.every((voter) => this.#words.has(voter))
   }
 
-  /** Whether this replica may end: others can vouch for all that was answered, and have read that it goes. */
+  /**
+   * Whether a replica may shut down: the log shows that it is leaving, and all results sent so far are
+   * certified.
+   */
   mayLeave(replica: ReplicaId): boolean {
     if (this.#stated === undefined) return true
     if (this.#words.get(replica)?.isLeaving !== true || this.unvouched !== undefined) return false
     const staying = this.#roster.voters.filter((voter) => this.#words.get(voter)?.isLeaving === false)
-    // where one attestation certifies, it may have been this replica's own
+    // With a quorum of one, the only attestation may be the leaving replica's own.
     return (
       this.#votes > 1 ||
       staying.length === 0 ||
@@ -137,7 +156,7 @@ export class StatedBuild {
     )
   }
 
-  /** An entry of the log. Yields what it states, where that is news. */
+  /** Processes a log entry. Returns the new statement if the entry changes the active build. */
   read(seq: number, timeNs: bigint, envelope: Envelope | undefined, source: string): Statement | undefined {
     if (envelope?._tag === "Runs") this.#hear(envelope, seq, timeNs)
     if (this.#stated === undefined) return envelope?._tag === "Runs" ? this.#begin(seq, timeNs) : undefined
@@ -149,7 +168,7 @@ export class StatedBuild {
     return this.#isImmediate ? undefined : this.#settle(seq, timeNs)
   }
 
-  /** Others vote from here on. */
+  /** Switches to a new roster. */
   reconfigured(roster: Roster, seq: number, timeNs: bigint): void {
     this.#roster = roster
     this.#certificates.adopt(roster.voters)
@@ -158,14 +177,17 @@ export class StatedBuild {
     if (this.#stated !== undefined) this.#wait(seq, timeNs)
   }
 
-  /** An operator states versions. Where the stated build has others, it ends at this entry, and takes its last checkpoint there. */
+  /**
+   * Handles an operator's schema entry. If the active build has other versions, it stops at this entry and
+   * takes its last checkpoint there.
+   */
   upgraded({ versions }: Schema): void {
     const { classes = new Map<string, BuiltClass>() } = this.#stated?.build ?? {}
     const own = new Map([...classes].map(([type, { version }]) => [type, version]))
     if (this.#stated !== undefined && !isSameVersions(own, versions)) this.#hasEnded = true
   }
 
-  /** Whether an attestation is of the stated build. */
+  /** Whether an attestation was made by the active build. */
   counts({ replica, seq }: Attestation): boolean {
     if (this.#stated === undefined) return true
     return this.#words.get(replica)?.build.digest === this.#stated.build.digest && seq >= this.#stated.at
@@ -176,14 +198,14 @@ export class StatedBuild {
     const { voters, standbys } = this.#roster
     const before = this.#words.get(replica)
     const isNamed = voters.includes(replica) || standbys.includes(replica)
-    // of two lives of a replica, the later one has read what the earlier one said
+    // Ignore stale announcements: a later incarnation of a replica has read those of the earlier one.
     if (!isNamed || seen < (before?.at ?? 0)) return
     this.#words.set(replica, { build, isLeaving, knowsAll, at: seq })
     const isNews = before?.build.digest !== build.digest || before.isLeaving !== isLeaving
     if (isNews && this.#stated !== undefined) this.#wait(seq, timeNs)
   }
 
-  /** From here on answers wait for certificates. */
+  /** Withholds results from this entry on, until they are certified. */
   #wait(seq: number, timeNs: bigint): void {
     if (this.#isImmediate) {
       this.#answered = this.#lastCall
@@ -193,7 +215,7 @@ export class StatedBuild {
     this.#newsNs = timeNs
   }
 
-  /** The first statement: all voters run one build, and each of them knows it of all others. */
+  /** Activates the first build, once all voters run it and each has seen the others' announcements. */
   #begin(seq: number, timeNs: bigint): Statement | undefined {
     const { voters } = this.#roster
     const words = voters.map((voter) => this.#words.get(voter))
@@ -202,7 +224,7 @@ export class StatedBuild {
       (word) => word?.build.digest === build?.digest && word?.knowsAll === true && !word.isLeaving,
     )
     if (build === undefined || !isUnanimous) return undefined
-    // what others have said, not everybody has read
+    // Drop the announcements of non-voters, which not every replica has read.
     for (const replica of this.#words.keys()) if (!voters.includes(replica)) this.#words.delete(replica)
     this.#certificates = this.#newCertificates()
     this.#lastCall = this.#answered = this.#newsAt = this.#mark = seq
@@ -210,13 +232,19 @@ export class StatedBuild {
     return (this.#stated = { build, since: 0, at: seq, isUpgrade: false, before: undefined })
   }
 
-  /** What another build has made of the log says nothing of the stated one. */
+  /**
+   * Counts an attestation if it is from the active build and the current epoch. Another build's state proves
+   * nothing about the active one.
+   */
   #attest(attestation: Attestation): void {
     if (this.counts(attestation) && attestation.epoch === this.#roster.epoch)
       this.#certificates.hear(attestation)
   }
 
-  /** Answers wait: whether they still have to, and what for. */
+  /**
+   * Runs after each entry while results are withheld: activates a successor, resumes immediate replies, or
+   * requests a checkpoint.
+   */
   #settle(seq: number, timeNs: bigint): Statement | undefined {
     const certified = this.#certifiedSeq
     if (certified >= this.#mark) this.#mark = 0
@@ -239,10 +267,13 @@ export class StatedBuild {
     return undefined
   }
 
-  /** The build that takes over: enough voters run it, and more than run the stated one; of as many, the one that was heard of last. */
+  /**
+   * Returns the build that should take over, if any: a quorum of voters runs it, and more than run the active
+   * build. In a tie, the build announced last wins.
+   */
   #successor(): Build | undefined {
     const stated = this.#stated?.build
-    invariant(stated !== undefined, "a build succeeds another one")
+    invariant(stated !== undefined, "a successor requires an active build")
     let found: { readonly build: Build; readonly count: number; readonly at: number } | undefined
     for (const build of new Map(
       this.#roster.voters.flatMap((voter) => {
@@ -261,7 +292,7 @@ export class StatedBuild {
     return found?.build.digest === stated.digest ? undefined : found?.build
   }
 
-  /** Voters that run this build, and stay. */
+  /** Counts the voters that run this build and are not leaving. */
   #runners(digest: Digest | undefined): number {
     return this.#roster.voters.filter((voter) => {
       const word = this.#words.get(voter)
@@ -285,11 +316,11 @@ export class StatedBuild {
     return new Stability({ votes: this.#votes, holders: this.#votes }, this.#roster.voters)
   }
 
-  /** All of it, for the header of a checkpoint; undefined where nothing is stated. */
+  /** Serializes the whole state for a checkpoint header. Undefined until a build is active. */
   encode(): Uint8Array | undefined {
     if (this.#stated === undefined) return undefined
     const { build, since, at } = this.#stated
-    // replicas attest it: their order is that of the roster, whatever each of them heard first
+    // Replicas attest these bytes, so use roster order, not order of arrival.
     const words = [...this.#roster.voters, ...this.#roster.standbys].flatMap((replica) => {
       const word = this.#words.get(replica)
       return word === undefined ? [] : [{ replica, ...word }]
@@ -316,13 +347,14 @@ export class StatedBuild {
     return writer.take()
   }
 
-  /** Begins where a checkpoint was taken. Throws Malformed. */
+  /** Restores the state from a checkpoint header. Throws Malformed. */
   restore(bytes: Uint8Array, roster: Roster): void {
     const reader = new ByteReader(bytes)
     const builds = Array.from({ length: reader.count() }, () => readBuild(reader))
     const buildAt = (index: number): Build => {
       const build = builds[index]
-      if (build === undefined) throw new Malformed("a checkpoint names a build that it does not describe")
+      if (build === undefined)
+        throw new Malformed("the checkpoint header refers to a build that it does not contain")
       return build
     }
     this.#roster = roster
@@ -353,7 +385,10 @@ export class StatedBuild {
   }
 }
 
-/** Whether a build with these classes can go on with what one with those has left: none is gone, and none has an earlier version. */
+/**
+ * Whether a build with the classes `next` can use the state left by one with the classes `before`: no class
+ * is removed or has a lower version.
+ */
 export function mayFollow(
   next: ReadonlyMap<string, BuiltClass>,
   before: ReadonlyMap<string, BuiltClass>,

@@ -23,47 +23,47 @@ import { leftBehind } from "../../replica/left-behind.ts"
 import type { StableCheckpoint } from "./stability.ts"
 import type { Turn } from "./turn.ts"
 
-/** Peers whose answers lead to nothing for so many ticks are given up. */
+/** Ticks without a completed bucket before a download is abandoned. */
 const IDLE_TICKS = 4
 
-/** Without a checkpoint to ask for during so many ticks (ten seconds), it is told. */
+/** Ticks (ten seconds) without a checkpoint to fetch before the transfer counts as stalled. */
 const BARREN_TICKS = 20
 
-/** What is to be asked of whom. */
+/** A replica output that sends a state transfer request to a peer. */
 export type Asked = ReplicaOutput & { readonly _tag: "Request" }
 
-/** A checkpoint that f+1 replicas attest, and those who send it. */
+/** The download of a checkpoint that f+1 replicas attest, and the peers that serve it. */
 interface Source {
   readonly seq: number
   readonly header: Uint8Array
-  /** By index; those that are empty are left out. */
+  /** Bucket digests by index, without the empty buckets. */
   readonly buckets: ReadonlyMap<number, Digest>
   readonly holders: Map<ReplicaId, Holder>
-  /** Buckets that are not there yet, and what holders keep of them. */
+  /** The buckets still missing, each with the copies or shards received so far. */
   readonly missing: Map<number, Map<ReplicaId, Uint8Array>>
-  /** Ticks in which no bucket became whole. */
+  /** Ticks since a bucket was last completed. */
   idleTicks: number
 }
 
 /**
- * Fetches a checkpoint from peers, because the log no longer reaches back to where this replica is. The certificate comes from the
- * log. Everything else may come from anybody: the header has the attested digest or it is worthless, the buckets have the digests of
- * the header, the rows those of their bucket. Of whole copies one peer is asked, and given up for the next when it sends something
- * else; of shards all are asked, and wrong ones are found out by trying.
+ * Fetches a checkpoint from peers, for a replica that cannot catch up from the log. Only the certificate,
+ * read from the log, is trusted: the header must match the attested digest, the buckets the header, and the
+ * rows their bucket. Whole copies come from one peer, which is replaced if it sends bad data. Shards come
+ * from all peers, and bad ones are found by trying combinations.
  */
 export class Transfer {
   readonly #replica: ReplicaId
   readonly #shards: Shards | undefined
   readonly #certificates: Certificates
   readonly #build: Build
-  /** The position of a checkpoint that another build must begin with. */
+  /** Position of a checkpoint that this build cannot use; −1 if there is none. */
   #refused = -1
   #peer = 0
   #source: Source | undefined
   #barrenTicks = 0
-  /** What is to be fetched, where that is known. */
+  /** The checkpoint to fetch, if a build cutover prescribes one. */
   readonly #due: Turn["due"]
-  /** Digests of buckets that were checked, and are kept: another checkpoint may have the same. */
+  /** Digests of the buckets already verified and staged. Another checkpoint may share them. */
   readonly #staged: Set<Digest>
 
   constructor(options: {
@@ -72,9 +72,9 @@ export class Transfer {
     readonly roster: Roster
     readonly holding: Holding
     readonly build: Build
-    /** What an earlier attempt has kept. */
+    /** Digests of the buckets that an earlier attempt staged. */
     readonly staged: Iterable<Digest>
-    /** The checkpoint that the log names, where it is this replica's turn to go on from there. */
+    /** The checkpoint that the log prescribes, if this replica's build is taking over. */
     readonly due?: Turn["due"]
   }) {
     const { from, roster, holding } = options
@@ -86,32 +86,35 @@ export class Transfer {
     this.#staged = new Set(options.staged)
   }
 
-  /** Where to read the log from. */
+  /** The log position to read from. */
   get from(): number {
     return this.#certificates.from
   }
 
-  /** Where another build's checkpoint is fetched: the entry that says so. */
+  /**
+   * Position of the entry that activated this replica's build, if the checkpoint being fetched is the
+   * previous build's.
+   */
   get takesOverAt(): number | undefined {
     return this.#due?.takesOverAt
   }
 
-  /** Nobody offers the checkpoint that the log named. */
+  /** Whether the checkpoint prescribed by a build cutover has been unavailable for too long. */
   get isOutdated(): boolean {
     return this.#due !== undefined && this.#barrenTicks >= BARREN_TICKS
   }
 
-  /** Why nothing can be fetched, where that lasts. */
+  /** A message for operators if the transfer has stalled; undefined otherwise. */
   get waits(): string | undefined {
     return this.#barrenTicks < BARREN_TICKS ? undefined : leftBehind(this.from)
   }
 
-  /** The log, once more: it is read from its beginning. */
+  /** Restarts the scan for certificates after attaching to the log. */
   attached(from: number, roster: Roster, since: number | undefined): void {
     this.#certificates.attached(from, roster, since)
   }
 
-  /** A tick: whether the roster is to be read again, from where operators write it down. */
+  /** Call once per tick. Returns whether to reread the roster from the stream's metadata. */
   needsRoster(): boolean {
     return this.#certificates.needsRoster()
   }
@@ -120,7 +123,7 @@ export class Transfer {
     this.#certificates.read(entries)
   }
 
-  /** What to ask whom now. */
+  /** Advances the timers, and returns the requests to send now. */
   tick(): ReadonlyArray<Asked> {
     const source = this.#source
     if (source !== undefined && ++source.idleTicks <= IDLE_TICKS)
@@ -134,7 +137,7 @@ export class Transfer {
     return asks
   }
 
-  /** What to keep, and what to ask next. */
+  /** Handles a peer's reply. Returns the bucket to stage, if one is complete, and the next requests. */
   answered(
     from: ReplicaId,
     answer: TransferAnswer,
@@ -154,7 +157,7 @@ export class Transfer {
     }
   }
 
-  /** The checkpoint, once all of it is here. */
+  /** The checkpoint, once all of its buckets are staged. */
   get complete(): StagedCheckpoint | undefined {
     const source = this.#source
     if (source === undefined || source.missing.size > 0) return undefined
@@ -169,7 +172,7 @@ export class Transfer {
     if (answer.buckets.length !== BUCKETS) return []
     const header = decodeHeader(answer.header)
     if (rootOf(answer.buckets) !== header.root) return []
-    const isKnown = header.builds !== undefined // whose turn it is says the log
+    const isKnown = header.builds !== undefined // then the log decides which build is active
     if (!isKnown && !this.#build.fits(header) && !this.#build.endsWith(header)) {
       this.#refused = header.seq
       this.#build.refused(header)
@@ -202,8 +205,8 @@ export class Transfer {
     kept.set(from, bytes)
     const rows = this.#rowsOf(piece.index, wanted, [...kept.values()])
     if (rows === undefined) {
-      if (this.#shards !== undefined) return NOTHING // others may have better ones
-      return { asks: this.#giveUp() } // a liar: somebody else has the same checkpoint
+      if (this.#shards !== undefined) return NOTHING // other peers may have correct shards
+      return { asks: this.#giveUp() } // bad data: try another peer
     }
     this.#staged.add(wanted)
     source.missing.delete(piece.index)
@@ -211,7 +214,7 @@ export class Transfer {
     return { staged: { digest: wanted, rows }, asks: [] }
   }
 
-  /** The rows of a bucket, if they are those that it should have. */
+  /** Decodes a bucket's rows. Returns undefined unless they have the digest `wanted`. */
   #rowsOf(
     index: number,
     wanted: Digest,
@@ -227,7 +230,7 @@ export class Transfer {
     }
   }
 
-  /** Another peer is asked from here on. What was checked stays. */
+  /** Abandons the download and tries the next peer. Verified buckets stay staged. */
   #giveUp(): ReadonlyArray<Asked> {
     this.#source = undefined
     this.#peer++
@@ -240,11 +243,11 @@ export class Transfer {
 
   #askForManifest(): ReadonlyArray<Asked> {
     const { holders } = this.#certificates
-    // what the log names may be on this replica's own disk, too, behind something newer
+    // A prescribed checkpoint may also be on this replica's own disk, behind a newer one.
     const peers = holders.filter((peer) => peer !== this.#replica || this.#due !== undefined)
     const wanted = this.#wanted.filter(({ seq }) => seq !== this.#refused)
     if (peers.length === 0 || wanted.length === 0) return []
-    // all peers are asked for one checkpoint, then all of them for the other
+    // Try every peer for one checkpoint, then every peer for the other.
     const to = peers[this.#peer % peers.length]
     const certificate = wanted[Math.floor(this.#peer / peers.length) % wanted.length]
     if (to === undefined || certificate === undefined) return []

@@ -21,16 +21,19 @@ import type { CheckpointHeader } from "./checkpoint.ts"
 import type { StableCheckpoint } from "./stability.ts"
 import { mayFollow, StatedBuild, type Statement } from "./stated-build.ts"
 
-/** What a replica says of its build is said again after so many ticks, where the log does not show it. */
+/** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
 const SAY_AGAIN_TICKS = 2
 
-/** An answer that callers are not told yet. */
+/** A result that is withheld from its caller until it is certified. */
 interface Held {
   readonly client: ClientId
   readonly answer: Answer
 }
 
-/** Whether it is this replica's turn: it executes and answers while the log states its build, and follows the log without that while another one has the turn. */
+/**
+ * One replica's side of a build change. The replica executes and votes while it runs the active build.
+ * Otherwise it follows the log without executing.
+ */
 export class Turn {
   readonly #replica: ReplicaId
   readonly #built: Build | undefined
@@ -38,9 +41,15 @@ export class Turn {
   readonly #mayWaive: boolean
   readonly #firstSemantics: number
   readonly #stated: StatedBuild
-  /** It takes part in what the log states: others could begin with what it keeps. */
+  /**
+   * Whether this replica announces its build. It does so only if it persists whole checkpoints that others
+   * could start from.
+   */
   readonly #speaks: boolean
-  /** Up to this entry it executes what another build had executed, and says nothing. */
+  /**
+   * During a takeover, the replica re-executes the previous build's entries up to this position, and sends no
+   * results.
+   */
   #takesOverAt: number | undefined
   #follows = false
   #isLeaving = false
@@ -63,20 +72,23 @@ export class Turn {
     this.#speaks = shelf !== undefined && checkpointEveryBatches !== undefined && how.keepsCopies
   }
 
-  /** As what it takes part: where an operator accepts another engine, the stated build is as good as its own. */
+  /**
+   * The build that this replica announces. With `acceptsEngines`, that is the active build if only the engine
+   * differs.
+   */
   get #own(): Build | undefined {
     const stated = this.#stated.statement?.build
     return this.#acceptsEngines && stated?.code === this.#built?.code ? stated : this.#built
   }
 
-  /** It reads the log, and executes nothing. */
+  /** Whether the replica reads the log without executing it. */
   get follows(): boolean {
     return this.#follows
   }
 
   /**
-   * Whether others may be started again with another build, too: the log shows that this one has it, and what was answered before is vouched for.
-   * A supervisor waits for that.
+   * Whether a rolling restart may proceed to the next replica: this replica executes, or its build is in the
+   * log and all earlier results are certified. A supervisor waits for this.
    */
   get isReady(): boolean {
     if (!this.#follows) return true
@@ -84,12 +96,15 @@ export class Turn {
     return isHeard && this.#stated.unvouched === undefined
   }
 
-  /** What it executes another build has executed before, and it says nothing of it yet. */
+  /** Whether the replica is re-executing the previous build's entries, and still withholds the results. */
   get takesOver(): boolean {
     return this.#takesOverAt !== undefined
   }
 
-  /** The execution rules for the entry that was read last. They follow from the log, so a replay uses the same. */
+  /**
+   * The version of the execution rules for the last entry read. It is derived from the log, so a replay uses
+   * the same version.
+   */
   get semantics(): number {
     const { statement } = this.#stated
     return statement === undefined ? this.#firstSemantics : semanticsOf(statement.build)
@@ -99,12 +114,15 @@ export class Turn {
     return this.#stated.statement !== undefined
   }
 
-  /** For the header of a checkpoint. */
+  /** The build state, encoded for a checkpoint header. */
   get encoded(): Uint8Array | undefined {
     return this.#stated.encode()
   }
 
-  /** Begins where a checkpoint was taken. Throws WrongBuild where this build could never go on from there. */
+  /**
+   * Restores the build state from a checkpoint header. Throws WrongBuild if this build could never use that
+   * checkpoint.
+   */
   restore({ builds, roster, seq }: CheckpointHeader): void {
     if (builds === undefined) return
     this.#stated.restore(builds, roster)
@@ -114,7 +132,10 @@ export class Turn {
       refuse(this.#own, statement.build, seq)
   }
 
-  /** An entry of the log, before it is executed. Yields another build whose turn it is from here on. */
+  /**
+   * Processes a log entry before it is executed. Returns the new statement if the entry changes the active
+   * build.
+   */
   read(
     entry: { readonly seq: number; readonly timeNs: bigint; readonly source: string },
     envelope: Envelope | undefined,
@@ -125,7 +146,7 @@ export class Turn {
       this.#takesOverAt = undefined
       this.#follows = !this.#isOwnTurn
     } else if (news !== undefined) {
-      // whoever has executed everything with the first build that is stated goes on with that
+      // A replica that has run the first active build from the start just continues.
       this.#follows = this.#follows || news.since > 0 || !this.#isOwnTurn
     }
     if (this.#follows) this.#held = []
@@ -136,29 +157,29 @@ export class Turn {
     this.#stated.reconfigured(roster, seq, timeNs)
   }
 
-  /** An operator states what is executed from here on. */
+  /** Handles an operator's schema entry. */
   upgraded(schema: Schema): void {
     this.#stated.upgraded(schema)
   }
 
-  /** Whether an attestation is of the build that executes: what another one has made of the log is void. */
+  /** Whether an attestation was made by the active build. Those of other builds are ignored. */
   counts(attestation: Attestation): boolean {
     return this.#stated.counts(attestation)
   }
 
-  /** Whether all who execute take a checkpoint at this entry. */
+  /** Whether this replica must take a checkpoint at this entry, like all that execute. */
   isMarked(seq: number): boolean {
     return this.#takesOverAt === undefined && !this.#follows && this.#stated.isMarked(seq)
   }
 
-  /** Whether this answer may be told; where it may not be yet, and `isDue`, it is kept until it may. */
+  /** Whether a result may be sent now. If not, and `isDue` is set, it is held until `released` returns it. */
   mayTell(client: ClientId, answer: Answer, isDue = false): boolean {
     if (!this.#follows && this.#takesOverAt === undefined && this.#stated.mayAnswer(answer.seq)) return true
     if (isDue && !this.#follows) this.#held.push({ client, answer })
     return false
   }
 
-  /** Answers that waited, and may be told now. */
+  /** Removes and returns the held results that may now be sent. */
   *released(): Generator<Held> {
     while (this.#held.length > 0 && this.#takesOverAt === undefined) {
       const [next] = this.#held
@@ -168,16 +189,16 @@ export class Turn {
     }
   }
 
-  /** It is this replica's turn, and it needs the state that its build begins with. */
+  /** The checkpoint to fetch, if this replica's build has become active and needs its starting state. */
   get due(): { readonly certified: StableCheckpoint; readonly takesOverAt: number | undefined } | undefined {
     const { certified, statement } = this.#stated
     if (!this.#follows || !this.#isOwnTurn || certified === undefined || statement === undefined)
       return undefined
-    // a later one is of this build already
+    // A checkpoint at or after the activation was already taken by this build.
     return { certified, takesOverAt: certified.seq < statement.at ? statement.at : undefined }
   }
 
-  /** The process is to end. */
+  /** Marks the replica as shutting down. Its next announcement carries that flag. */
   leave(): void {
     this.#isLeaving = true
   }
@@ -190,7 +211,10 @@ export class Turn {
     this.#ticks++
   }
 
-  /** What to say in the log of this replica's build, which has read it up to here; nothing where the log shows it. */
+  /**
+   * Returns the build announcement to append to the log; undefined if it is already there or was just sent.
+   * `seen` is the last position read.
+   */
   word(seen: number): Uint8Array | undefined {
     if (this.#own === undefined || !this.#speaks) return undefined
     const { knowsAll } = this.#stated
@@ -212,7 +236,10 @@ export class Turn {
     })
   }
 
-  /** Where nobody can be asked: what gives up that which no replica can vouch for. */
+  /**
+   * A log entry that gives up the results no replica can certify. Produced only with `mayWaive`, for setups
+   * without an operator.
+   */
   get waiver(): Uint8Array | undefined {
     const { forsaken } = this.#stated
     if (!this.#mayWaive || forsaken === undefined || this.#ticks < SAY_AGAIN_TICKS) return undefined
@@ -232,16 +259,19 @@ export class Turn {
     }
   }
 
-  /** Why it executes nothing, and what happens next. */
+  /**
+   * Why the replica does not execute and what to do about it, for operators; undefined if it runs the active
+   * build.
+   */
   get waits(): string | undefined {
     const { statement, unvouched } = this.#stated
     if (!this.#follows || statement === undefined || this.#isOwnTurn) return undefined
-    const what = `the group executes with another build than this replica's (${inWords(this.#differences)})`
+    const what = `this replica's build differs from the group's active build (${inWords(this.#differences)})`
     if (unvouched === undefined)
-      return `${what}: it follows the log, and takes over once enough replicas run its build`
+      return `${what}. It follows the log without executing, and takes over once enough replicas run its build`
     const { from, to } = unvouched
     const engine = statement.build.parts.get("Node")
-    return `${what}. Entries ${from} to ${to} may have been answered by build ${statement.build.digest.slice(0, 8)}${engine === undefined ? "" : ` (Node ${engine})`}, and too few replicas can vouch for them yet: start one more replica with that build, and once it is ready, restart it with the new one`
+    return `${what}. Build ${statement.build.digest.slice(0, 8)}${engine === undefined ? "" : ` (Node ${engine})`} may have returned results for entries ${from} to ${to}, and too few replicas have checkpointed them. Start one more replica with that build, wait until it is ready, then restart it with the new build`
   }
 
   get #differences(): ReadonlyArray<string> {
@@ -257,7 +287,7 @@ export class Turn {
   }
 }
 
-/** Throws WrongBuild for a build that can never go on from what the stated one leaves. */
+/** Throws WrongBuild if the build `own` can never use the state left by the active build. */
 function refuse(own: Build, stated: Build, seq: number): void {
   for (const [type, { version, fields }] of stated.classes) {
     const next = own.classes.get(type)
@@ -266,7 +296,7 @@ function refuse(own: Build, stated: Build, seq: number): void {
     if (next.version < version)
       throw new WrongBuild(
         type,
-        `and version ${version}, and this build has version ${next.version} of its class`,
+        `at version ${version}, but this build has only version ${next.version} of its class`,
         "start the build that wrote it, or a later one",
       )
     if (next.version > version) continue
@@ -275,11 +305,12 @@ function refuse(own: Build, stated: Build, seq: number): void {
     if (missing.length + added.length > 0)
       throw new WrongBuild(
         type,
-        `and version ${version}, of which a new actor ${fieldsInWords(missing, added)} in this build (entry ${seq})`,
-        `give the class version ${version + 1}, and a migration from ${version} that makes the fields of the new one`,
+        `at version ${version} (entry ${seq}), but in this build the class ${fieldsInWords(missing, added)} at the same version`,
+        `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
       )
   }
-  if (!mayFollow(own.classes, stated.classes)) throw new Error("a build that may not follow was not refused")
+  if (!mayFollow(own.classes, stated.classes))
+    throw new Error("internal error: an incompatible build passed the build checks")
 }
 
 function fieldsInWords(missing: ReadonlyArray<string>, added: ReadonlyArray<string>): string {
@@ -290,7 +321,7 @@ function fieldsInWords(missing: ReadonlyArray<string>, added: ReadonlyArray<stri
   return said.join(" and ")
 }
 
-/** The first few: a framework's update may change everything. */
+/** Lists the first three differences, because a framework update may change everything. */
 function inWords(all: ReadonlyArray<string>): string {
   const [shown, more] = [all.slice(0, 3), all.length - 3]
   return more > 0 ? `${shown.join(", ")} and ${more} more` : shown.join(", ") || "its digest differs"

@@ -6,22 +6,22 @@ import type { Heard } from "./inbox.ts"
 import { Owed } from "./owed.ts"
 import type { Quorum } from "./pending.ts"
 
-/** Decided batches that are remembered for the sake of votes that come late. */
+/** Maximum number of decided batches retained to check late votes. */
 const SETTLED_MAX = 1024
-/** Bytes of their outcomes, at most, but for the last one. */
+/** Maximum outcome bytes retained for those batches. The newest batch is retained even if it is larger. */
 const SETTLED_BYTES_MAX = 16 * 1024 * 1024
 
 type Dissent = ClientOutput<never> & { readonly _tag: "Dissent" }
 type Late = ClientOutput<never> & { readonly _tag: "Late" }
 
-/** What the votes on decided batches were, those included that come late. */
+/** Checks the votes on decided batches, including late ones: counts matches, and reports dissents. */
 export class Verdicts {
-  /** Votes for what was decided, by replica. */
+  /** Number of votes that matched the decision, by replica. */
   readonly #matches = new Map<ReplicaId, number>()
-  /** Votes for something else. */
+  /** Number of dissenting votes, by replica. */
   readonly #dissents = new Map<ReplicaId, number>()
   readonly #owed = new Owed()
-  /** Ballots that lack votes still. */
+  /** Ballots of decided batches that are still missing votes. */
   readonly #open = new FifoMap<{ readonly ballot: Ballot; readonly bytes: number }>()
   #bytes = 0
 
@@ -31,12 +31,12 @@ export class Verdicts {
     return { matched, matches: this.#matches, dissents: this.#dissents }
   }
 
-  /** How many more voters may fail, of those who have done their part of what was decided. */
+  /** Returns how many more of the healthy voters may fail before the quorum is lost. */
   margin(quorum: Quorum, nowMs: number): number | undefined {
     return this.#owed.margin(quorum, nowMs)
   }
 
-  /** A batch is decided: yields who voted for something else. */
+  /** Records a decision, and returns a `Dissent` output for each replica that voted differently. */
   decided(
     { number, ballot }: { readonly number: number; readonly ballot: Ballot },
     { match, dissent, missing }: Decision,
@@ -48,7 +48,7 @@ export class Verdicts {
     return dissent.map((replica) => this.#dissent(ballot, replica))
   }
 
-  /** A vote came late. */
+  /** Checks a vote that arrived after the decision, and returns the outputs that report it. */
   late(heard: Heard): ReadonlyArray<Dissent | Late> {
     const { number } = heard.statement
     const ballot = this.#open.get(number)?.ballot
@@ -64,7 +64,7 @@ export class Verdicts {
     return [late]
   }
 
-  /** Others vote from here on: nobody is waited for. */
+  /** Handles a roster change: stops waiting for the old voters. */
   adopt(): void {
     this.#open.clear()
     this.#bytes = 0
@@ -94,7 +94,7 @@ export class Verdicts {
     countOne(this.#dissents, replica)
     this.#owed.differed(replica)
     const [decided, said] = [ballot.statement, ballot.saidBy(replica)]
-    invariant(decided !== undefined && said !== undefined, "who dissents differs from a decision")
+    invariant(decided !== undefined && said !== undefined, "a dissent requires a decision and a vote")
     return {
       _tag: "Dissent",
       replica,

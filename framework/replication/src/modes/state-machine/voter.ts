@@ -13,24 +13,30 @@ import {
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { Probation, ReplicaRole } from "../../protocol/status.ts"
 
-/** Whether a vote has the answer's bytes: `"designated"`, where this replica is the one that sends them unasked. */
+/**
+ * Whether a vote includes large outcome bytes. `"bytes"`: yes. `"vote"`: no. `"designated"`: only if this
+ * replica is the designated sender for that entry.
+ */
 export type Send = "designated" | Ask["wants"]
 
-/** Outcomes up to this many bytes come from every replica; larger ones from one of them, and a digest from the rest. */
+/**
+ * Every replica sends outcomes up to this size with its vote. For larger ones, one replica sends the bytes
+ * and the rest a digest.
+ */
 export const INLINE_BYTES_MAX = 64 * 1024
 
 /**
- * Whether this replica may vote, and in which epoch. The log says so and nobody else: at one position all replicas have one
- * roster, whenever they get there.
+ * Tracks whether this replica may vote, and in which epoch, and encodes its votes. The roster comes only from
+ * the log, so all replicas have the same roster at the same position.
  */
 export class Voter {
   readonly #options: ReplicaOptions
-  /** How many voters a decision needs. */
+  /** Number of equal votes that a decision needs. */
   readonly quorum: number
   #roster: Roster
   #held: Roster | undefined
   #probation: Probation | undefined
-  /** Of long outcomes. */
+  /** Cached digests of large outcomes. */
   readonly #digests = new WeakMap<Answer, Digest>()
 
   constructor(options: ReplicaOptions, quorum: number) {
@@ -40,34 +46,34 @@ export class Voter {
     this.#probation = options.probation
   }
 
-  /** Undefined: it was never wrong. */
+  /** The probation state; undefined if this replica has never been found faulty. */
   get probation(): Probation | undefined {
     return this.#probation
   }
 
-  /** f+1 others attest what it has computed. Whether that ends a probation. */
+  /** Records that f+1 other replicas attest this replica's state. Returns true if that ends its probation. */
   confirm(): boolean {
     if (this.#probation !== "open") return false
     this.#probation = "passed"
     return true
   }
 
-  /** Whether its votes and attestations are worth anything. */
+  /** Whether this replica may vote and attest: it is a voter, and not on probation. */
   get maySpeak(): boolean {
     return this.isVoter && this.#probation !== "open"
   }
 
-  /** The current one, at the last position that was executed. */
+  /** The roster at the last executed position. */
   get roster(): Roster {
     return this.#roster
   }
 
-  /** A checkpoint that was taken in this roster is on the disk, if only a shard of it. */
+  /** Records the roster of the checkpoint, or checkpoint shard, on this replica's disk. */
   held(roster: Roster): void {
     this.#held = roster
   }
 
-  /** The latest that is known here, also where what is on the disk does not suffice to begin with. */
+  /** The latest known roster, including that of a stored checkpoint that the replica cannot start from. */
   get latest(): Roster {
     return this.#held !== undefined && this.#held.epoch > this.#roster.epoch ? this.#held : this.#roster
   }
@@ -81,21 +87,22 @@ export class Voter {
     return this.#roster.standbys.includes(this.#options.replica) ? "standby" : "unlisted"
   }
 
-  /** The log states another roster. False where it does not take effect. */
+  /** Applies a roster entry of the log. Returns false if the entry is rejected. */
   follow(next: Roster, source: string): boolean {
     if (objectionTo(next, { source, current: this.#roster, quorum: this.quorum }) !== undefined) return false
     this.#roster = next
     return true
   }
 
-  /** The roster of the checkpoint that the replica begins with. */
+  /** Sets the roster from the checkpoint that the replica starts from. */
   restore(roster: Roster): void {
     this.#roster = roster
   }
 
   /**
-   * The messages of this replica's vote on an answer; none where it has no vote. They bind the epoch in which they are cast, not
-   * the one in which the batch was executed: so a client that follows a change of roster can have everything said once more.
+   * Encodes this replica's vote on a result as one or more messages; none if it may not vote. The vote names
+   * the current epoch, not the one in which the batch was executed, so a client can request all votes again
+   * after a roster change.
    */
   vote(client: ClientId, answer: Answer, send: Send, spans: VoteSpans | undefined): ReadonlyArray<Buffer> {
     if (!this.maySpeak) return []
@@ -103,7 +110,7 @@ export class Voter {
     const { epoch, voters } = this.#roster
     const { seq, chain, session, number, count, outcomes } = answer
     const isLong = outcomes.length > INLINE_BYTES_MAX
-    // each by its name: to spread an answer took a tenth of the time of an entry that holds one command
+    // Fields are listed by hand: an object spread cost 10% of the time for a one-command entry.
     const statement = encodeStatement({
       group,
       epoch,
@@ -121,7 +128,9 @@ export class Voter {
     return encodeVote(replica, statement, sendsBytes ? outcomes : undefined, spans)
   }
 
-  /** Taken once for each answer: a client may ask for a long one as often as it likes. */
+  /**
+   * Returns the digest of large outcomes. Cached, because a client may request the vote any number of times.
+   */
   #digestOf(answer: Answer): Digest {
     const known = this.#digests.get(answer) ?? digest(answer.outcomes)
     this.#digests.set(answer, known)

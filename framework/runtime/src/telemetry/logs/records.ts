@@ -6,16 +6,19 @@ import type { ClientOutput } from "@lockstep/replication"
 import { ATTRIBUTES, EVENTS, SCOPE } from "../names.ts"
 import { aboutPlace, type Place } from "../place.ts"
 
-/** Traced calls whose context is remembered, because a vote that differs may come late. */
+/** Number of recent trace contexts to retain, because a dissenting vote may arrive after the decision. */
 const CONTEXTS_MAX = 128
 
-/** As a client's protocol tells of it. */
+/** The client protocol's report that a replica's vote differs from the decision. */
 export type Heard = ClientOutput<never> & { readonly _tag: "Dissent" }
 
-/** Log records of dissents, each in the trace of a call that it is about, where that is traced. */
+/**
+ * Emits an OpenTelemetry log record for each dissenting vote, attached to the trace of an affected call if
+ * there is one.
+ */
 export class Dissents {
   readonly #about: Attributes
-  /** Of traced calls, by position: the last ones. */
+  /** Trace contexts of the most recent traced calls, by log position. */
   readonly #contexts = new FifoMap<Context>()
   #heard: Array<Heard> = []
 
@@ -23,7 +26,7 @@ export class Dissents {
     this.#about = { [ATTRIBUTES.group]: group, [ATTRIBUTES.partition]: partition }
   }
 
-  /** A traced call was executed at this position. */
+  /** Remembers the trace context of a call that was decided at `seq`. */
   decided(seq: number, context: Context): void {
     this.#contexts.set(seq, context)
     if (this.#contexts.size > CONTEXTS_MAX) this.#contexts.shift()
@@ -33,7 +36,10 @@ export class Dissents {
     this.#heard.push(dissent)
   }
 
-  /** All that was decided together is known: what was heard of it is told. `keep`: tells of a call that was not traced, and yields its context. */
+  /**
+   * Emits the queued dissents. Call this after all calls decided together have settled. `traceRetroactively`
+   * creates spans for the affected unsampled calls and returns the context of one.
+   */
   tell(keep: (dissent: Heard) => Context | undefined): void {
     if (this.#heard.length === 0) return
     const heard = this.#heard
@@ -45,7 +51,7 @@ export class Dissents {
         eventName: EVENTS.dissent,
         severityNumber: SeverityNumber.WARN,
         severityText: "WARN",
-        body: `${replica} said something else than was decided at ${seq}`,
+        body: `Replica ${replica} voted differently from the decision at log position ${seq}`,
         attributes: {
           ...this.#about,
           [ATTRIBUTES.replica]: replica,
@@ -59,10 +65,13 @@ export class Dissents {
   }
 }
 
-/** Log records of what an operator of this replica should read. */
+/** Emits OpenTelemetry log records for the replica events that operators need to see. */
 export class Records {
   readonly #about: Attributes
-  /** Whether this replica is the primary, and fewer hold what is acknowledged than the class asks for, as it was told last. */
+  /**
+   * Whether, as of the last event, this replica was the primary and had fewer acknowledging backups than the
+   * class requires.
+   */
   #isDegraded = false
 
   constructor(place: Place) {
@@ -84,39 +93,42 @@ export class Records {
   #recordsOf(event: HostEvent): ReadonlyArray<Told> {
     switch (event.event) {
       case "reign":
-        // the primary alone tells of it, once: whoever reads the log once more, and all others, do not
+        // Only the new primary logs the change, once. Backups, and replicas replaying the log, do not.
         return [
           ...(event.isPrimary ? successionOf(event) : []),
           ...this.#degraded(event.isPrimary && event.degraded, event),
         ]
       case "in-sync":
         return [...changesOf(event), ...this.#degraded(event.degraded, event)]
-      default: // of one replica
+      default: // events about this replica alone
         return [recordOf(event) ?? []].flat()
     }
   }
 
-  /** Only what is another than before. One that is the primary no more says nothing of that. */
+  /**
+   * Returns a record if the degraded state changed. Losing the primary role resets the state without a
+   * record.
+   */
   #degraded(isDegraded: boolean, event: HostEvent & { event: "reign" | "in-sync" }): ReadonlyArray<Told> {
     const wasDegraded = this.#isDegraded
     this.#isDegraded = isDegraded
     if (wasDegraded === isDegraded || (event.event === "reign" && !event.isPrimary)) return []
     const { term, inSync, acknowledgements } = event
     const attributes = { [ATTRIBUTES.epoch]: term, [ATTRIBUTES.inSync]: inSync.length }
-    const body = `what is acknowledged is held by ${acknowledgements} backups`
+    const body = `Writes are acknowledged once ${acknowledgements} backups have them`
     const { WARN, INFO } = SeverityNumber
     return [
       isDegraded
         ? {
             eventName: EVENTS.degraded,
             severityNumber: WARN,
-            body: `${body}: fewer than the class asks for`,
+            body: `${body}, which is fewer than the class requires`,
             attributes,
           }
         : {
             eventName: EVENTS.restored,
             severityNumber: INFO,
-            body: `${body}, as the class asks for`,
+            body: `${body}, which meets the class's requirement again`,
             attributes,
           },
     ]
@@ -130,7 +142,7 @@ interface Told {
   readonly attributes: Attributes
 }
 
-/** What the new primary says. */
+/** Returns the log records that a new primary emits after a failover or hand-over. */
 function successionOf({
   cause,
   primary,
@@ -144,7 +156,7 @@ function successionOf({
     [ATTRIBUTES.primaryBefore]: before,
     [ATTRIBUTES.lossWindow]: lossWindow,
   }
-  const body = `${primary} is the primary of term ${term}`
+  const body = `Replica ${primary} became the primary for term ${term}`
   switch (cause) {
     case "first":
       return []
@@ -153,17 +165,17 @@ function successionOf({
         {
           eventName: EVENTS.handOver,
           severityNumber: INFO,
-          body: `${body}: ${before} has handed over`,
+          body: `${body} after a hand-over from ${before}`,
           attributes,
         },
       ]
     case "failover": {
-      const lost = `up to ${lossWindow} acknowledged positions may be lost`
+      const lost = `up to ${lossWindow} acknowledged positions may have been lost`
       return [
         {
           eventName: EVENTS.failover,
           severityNumber: WARN,
-          body: `${body}, in place of ${before}: ${lost}`,
+          body: `${body} after a failover from ${before}: ${lost}`,
           attributes,
         },
       ]
@@ -171,7 +183,7 @@ function successionOf({
   }
 }
 
-/** One record for each backup. */
+/** Returns one log record for each backup that joined or left the in-sync set. */
 function changesOf({
   term,
   inSync,
@@ -184,19 +196,19 @@ function changesOf({
     ...left.map(({ replica, reason }) => ({
       eventName: EVENTS.outOfSync,
       severityNumber: EXPECTED.has(reason) ? INFO : WARN,
-      body: `${replica} is in sync no more: ${reason}`,
+      body: `Backup ${replica} left the in-sync set (reason: ${reason})`,
       attributes: { ...about, [ATTRIBUTES.backup]: replica, [ATTRIBUTES.reason]: reason },
     })),
     ...joined.map((replica) => ({
       eventName: EVENTS.inSync,
       severityNumber: INFO,
-      body: `${replica} is in sync`,
+      body: `Backup ${replica} joined the in-sync set`,
       attributes: { ...about, [ATTRIBUTES.backup]: replica },
     })),
   ]
 }
 
-/** What somebody meant to be. */
+/** Intentional reasons for leaving the in-sync set. They are logged at INFO instead of WARN. */
 const EXPECTED: ReadonlySet<Departure> = new Set(["leaving", "removed", "hand-over"])
 
 function recordOf(event: HostEvent): Told | undefined {
@@ -211,7 +223,7 @@ function recordOf(event: HostEvent): Told | undefined {
       return {
         eventName: EVENTS.trusted,
         severityNumber: INFO,
-        body: "f+1 others attest what it computes: it votes again",
+        body: "Probation ended: f+1 other replicas confirmed this replica's state, so it votes again",
         attributes: {},
       }
     case "log-suspect":
@@ -223,6 +235,6 @@ function recordOf(event: HostEvent): Told | undefined {
         attributes: { [ATTRIBUTES.reason]: event.reason, [ATTRIBUTES.logSeq]: event.applied },
       }
     default:
-      return undefined // the rest is in the replica's own log, and counted
+      return undefined // other events appear only in the replica's own log and in metrics
   }
 }

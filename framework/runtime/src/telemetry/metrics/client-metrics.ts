@@ -7,7 +7,7 @@ import { durations, observe, type Observe, registeredMeter } from "./instruments
 import { errorOf, Methods } from "../methods.ts"
 import { ATTRIBUTES } from "../names.ts"
 
-/** Batches that are remembered until the log acknowledges them: it may never do so. */
+/** Maximum number of batches tracked while they await the log's acknowledgement, which may never come. */
 const UNACKNOWLEDGED_MAX = 1024
 
 interface WatchedClient {
@@ -15,7 +15,7 @@ interface WatchedClient {
   readonly partition: Partition
   readonly voters: ReadonlyArray<ReplicaId>
   readonly counts: () => ClientCounts
-  /** How many more voters may fail, if that is known. */
+  /** Returns how many more voters can fail before calls do, or undefined if unknown. */
   readonly margin: () => number | undefined
 }
 
@@ -26,9 +26,9 @@ export class ClientMetrics {
   readonly #durations: Histogram
   readonly #votes: Histogram
   readonly #appends: Histogram
-  /** When batches were sent to the log that it has not acknowledged, by token. */
+  /** First send time of each batch that the log has not acknowledged, by token. */
   readonly #sentMs = new Map<number, number>()
-  /** The last one that was told of: all calls of a batch are decided together. */
+  /** The last decision recorded. All calls of a batch share one decision, which must be counted once. */
   #told: Decision | undefined
   readonly #end: () => void
 
@@ -42,7 +42,7 @@ export class ClientMetrics {
     this.#end = watch(meter, partitionClient)
   }
 
-  /** Undefined where the program has registered nobody who measures. */
+  /** Returns undefined if the application has not registered a meter provider. */
   static of(partitionClient: WatchedClient): ClientMetrics | undefined {
     const meter = registeredMeter()
     return meter && new ClientMetrics(meter, partitionClient)
@@ -72,7 +72,7 @@ export class ClientMetrics {
     this.#record(callee, error._tag, durationMs)
   }
 
-  /** A batch goes to the log, perhaps once more. */
+  /** Records that a batch was sent to the log. Retries keep the first send time. */
   appending(token: number, nowMs: number): void {
     if (this.#sentMs.has(token)) return
     this.#sentMs.set(token, nowMs)
@@ -83,7 +83,7 @@ export class ClientMetrics {
     }
   }
 
-  /** The log has it. */
+  /** Records the append latency of a batch that the log acknowledged. */
   appended(token: number, nowMs: number): void {
     const sentMs = this.#sentMs.get(token)
     if (sentMs === undefined) return
@@ -105,8 +105,9 @@ function seconds(durationMs: number): number {
 }
 
 /**
- * All clients of this process to one partition. They have the same attributes, and are told as one; what closed ones have counted is part of it while any is
- * open, because a counter that falls would be read as one that began anew.
+ * Sums the metrics of all of this process's clients of one partition, because they share the same attributes.
+ * Counts of closed clients stay included while any client is open, since a decreasing counter would look like
+ * a reset.
  */
 class Clients {
   readonly #open = new Set<WatchedClient>()
@@ -125,7 +126,7 @@ class Clients {
     this.#open.add(partitionClient)
   }
 
-  /** Returns whether it was the last. */
+  /** Removes a client. Returns true if it was the last open one. */
   close(partitionClient: WatchedClient): boolean {
     if (this.#open.delete(partitionClient)) this.#closed = totalOf([this.#closed, partitionClient.counts()])
     if (this.#open.size > 0) return false
@@ -143,7 +144,7 @@ class Clients {
     tell("votesStrange", counts.strangers, this.#about)
     tell("appendsRepeated", counts.appendedAgain, this.#about)
     tell("votesAsked", counts.asked, this.#about)
-    // from 0: whoever watches how much it grows would miss the first dissent
+    // Report zeros too, or a rate query would miss the first dissent.
     for (const replica of new Set([...this.#voters, ...counts.matches.keys(), ...counts.dissents.keys()])) {
       const about = { ...this.#about, [ATTRIBUTES.replica]: replica }
       tell("votesMatched", counts.matches.get(replica) ?? 0, about)
@@ -151,7 +152,7 @@ class Clients {
     }
     tell("waiting", counts.waiting, this.#about)
     tell("unsent", counts.unsent, this.#about)
-    // each client knows what it was told: the least that one of them knows of
+    // Clients may have different views of the margin. Report the lowest.
     const margins = [...this.#open].flatMap((partitionClient) => partitionClient.margin() ?? [])
     if (margins.length > 0) tell("margin", Math.min(...margins), this.#about)
   }

@@ -4,27 +4,36 @@ import { SCOPE } from "../names.ts"
 
 type Key = keyof typeof METRICS
 
-/** The meter that the program has registered; undefined where it has registered none, and nothing is to be measured. */
+/**
+ * Returns Lockstep's OpenTelemetry meter, or undefined if the application has not registered a meter
+ * provider.
+ */
 export function registeredMeter(): Meter | undefined {
   const meter = metrics.getMeter(SCOPE)
   return meter === createNoopMeter() ? undefined : meter
 }
 
-/** Seconds: those of the semantic conventions, and some below, because what happens inside one machine room takes less than five milliseconds. */
+/**
+ * Histogram buckets in seconds: those of the semantic conventions, plus smaller ones for sub-5 ms latencies
+ * within a data center.
+ */
 const BOUNDARIES_S = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10,
 ]
-/** What one replica does by itself is quicker still. */
+/** Adds microsecond-scale buckets for work local to one replica. */
 const FINE_BOUNDARIES_S = [0.000_01, 0.000_025, 0.000_05, 0.0001, 0.000_25, ...BOUNDARIES_S]
 
-/** `"fine"`: for what takes microseconds. */
+/** Creates the histogram for a duration metric. Use `"fine"` for operations that take microseconds. */
 export function durations(meter: Meter, key: Key, grain: "fine" | "coarse"): Histogram {
   const { name, unit, meaning: description } = METRICS[key]
   const advice = { explicitBucketBoundaries: grain === "fine" ? FINE_BOUNDARIES_S : BOUNDARIES_S }
   return meter.createHistogram(name, { unit, description, advice })
 }
 
-/** Tells the meter, whenever it collects, what there is to tell. Ends with what is returned. */
+/**
+ * Registers a callback that reports counter and gauge values on every metric collection. Returns a function
+ * that unregisters it.
+ */
 export function observe(meter: Meter, tell: (observe: Observe) => void): () => void {
   const observables = observablesOf(meter)
   const callback: Parameters<Meter["addBatchObservableCallback"]>[0] = (result) =>
@@ -55,5 +64,5 @@ function observablesOf(meter: Meter): ReadonlyMap<Key, Observable> {
 }
 
 function entries(): ReadonlyArray<[Key, Metric]> {
-  return Object.entries(METRICS) as Array<[Key, Metric]> // the keys of a constant
+  return Object.entries(METRICS) as Array<[Key, Metric]> // `Object.entries` loses the key type
 }

@@ -1,13 +1,16 @@
 import { ATTRIBUTES } from "../names.ts"
 
-/** One metric. Units are UCUM, as OpenTelemetry wants them: what is in braces is counted, and is no part of a name in Prometheus. */
+/**
+ * The definition of one OpenTelemetry metric. Units use UCUM notation: a unit in braces names what is
+ * counted, and is not added to the Prometheus name.
+ */
 export interface Metric {
   readonly name: string
-  /** All but histograms are observed when they are collected, and cost nothing before. */
+  /** Counters and gauges are read only at collection time, so they cost nothing in between. */
   readonly kind: "histogram" | "counter" | "gauge"
   readonly unit: string
   readonly meaning: string
-  /** Never the key of an actor, nor the id of a call: these have no end. */
+  /** Attribute names. Must not include actor keys or call ids, whose cardinality is unbounded. */
   readonly attributes: ReadonlyArray<string>
 }
 
@@ -15,188 +18,191 @@ const { rpcSystem, rpcMethod, errorType, group, partition, replica } = ATTRIBUTE
 const CLIENT = [group, partition]
 const REPLICA = [group, partition, replica]
 
-/** Every metric of the library. A test compares this table with the one in the docs, and with what dashboards and alerts ask for. */
+/** All metrics that Lockstep exports. Tests check this table against the docs, dashboards and alerts. */
 export const METRICS = {
   callDuration: {
     name: "rpc.client.call.duration",
     kind: "histogram",
     unit: "s",
-    meaning: "from a call to its answer or error",
+    meaning: "Time from making a call until it returns or fails.",
     attributes: [rpcSystem, rpcMethod, group, errorType],
   },
   serverDuration: {
     name: "rpc.server.call.duration",
     kind: "histogram",
     unit: "s",
-    meaning: "one replica's execution of a command; the first 2,000 of a second in each partition",
+    meaning:
+      "Time one replica takes to execute a command. Measures the first 2,000 commands per second in each partition.",
     attributes: [rpcSystem, rpcMethod, ...REPLICA, errorType],
   },
   voteDuration: {
     name: "lockstep.client.vote.duration",
     kind: "histogram",
     unit: "s",
-    meaning: "from the first vote to the decision of a batch",
+    meaning: "Time from the first vote on a batch until the batch is decided.",
     attributes: CLIENT,
   },
   appendDuration: {
     name: "lockstep.client.append.duration",
     kind: "histogram",
     unit: "s",
-    meaning: "from sending a batch until the log has it",
+    meaning: "Time from sending a batch until the log acknowledges it.",
     attributes: CLIENT,
   },
   waiting: {
     name: "lockstep.client.commands.waiting",
     kind: "gauge",
     unit: "{command}",
-    meaning: "commands without an answer, unsent ones included",
+    meaning: "Commands awaiting a result, including those not yet sent.",
     attributes: CLIENT,
   },
   unsent: {
     name: "lockstep.client.batches.unsent",
     kind: "gauge",
     unit: "{batch}",
-    meaning: "batches that are not sent yet",
+    meaning: "Batches waiting to be sent.",
     attributes: CLIENT,
   },
   margin: {
     name: "lockstep.client.margin",
     kind: "gauge",
     unit: "{replica}",
-    meaning: "how many more voters may fail before decisions lack votes",
+    meaning: "Number of additional voters that can fail before calls lose their quorum.",
     attributes: CLIENT,
   },
   batches: {
     name: "lockstep.client.batches",
     kind: "counter",
     unit: "{batch}",
-    meaning: "batches sent by this process",
+    meaning: "Batches sent by this process.",
     attributes: CLIENT,
   },
   commands: {
     name: "lockstep.client.commands",
     kind: "counter",
     unit: "{command}",
-    meaning: "commands sent by this process",
+    meaning: "Commands sent by this process.",
     attributes: CLIENT,
   },
   votesMatched: {
     name: "lockstep.client.votes.matched",
     kind: "counter",
     unit: "{vote}",
-    meaning: "this replica's votes that equal the decision; with a primary, its answers",
+    meaning:
+      "Votes from this replica that matched the decision. In primary-backup mode, replies from this replica.",
     attributes: REPLICA,
   },
   votesDissented: {
     name: "lockstep.client.votes.dissented",
     kind: "counter",
     unit: "{vote}",
-    meaning: "this replica's votes that differ from the decision",
+    meaning: "Votes from this replica that differed from the decision.",
     attributes: REPLICA,
   },
   votesStrange: {
     name: "lockstep.client.votes.strange",
     kind: "counter",
     unit: "{vote}",
-    meaning: "votes that do not count: no voter, another epoch or group, or malformed",
+    meaning:
+      "Votes ignored because they were malformed, or came from a non-voter, another epoch or another group.",
     attributes: CLIENT,
   },
   appendsRepeated: {
     name: "lockstep.client.appends.repeated",
     kind: "counter",
     unit: "{batch}",
-    meaning: "batches sent again",
+    meaning: "Batches resent by the client.",
     attributes: CLIENT,
   },
   votesAsked: {
     name: "lockstep.client.votes.asked",
     kind: "counter",
     unit: "{request}",
-    meaning: "requests for missing votes or answers",
+    meaning: "Requests the client sent to replicas for missing votes or replies.",
     attributes: CLIENT,
   },
   state: {
     name: "lockstep.replica.state",
     kind: "gauge",
     unit: "{state}",
-    meaning: "1 for the replica's state, 0 for each other",
+    meaning: "1 for the replica's current state, 0 for all other states.",
     attributes: [...REPLICA, ATTRIBUTES.state],
   },
   role: {
     name: "lockstep.replica.role",
     kind: "gauge",
     unit: "{role}",
-    meaning: "1 for the replica's role, 0 for each other",
+    meaning: "1 for the replica's current role, 0 for all other roles.",
     attributes: [...REPLICA, ATTRIBUTES.role],
   },
   applied: {
     name: "lockstep.replica.applied",
     kind: "gauge",
     unit: "{position}",
-    meaning: "the last executed position",
+    meaning: "Last position that the replica has executed.",
     attributes: REPLICA,
   },
   pending: {
     name: "lockstep.replica.pending",
     kind: "gauge",
     unit: "{entry}",
-    meaning: "entries of the log that are still to come",
+    meaning: "Log entries that the replica has not yet received.",
     attributes: REPLICA,
   },
   logSize: {
     name: "lockstep.log.size",
     kind: "gauge",
     unit: "By",
-    meaning: "bytes of the log on each server, as of the last half minute",
+    meaning: "Size of the log on each NATS server. Up to 30 seconds old.",
     attributes: REPLICA,
   },
   logLimit: {
     name: "lockstep.log.limit",
     kind: "gauge",
     unit: "By",
-    meaning: "bytes that the log may take before calls are refused; absent without a bound",
+    meaning: "Log size at which calls are rejected. Absent if the log has no limit.",
     attributes: REPLICA,
   },
   logMissing: {
     name: "lockstep.log.missing",
     kind: "gauge",
     unit: "{entry}",
-    meaning: "entries that a server's copy of the log has lost, at least",
+    meaning: "Lower bound on the entries lost from one NATS server's copy of the log.",
     attributes: [...REPLICA, ATTRIBUTES.server],
   },
   applyDuration: {
     name: "lockstep.replica.apply.duration",
     kind: "histogram",
     unit: "s",
-    meaning: "from the delivery of entries until their answers are sent",
+    meaning: "Time from receiving log entries until their replies are sent.",
     attributes: REPLICA,
   },
   applyLag: {
     name: "lockstep.replica.apply.lag",
     kind: "histogram",
     unit: "s",
-    meaning: "from the log's time of an entry until the replica is done with it; two clocks",
+    meaning: "Time from an entry's log timestamp until the replica has executed it. Affected by clock skew.",
     attributes: REPLICA,
   },
   executed: {
     name: "lockstep.replica.commands",
     kind: "counter",
     unit: "{command}",
-    meaning: "commands executed since the replica began, or began anew",
+    meaning: "Commands executed since the replica started or last rejoined.",
     attributes: REPLICA,
   },
   repeated: {
     name: "lockstep.replica.batches.repeated",
     kind: "counter",
     unit: "{batch}",
-    meaning: "repeated batches, answered from the session table",
+    meaning: "Duplicate batches answered from the session table without being executed again.",
     attributes: REPLICA,
   },
   malformed: {
     name: "lockstep.replica.malformed",
     kind: "counter",
     unit: "{message}",
-    meaning: "malformed entries and messages",
+    meaning: "Malformed log entries and messages received by the replica.",
     attributes: REPLICA,
   },
   actors: {
@@ -210,236 +216,238 @@ export const METRICS = {
     name: "lockstep.replica.actors.resident",
     kind: "gauge",
     unit: "{actor}",
-    meaning: "actors in memory",
+    meaning: "Actors loaded in memory.",
     attributes: REPLICA,
   },
   sessions: {
     name: "lockstep.replica.sessions",
     kind: "gauge",
     unit: "{session}",
-    meaning: "sessions of clients",
+    meaning: "Client sessions in the replica's session table.",
     attributes: REPLICA,
   },
   checkpointStable: {
     name: "lockstep.replica.checkpoint.stable",
     kind: "gauge",
     unit: "{position}",
-    meaning: "the last checkpoint that f+1 replicas agree on",
+    meaning: "Position of the latest checkpoint that f+1 replicas agree on.",
     attributes: REPLICA,
   },
   checkpointDurable: {
     name: "lockstep.replica.checkpoint.durable",
     kind: "gauge",
     unit: "{position}",
-    meaning: "the last checkpoint that f+1 replicas have on disk",
+    meaning: "Position of the latest checkpoint that f+1 replicas have on disk.",
     attributes: REPLICA,
   },
   checkpointDuration: {
     name: "lockstep.replica.checkpoint.duration",
     kind: "histogram",
     unit: "s",
-    meaning: "from the first write of a checkpoint until it is on disk",
+    meaning: "Time from starting to write a checkpoint until it is on disk.",
     attributes: REPLICA,
   },
   checkpointWritten: {
     name: "lockstep.replica.checkpoint.written",
     kind: "counter",
     unit: "By",
-    meaning: "bytes written for checkpoints: headers and changed rows",
+    meaning: "Bytes written for checkpoints (headers and changed rows).",
     attributes: REPLICA,
   },
   checkpointSize: {
     name: "lockstep.replica.checkpoint.size",
     kind: "gauge",
     unit: "By",
-    meaning: "size of the checkpoint files",
+    meaning: "Total size of the replica's checkpoint files.",
     attributes: REPLICA,
   },
   checkpointAge: {
     name: "lockstep.replica.checkpoint.age",
     kind: "gauge",
     unit: "s",
-    meaning: "time since the last checkpoint on disk, or since the start",
+    meaning:
+      "Time since the replica last persisted a checkpoint, or since it started if it has persisted none.",
     attributes: REPLICA,
   },
   events: {
     name: "lockstep.replica.events",
     kind: "counter",
     unit: "{event}",
-    meaning: "events for the operator, by name",
+    meaning: "Host events emitted by the replica, by event name.",
     attributes: [...REPLICA, ATTRIBUTES.event],
   },
   rejoins: {
     name: "lockstep.replica.rejoins",
     kind: "counter",
     unit: "{rejoin}",
-    meaning: "times that the replica, or its log, was wrong and it began anew",
+    meaning: "Times the replica reset its state and rejoined because that state or its log was faulty.",
     attributes: [...REPLICA, ATTRIBUTES.reason],
   },
   termNumber: {
     name: "lockstep.reign.epoch",
     kind: "gauge",
     unit: "{reign}",
-    meaning: "primaries so far: each failover and hand-over adds one",
+    meaning: "Current term number. Increases by one with each failover or hand-over.",
     attributes: REPLICA,
   },
   termFailovers: {
     name: "lockstep.reign.failovers",
     kind: "counter",
     unit: "{failover}",
-    meaning: "failovers that this replica has seen since it began",
+    meaning: "Failovers that this replica has observed since it started.",
     attributes: REPLICA,
   },
   termIsPrimary: {
     name: "lockstep.reign.master",
     kind: "gauge",
     unit: "{master}",
-    meaning: "1 if the replica is the primary, otherwise 0",
+    meaning: "1 if the replica is the primary, otherwise 0.",
     attributes: REPLICA,
   },
   termInSync: {
     name: "lockstep.reign.in_sync",
     kind: "gauge",
     unit: "{replica}",
-    meaning: "replicas that hold everything acknowledged, the primary included",
+    meaning: "Replicas that hold every acknowledged write, including the primary.",
     attributes: REPLICA,
   },
   termAcknowledgements: {
     name: "lockstep.reign.acknowledgements",
     kind: "gauge",
     unit: "{replica}",
-    meaning: "backups that must hold a write before it is acknowledged",
+    meaning: "Backups that must hold a write before it is acknowledged.",
     attributes: REPLICA,
   },
   termCommitted: {
     name: "lockstep.reign.committed",
     kind: "gauge",
     unit: "{position}",
-    meaning: "the last acknowledged position that the replica knows",
+    meaning: "Last acknowledged position known to the replica.",
     attributes: REPLICA,
   },
   termMargin: {
     name: "lockstep.reign.margin",
     kind: "gauge",
     unit: "{replica}",
-    meaning: "how many more replicas may fail before writes are refused; from the primary only",
+    meaning:
+      "Number of additional replicas that can fail before writes are rejected. Reported by the primary only.",
     attributes: REPLICA,
   },
   termLag: {
     name: "lockstep.reign.lag",
     kind: "gauge",
     unit: "{position}",
-    meaning: "how far an in-sync backup is behind; from the primary only",
+    meaning: "Positions by which an in-sync backup trails the primary. Reported by the primary only.",
     attributes: [...REPLICA, ATTRIBUTES.backup],
   },
   termTruncated: {
     name: "lockstep.reign.truncated",
     kind: "counter",
     unit: "{position}",
-    meaning: "positions that the replica discarded because a later primary lacks them",
+    meaning: "Positions that the replica discarded because a later primary does not have them.",
     attributes: REPLICA,
   },
   termDegraded: {
     name: "lockstep.reign.degraded",
     kind: "gauge",
     unit: "{state}",
-    meaning: "1 while fewer backups acknowledge than the class asks for, otherwise 0",
+    meaning: "1 while fewer backups acknowledge writes than the class requires, otherwise 0.",
     attributes: REPLICA,
   },
   termDegradedCommands: {
     name: "lockstep.reign.commands.degraded",
     kind: "counter",
     unit: "{command}",
-    meaning: "commands acknowledged while degraded",
+    meaning: "Commands acknowledged with fewer backups than the class requires.",
     attributes: REPLICA,
   },
   peerLag: {
     name: "lockstep.peer.lag",
     kind: "gauge",
     unit: "s",
-    meaning: "age of the oldest write that the replica has and a peer lacks; two clocks",
+    meaning: "Age of the oldest write that this replica has and the peer is missing. Affected by clock skew.",
     attributes: [...REPLICA, ATTRIBUTES.peer],
   },
   peerMissing: {
     name: "lockstep.peer.missing",
     kind: "gauge",
     unit: "{record}",
-    meaning: "records that the replica has and a peer lacks",
+    meaning: "Records that this replica has and the peer is missing.",
     attributes: [...REPLICA, ATTRIBUTES.peer],
   },
   peerRepaired: {
     name: "lockstep.peer.repaired",
     kind: "counter",
     unit: "By",
-    meaning: "bytes of records that peers had missed and the replica sent again",
+    meaning: "Bytes of records resent to peers that had missed them.",
     attributes: REPLICA,
   },
   peerRetained: {
     name: "lockstep.peer.retained",
     kind: "gauge",
     unit: "{record}",
-    meaning: "records kept for peers, removals included: there are no other tombstones",
+    meaning: "Records retained for peers, including removals. These are the only tombstones.",
     attributes: REPLICA,
   },
   quorumStale: {
     name: "lockstep.quorum.stale",
     kind: "counter",
     unit: "{copy}",
-    meaning: "stale copies of actors that reads found",
+    meaning: "Stale actor copies found by quorum reads.",
     attributes: REPLICA,
   },
   quorumRepaired: {
     name: "lockstep.quorum.repairs",
     kind: "counter",
     unit: "{copy}",
-    meaning: "copies of actors brought up to date",
+    meaning: "Stale actor copies brought up to date, by repair mechanism.",
     attributes: [...REPLICA, ATTRIBUTES.repair],
   },
   quorumHints: {
     name: "lockstep.quorum.hints",
     kind: "gauge",
     unit: "{hint}",
-    meaning: "hints held for owners that missed writes",
+    meaning: "Hints stored for owner replicas that missed writes (hinted handoff).",
     attributes: REPLICA,
   },
   quorumForeign: {
     name: "lockstep.quorum.foreign",
     kind: "gauge",
     unit: "{actor}",
-    meaning: "actors held and not owned",
+    meaning: "Actors that this replica stores but does not own.",
     attributes: REPLICA,
   },
   quorumDiverged: {
     name: "lockstep.quorum.divergence",
     kind: "gauge",
     unit: "s",
-    meaning: "age of the oldest hint",
+    meaning: "Age of the oldest hint not yet handed off to its owner replica.",
     attributes: REPLICA,
   },
   quorumConverged: {
     name: "lockstep.quorum.convergence",
     kind: "gauge",
     unit: "s",
-    meaning: "how long the last stale owner took to catch up",
+    meaning: "Time that the most recent stale owner replica took to catch up.",
     attributes: REPLICA,
   },
   termLossWindow: {
     name: "lockstep.reign.loss_window",
     kind: "gauge",
     unit: "{position}",
-    meaning: "how many acknowledged positions the last failover may have lost, at most",
+    meaning: "Upper bound on the acknowledged positions lost in the last failover.",
     attributes: REPLICA,
   },
 } as const satisfies Readonly<Record<string, Metric>>
 
-/** What a replica can be doing. */
+/** The values of the `lockstep.state` attribute, from most to least severe. */
 export const REPLICA_STATES = [
-  /** A broken invariant has stopped it. */
+  /** Stopped by an invariant violation. */
   "failed",
   "halted",
-  /** Another build executes what follows. */
+  /** Paused because the next log entries require a different build. */
   "waiting",
-  /** It executes, and does not vote. */
+  /** Executing commands, but not voting. */
   "probation",
   "catching-up",
   "following",

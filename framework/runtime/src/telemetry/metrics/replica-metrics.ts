@@ -16,7 +16,7 @@ import { ReplicaTimes } from "./replica-times.ts"
 
 type About = Readonly<Record<string, string | number>>
 
-/** What is read of a replica. */
+/** The parts of a replica host that metrics are read from. */
 interface WatchedReplica {
   readonly status: ReplicaStatus
   readonly live: boolean
@@ -24,13 +24,16 @@ interface WatchedReplica {
   readonly keptBytes: number | undefined
 }
 
-/** Metrics of one replica in one partition: what it says of itself anyway, read when somebody collects. */
+/**
+ * Exports the metrics of one replica in one partition. Values are read from the replica's status at
+ * collection time.
+ */
 export class ReplicaMetrics {
   readonly #about: About
-  // all from 0: whoever watches how much one grows would miss the first
+  // Start every counter at 0, or a rate query would miss the first increment.
   readonly #events: Record<HostEvent["event"], number> = { ...NO_EVENTS }
   readonly #rejoins: Record<HaltReport["reason"], number> = { ...NO_REJOINS }
-  /** Undefined where nobody measures. */
+  /** Undefined if no meter provider is registered. */
   readonly times: ReplicaTimes | undefined
   #end: (() => void) | undefined
 
@@ -39,7 +42,7 @@ export class ReplicaMetrics {
     this.times = ReplicaTimes.of(place)
   }
 
-  /** Counts what it hears, and passes it on. */
+  /** Returns an event listener that counts each event and then forwards it to `listener`. */
   hearing(listener: ((event: HostEvent) => void) | undefined): (event: HostEvent) => void {
     return (event) => {
       this.#events[event.event]++
@@ -48,7 +51,7 @@ export class ReplicaMetrics {
     }
   }
 
-  /** Does nothing where the program has registered nobody who measures. */
+  /** Starts reporting the replica's metrics. Does nothing if no meter provider is registered. */
   begin(replicaHost: WatchedReplica, log: () => LogStatus | undefined = () => undefined): void {
     const meter = registeredMeter()
     if (meter === undefined) return
@@ -91,7 +94,7 @@ export class ReplicaMetrics {
     if (status.quorums !== undefined) tellQuorums(tell, about, status.quorums())
   }
 
-  /** Of what the nats-servers say. */
+  /** Reports the log's size and lost entries, as last read from the NATS servers. */
   #tellLog(tell: Observe, log: LogStatus | undefined): void {
     if (log === undefined) return
     tell("logSize", log.bytes, this.#about)
@@ -100,7 +103,7 @@ export class ReplicaMetrics {
       tell("logMissing", missing, { ...this.#about, [ATTRIBUTES.server]: server })
   }
 
-  /** Of what is on its disk. */
+  /** Reports the size, bytes written and age of the checkpoints on disk. */
   #tellKept(tell: Observe, bytes: number | undefined): void {
     if (bytes === undefined || this.times === undefined) return
     tell("checkpointSize", bytes, this.#about)
@@ -143,7 +146,7 @@ function tellQuorums(tell: Observe, about: About, quorums: QuorumStatus): void {
     tell("quorumRepaired", count, { ...about, [ATTRIBUTES.repair]: cause })
 }
 
-/** The worst that is true. */
+/** Returns the most severe state that applies to the replica. */
 function stateOf({ status, live }: WatchedReplica): (typeof REPLICA_STATES)[number] {
   if (status.halted !== undefined) return "halted"
   if (!live) return "failed"
@@ -154,7 +157,7 @@ function stateOf({ status, live }: WatchedReplica): (typeof REPLICA_STATES)[numb
 
 export const ROLES: ReadonlyArray<ReplicaRole> = ["voter", "standby", "unlisted"]
 
-/** Every event, so that none is forgotten. */
+/** A zero count for every host event. The type forces new events to be listed here. */
 export const NO_EVENTS: Readonly<Record<HostEvent["event"], number>> = {
   attached: 0,
   "caught-up": 0,
@@ -193,7 +196,7 @@ export const NO_EVENTS: Readonly<Record<HostEvent["event"], number>> = {
   failed: 0,
 }
 
-/** Every reason. */
+/** A zero count for every reason a replica may rejoin. */
 export const NO_REJOINS: Readonly<Record<HaltReport["reason"], number>> = {
   "log-recreated": 0,
   "log-gap": 0,

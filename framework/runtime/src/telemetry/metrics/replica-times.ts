@@ -6,10 +6,16 @@ import { durations, registeredMeter } from "./instruments.ts"
 import { errorOf, Methods } from "../methods.ts"
 import { aboutPlace, type Place } from "../place.ts"
 
-/** Commands that are measured within a second, at most: to tell an SDK of one costs more than to execute it. */
+/**
+ * Maximum number of commands timed per second. Recording a measurement costs more than executing a typical
+ * command.
+ */
 export const MEASURED_MAX = 2000
 
-/** How long one replica in one partition takes for what it does. */
+/**
+ * Records the duration histograms of one replica in one partition: command execution, apply time and lag, and
+ * checkpoint writes.
+ */
 export class ReplicaTimes implements Stopwatch {
   readonly #about: Attributes
   readonly #methods: Methods
@@ -19,7 +25,7 @@ export class ReplicaTimes implements Stopwatch {
   readonly #checkpoints: Histogram
   #left = MEASURED_MAX
   #secondMs = Number.NEGATIVE_INFINITY
-  /** When it kept a checkpoint last; before the first, when it began. */
+  /** When the last checkpoint was persisted; initially the replica's start time. */
   #keptMs = performance.now()
   #writtenBytes = 0
 
@@ -32,13 +38,13 @@ export class ReplicaTimes implements Stopwatch {
     this.#checkpoints = durations(meter, "checkpointDuration", "coarse")
   }
 
-  /** Undefined where the program has registered nobody who measures. */
+  /** Returns undefined if the application has not registered a meter provider. */
   static of(place: Place): ReplicaTimes | undefined {
     const meter = registeredMeter()
     return meter && new ReplicaTimes(meter, place)
   }
 
-  /** Something comes in. */
+  /** Refills the budget of timed commands once per second. Call this whenever the replica receives input. */
   turn(nowMs: number): void {
     if (nowMs - this.#secondMs < 1000) return
     this.#secondMs = nowMs
@@ -58,7 +64,7 @@ export class ReplicaTimes implements Stopwatch {
     this.#calls.record(durationMs / 1000, attributes)
   }
 
-  /** Entries that came together were executed, and what came of them is on its way. */
+  /** Records apply duration and lag for entries delivered together, after their replies have been sent. */
   applied(entries: ReadonlyArray<Entry>, sinceMs: number): void {
     this.#applies.record((performance.now() - sinceMs) / 1000, this.#about)
     const last = entries.at(-1)
@@ -67,7 +73,7 @@ export class ReplicaTimes implements Stopwatch {
     this.#lags.record(Math.max(0, lagMs) / 1000, this.#about)
   }
 
-  /** A checkpoint is written to the disk: call what is returned once it is there. */
+  /** Starts timing a checkpoint write. Call the returned function once the checkpoint is on disk. */
   writing({ header, rows }: CheckpointChanges): () => void {
     const startMs = performance.now()
     return () => {
@@ -78,12 +84,12 @@ export class ReplicaTimes implements Stopwatch {
     }
   }
 
-  /** A checkpoint is on the disk. */
+  /** Resets the checkpoint age after a checkpoint has reached disk. */
   kept(): void {
     this.#keptMs = performance.now()
   }
 
-  /** Seconds since then. */
+  /** Seconds since the last checkpoint was persisted. */
   get checkpointAge(): number {
     return (performance.now() - this.#keptMs) / 1000
   }

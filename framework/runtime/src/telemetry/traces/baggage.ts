@@ -5,7 +5,10 @@ import {
   propagation,
 } from "@opentelemetry/api"
 
-/** Entries and characters of the baggage of one call, at most: what W3C Baggage asks everybody to pass on. */
+/**
+ * Limits on the entries and characters of one call's baggage. W3C Baggage requires platforms to propagate at
+ * least this much.
+ */
 export const BAGGAGE_ENTRIES_MAX = 64
 export const BAGGAGE_LENGTH_MAX = 8192
 
@@ -13,18 +16,23 @@ const NAME = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/
 const MEMBER = /^([!#$%&'*+.^_`|~0-9A-Za-z-]+)=([!#-+\--:<-[\]-~]*)(?:;([ -+\--~]*))?$/
 const METADATA = /^[ -+\--~]+$/
 
-/** Throws TypeError for what is no name of a baggage entry. */
+/** Throws a TypeError if a name is not a valid W3C Baggage key, or if there are too many names. */
 export function checkBaggage(names: ReadonlyArray<string>): void {
   for (const name of names)
     if (!NAME.test(name))
       throw new TypeError(
-        `baggage names ${JSON.stringify(name)}: the name of an entry has letters, digits and !#$%&'*+-.^_\`|~`,
+        `Invalid baggage name ${JSON.stringify(name)}. Use only letters, digits and !#$%&'*+-.^_\`|~`,
       )
   if (names.length > BAGGAGE_ENTRIES_MAX)
-    throw new TypeError(`baggage names ${names.length} entries; at most ${BAGGAGE_ENTRIES_MAX} travel`)
+    throw new TypeError(
+      `The baggage option lists ${names.length} names, but at most ${BAGGAGE_ENTRIES_MAX} are allowed`,
+    )
 }
 
-/** The entries of these names, as a W3C baggage header has them. Those that do not fit stay behind, the last ones first. */
+/**
+ * Encodes the named baggage entries in W3C header format. Entries that would exceed the length limit are
+ * omitted; earlier names take priority.
+ */
 export function baggageText(context: Context, names: ReadonlyArray<string>): string {
   const baggage = names.length === 0 ? undefined : propagation.getBaggage(context)
   if (baggage === undefined) return ""
@@ -37,7 +45,10 @@ export function baggageText(context: Context, names: ReadonlyArray<string>): str
   return text
 }
 
-/** A context with the baggage that the text names; as it was, for a text that is none. */
+/**
+ * Adds the baggage encoded in `text` to a context. Returns the context unchanged if `text` is empty or
+ * malformed.
+ */
 export function withBaggage(context: Context, text: string): Context {
   const entries = entriesOf(text)
   return entries === undefined ? context : propagation.setBaggage(context, propagation.createBaggage(entries))

@@ -15,20 +15,20 @@ import { OpenVote, type OpenVotes } from "./unsampled/open-votes.ts"
 import type { Dissents } from "../logs/records.ts"
 import { traceOf } from "./traceparent.ts"
 
-/** What is said of every call of one method. */
+/** Span names and attributes shared by all calls of one actor method. */
 export interface Method {
   readonly type: string
   readonly member: string
   readonly name: string
   readonly options: SpanOptions
-  /** What is said of the calls that are sampled. */
+  /** Attributes that are added only to sampled calls. */
   readonly about: Attributes
   readonly vote: string
-  /** As it was needed last. */
+  /** Cached for the most recently used tracer. */
   spanning: Spanning | undefined
 }
 
-/** What spans of one method's calls are made with. */
+/** The tracer and precomputed options used to create the spans for one method's calls. */
 export interface Spanning {
   readonly tracer: Tracer
   readonly method: Method
@@ -36,18 +36,21 @@ export interface Spanning {
   readonly votes: OpenVotes
 }
 
-/** What a call came to. */
+/** The outcome of a completed call, with its log position and voting decision if the mode has them. */
 export interface Settled {
   readonly outcome: Outcome
-  /** Where the mode has an order of commands. */
+  /** Set only in modes that order commands. */
   readonly seq?: number | undefined
   readonly decision?: Decision
   readonly index?: number
 }
 
-/** One call that is traced. */
+/** The client-side spans (call, send and vote) of one sampled call. */
 export class CallSpan {
-  /** What replicas are told: they hang what they do below what was sent to them. */
+  /**
+   * The encoded context of the send span. It is sent with the call, and becomes the parent of the replicas'
+   * spans.
+   */
   readonly travels: string | undefined
   readonly #with: Spanning
   readonly #call: Span
@@ -56,7 +59,9 @@ export class CallSpan {
   readonly #dissents: Dissents
   #isSent = false
 
-  /** `within`: the context in which the call is active. `baggage`: what of it travels. */
+  /**
+   * `within` is the context in which the call span is active. `baggage` is the encoded baggage to propagate.
+   */
   constructor(
     spanning: Spanning,
     { call, within, baggage }: { readonly call: Span; readonly within: Context; readonly baggage: string },
@@ -72,12 +77,12 @@ export class CallSpan {
     this.travels = traceOf(this.#send, baggage)
   }
 
-  /** Where what happens to the call belongs. */
+  /** The context for log records and spans that belong to this call. */
   get context(): Context {
     return this.#within
   }
 
-  /** It is handed to the log, or to the primary; perhaps once more. */
+  /** Ends the send span when the call is first sent to the log or the primary. Resends are ignored. */
   sent(): void {
     if (!this.#isSent) this.#send.end()
     this.#isSent = true
@@ -111,7 +116,10 @@ export class CallSpan {
   }
 }
 
-/** A dissent that a quorum has outvoted is no error of the call. */
+/**
+ * Returns a decision's vote counts as span attributes. An outvoted dissent is counted, but is not an error of
+ * the call.
+ */
 export function attributesOf({ match, dissent, missing }: Decision): Attributes {
   return {
     [ATTRIBUTES.votesMatch]: match.length,
@@ -120,13 +128,16 @@ export function attributesOf({ match, dissent, missing }: Decision): Attributes 
   }
 }
 
-/** What an actor throws is an answer; a refusal says that there is none. */
+/**
+ * Records an outcome on a call's span. An error thrown by the actor is a valid result and only sets
+ * `error.type`; a refusal also sets the error status.
+ */
 export function sayOutcome(call: Span, outcome: Outcome): void {
   if (outcome._tag === "Threw") call.setAttribute(ATTRIBUTES.errorType, outcome.code)
   if (outcome._tag === "Refused") fail(call, outcome.reason, outcome.detail)
 }
 
-/** It has no answer. */
+/** Marks the span of a call that ended without a result as failed. */
 export function sayFailure(call: Span, { _tag, message }: LockstepError): void {
   fail(call, _tag, message)
 }

@@ -29,18 +29,18 @@ import {
   UnsampledCalls,
 } from "./unsampled/unsampled.ts"
 
-/** A call that is traced. */
+/** The tracing state of one call: its own spans, or just a parent context to propagate. */
 export type WatchedCall = CallSpan | PassedOn
 
-/** A call, and where it is made. */
+/** A call about to be sent, with the caller's trace context. */
 export interface MadeCall {
   readonly callee: Callee
   readonly parent: Context
-  /** Where it is traced. */
+  /** Set if the call is traced. */
   span: WatchedCall | undefined
 }
 
-/** A call of which nothing is said here: what it is made in travels. */
+/** A traced call with no local spans. Only the caller's trace context is propagated to the replicas. */
 class PassedOn {
   readonly travels: string | undefined
   readonly context = undefined
@@ -50,34 +50,37 @@ class PassedOn {
   }
 
   sent(): void {
-    // nobody here wants to know
+    // No local span to end.
   }
 
   settled(): void {
-    // nobody here wants to know
+    // No local span to end.
   }
 
   failed(): void {
-    // nobody here wants to know
+    // No local span to end.
   }
 }
 
-/** Spans of the calls that one client makes to one partition. */
+/** Creates the spans for the calls that one client makes to one partition. */
 export class Calls {
-  /** Of each call: by what a sampler may tell it from others, and what is said of those that are sampled. */
+  /**
+   * Attributes set when a span starts, so that samplers can see them. The others are added only to sampled
+   * spans.
+   */
   readonly #telling: Attributes
   readonly #about: Attributes
   readonly #methods = new Map<Member, Method>()
-  /** The last one. */
+  /** One-entry cache in front of `#methods`. */
   #method: { readonly of: Member; readonly method: Method } | undefined
-  /** Whether anybody traces. */
+  /** Whether tracing has been active for any call so far. */
   #isWatching = false
   readonly #sending: Spanning["sending"]
   readonly #baggage: ReadonlyArray<string>
   readonly #traceKeys: boolean
   readonly #votes = new OpenVotes()
   readonly #dissents: Dissents
-  /** Where replicas vote: there may be a dissent. */
+  /** Set only in modes with voting, in which a dissent triggers retroactive tracing. */
   readonly #unsampled: UnsampledCalls | undefined
   readonly #keep = (dissent: Heard): Context | undefined => this.#unsampled?.keep(dissent)
 
@@ -87,11 +90,11 @@ export class Calls {
     readonly partition: Partition
     readonly client: ClientId
     readonly replicas: number
-    /** Names of the entries that travel. */
+    /** Names of the baggage entries to propagate. */
     readonly baggage: ReadonlyArray<string>
-    /** Whether spans name the actor's key. */
+    /** Whether spans include the actor's key. */
     readonly traceKeys: boolean
-    /** Sends a notice to the replicas of the partition. */
+    /** Sends a dissent notice to the partition's replicas. */
     readonly notify: (notice: Uint8Array) => void
   }) {
     const { mode, group, partition, client, replicas, notify } = partitionClient
@@ -126,9 +129,9 @@ export class Calls {
   }
 
   /**
-   * Begins to watch the calls of a turn of the event loop: each, where somebody will want to see it. What they are made in is read for all of them
-   * first: contexts of thousands of requests lie far apart in memory. One after the other they took about a microsecond each (a CPU profile of 4,096 callers);
-   * side by side, a quarter of that, with all else that is done here.
+   * Starts tracing the calls made in one event loop turn. All parent spans are read in a first pass, because
+   * their contexts are scattered in memory. In a CPU profile of 4,096 callers, that cut the cost from about 1
+   * µs per call to a quarter of that.
    */
   begin(calls: ReadonlyArray<MadeCall>, turn: WatchedTurn): void {
     const tracer = registeredTracer()
@@ -143,16 +146,16 @@ export class Calls {
     const methods = calls.map(({ callee }) => this.#methodOf(callee))
     let overlooked = false
     for (let i = 0; i < calls.length; i++) {
-      // sampling is decided once, at the root
-      if (!isUnsampled(above[i])) above[i] = this.#begin(tracer, calls[i] as MadeCall, methods[i] as Method) // inside the bounds
+      // Sampling is decided once, at the root of the trace.
+      if (!isUnsampled(above[i])) above[i] = this.#begin(tracer, calls[i] as MadeCall, methods[i] as Method) // `i` is in bounds
       overlooked ||= above[i] !== undefined
     }
-    // somebody may want to see them once they are over
+    // Remember unsampled calls, in case they must be traced retroactively.
     if (overlooked && this.#unsampled !== undefined)
       turn.overlooked = { above, methods, keys: this.#traceKeys ? calls.map(({ callee }) => callee.key) : [] }
   }
 
-  /** Yields what would have been its span, where it is not sampled. */
+  /** Starts a call's span. If the span is not sampled, returns its span context for retroactive tracing. */
   #begin(tracer: Tracer, made: MadeCall, method: Method): SpanContext | undefined {
     const { parent } = made
     const span = tracer.startSpan(method.name, method.options, parent)
@@ -168,14 +171,14 @@ export class Calls {
     return undefined
   }
 
-  /** These calls are handed to the log, or to the primary; perhaps once more. */
+  /** Records that calls were sent, or resent, to the log or the primary. */
   sent(calls: ReadonlyArray<WaitingCall | undefined>, nowMs: number): void {
     if (!this.#isWatching) return
     for (const waiting of calls) waiting?.span?.sent()
     this.#unsampled?.sent(calls, nowMs)
   }
 
-  /** These calls were decided together. */
+  /** Ends the spans of calls that were decided together. */
   settled(settled: SettledCalls<WaitingCall>, nowMs: number): void {
     if (!this.#isWatching) return
     const { calls, outcomes, seq, decision } = settled
@@ -187,7 +190,9 @@ export class Calls {
     this.#unsampled?.settled(settled, nowMs)
   }
 
-  /** This call has come to nothing. Yields where what happened to it belongs, if somebody will see that. */
+  /**
+   * Ends the span of a call that failed without a result. Returns its trace context if the call is traced.
+   */
   failed(failed: FailedCall<WaitingCall>, nowMs: number): Context | undefined {
     const { span } = failed.call
     if (span === undefined) return this.#isWatching ? this.#unsampled?.failed(failed, nowMs) : undefined
@@ -195,13 +200,16 @@ export class Calls {
     return span.context
   }
 
-  /** Where no SDK says anything of the call here: the span that it is made in travels, if another tracer has made it, and sampled it. */
+  /**
+   * Used if no OpenTelemetry SDK is registered. Propagates the caller's span if another tracer created and
+   * sampled it.
+   */
   #passOn({ parent }: MadeCall, above: Span | undefined): PassedOn | undefined {
     if (above === undefined || (above.spanContext().traceFlags & TraceFlags.SAMPLED) === 0) return undefined
     return new PassedOn(traceOf(above, baggageText(parent, this.#baggage)))
   }
 
-  /** A replica has voted on something that was decided. */
+  /** Handles a vote that arrived after the decision. */
   late(vote: LateVote): void {
     this.#votes.late(vote)
     this.#unsampled?.late(vote)
@@ -211,13 +219,15 @@ export class Calls {
     this.#dissents.heard(dissent)
   }
 
-  /** A replica says where it tells of calls that were not sampled. */
+  /** Handles a replica's reply to a dissent notice, which lists the spans it created retroactively. */
   told(replica: string, bytes: Uint8Array): void {
     const told = decodeTold(bytes)
-    if (told !== undefined) this.#votes.told(replica as ReplicaId, told) // only who votes is looked for
+    if (told !== undefined) this.#votes.told(replica as ReplicaId, told) // only used to look up voters
   }
 
-  /** All that was decided together is known: what was heard of it is told. */
+  /**
+   * Emits the queued dissent records and notices. Call this after all calls decided together have settled.
+   */
   tell(): void {
     this.#dissents.tell(this.#keep)
     this.#unsampled?.tell()
@@ -255,12 +265,12 @@ export class Calls {
   }
 }
 
-/** A call that is traced, or was overlooked. */
+/** A call awaiting its result, whether sampled or not. */
 interface WaitingCall extends OverlookedCall {
   readonly span: WatchedCall | undefined
 }
 
-/** The turn in which calls were made. */
+/** The event loop turn in which calls were made. `overlooked` holds its unsampled calls. */
 interface WatchedTurn {
   overlooked: OverlookedCalls | undefined
 }

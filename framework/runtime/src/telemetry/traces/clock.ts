@@ -1,9 +1,15 @@
-/** The system's clock is followed where it is this far from the monotonic one, milliseconds: it was set, or the machine slept. */
+/**
+ * Drift between the system and monotonic clocks that triggers a resync, for example after a clock change or
+ * suspend.
+ */
 const DRIFT_MS_MAX = 2
 
 let originMs = performance.timeOrigin
 
-/** A moment that `performance.now()` has told, in milliseconds since 1970. Two of them are as far apart as they were. */
+/**
+ * Converts a `performance.now()` reading to Unix epoch milliseconds, preserving the intervals between
+ * readings.
+ */
 export function wallMs(monotonicMs: number): number {
   const driftMs = Date.now() - (originMs + performance.now())
   if (Math.abs(driftMs) > DRIFT_MS_MAX) originMs += driftMs

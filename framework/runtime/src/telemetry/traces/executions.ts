@@ -18,7 +18,7 @@ import { aboutPlace, destinationOf, type Place } from "../place.ts"
 import type { Replications } from "./replications.ts"
 import { contextOf } from "./traceparent.ts"
 
-/** Spans of the commands that one replica executes, of those that are traced. */
+/** Creates the `process` and `apply` spans for the traced commands that one replica executes. */
 export class Executions implements Observer {
   readonly #destination: string
   readonly #about: Attributes
@@ -64,12 +64,12 @@ export class Executions implements Observer {
     this.#afterwards.batchEnds(outcomes, count)
   }
 
-  /** A client asks for what was not told: see `Afterwards`. */
+  /** Handles a client's request to trace unsampled commands after a dissent. See {@link RetroactiveSpans}. */
   hear(notice: Uint8Array, answer: (to: ClientId, bytes: Uint8Array) => void): void {
     this.#afterwards.hear(notice, answer)
   }
 
-  /** `startTime`: milliseconds since 1970, where that is not now. */
+  /** Starts a command's spans. `startTime` is in Unix epoch milliseconds and defaults to now. */
   #start(
     { trace: sent, type, member, key, seq, orderedMs, kind }: Placed,
     startTime?: number,
@@ -99,17 +99,17 @@ export class Executions implements Observer {
   }
 }
 
-/** Where commands are executed, and which ones there are. */
+/** The replica to trace and the actor classes it hosts. */
 type Executed = Place & {
   readonly mode: ReplicationMode
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  /** The digest of what it executes with. */
+  /** The digest of the replica's build. */
   readonly build: string
-  /** Whether spans name the actor's key. */
+  /** Whether spans include the actor's key. */
   readonly traceKeys: boolean
 }
 
-/** The key is not known of a command that is told of afterwards. */
+/** A command to create spans for. The actor key is unknown if the command is traced retroactively. */
 type Placed = Omit<TracedCommand, "key"> & Partial<Pick<TracedCommand, "key">>
 
 class Running implements Observation {
@@ -136,13 +136,16 @@ class Running implements Observation {
   }
 }
 
-/** In it, an SDK begins no spans: a command's own would each be the root of a trace that nobody sampled. The key is that of `@opentelemetry/core`. */
+/**
+ * A context that suppresses span creation. Without it, each span created by an untraced command would start
+ * its own trace. The key is the one that `@opentelemetry/core` uses.
+ */
 const UNTRACED = ROOT_CONTEXT.setValue(
   createContextKey("OpenTelemetry SDK Context Key SUPPRESS_TRACING"),
   true,
 )
 
-/** What sent it said nothing that could be hung below it. */
+/** Used for a command whose caller sent no valid trace context. */
 const UNSEEN: Observation = {
   span: undefined,
   run: (command) => context.with(UNTRACED, command),

@@ -3,7 +3,10 @@ import type { HostEvent } from "../../host/events.ts"
 import { ATTRIBUTES, SCOPE, SPANS } from "../names.ts"
 import { aboutPlace, type Place } from "../place.ts"
 
-/** One span for each failover, by the new primary: from when it last heard of a primary until it serves. */
+/**
+ * Creates one span per failover on the new primary, from its last contact with the old primary until it
+ * serves requests.
+ */
 export class Failovers {
   readonly #about: Attributes
 

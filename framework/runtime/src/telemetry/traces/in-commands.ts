@@ -18,28 +18,33 @@ import {
 import { PROBE_SCOPE, SCOPE } from "../names.ts"
 
 /**
- * Lets commands use what the program has registered with OpenTelemetry: an SDK asks clocks and chance, which are forbidden to commands. Its methods are
- * wrapped in place, because actors may have their tracer already; they run without the guard, and what they throw is no error of the command, because
- * other replicas may have another SDK, or none.
+ * Lets commands use the registered OpenTelemetry SDK, which reads clocks and random numbers that the
+ * determinism guard forbids. SDK methods are wrapped in place, because actors may already hold a tracer. They
+ * run outside the guard, and their errors never fail the command, because other replicas may have a different
+ * SDK or none.
  */
 export function admitTelemetry(): void {
   const tracer = registeredTracer()
   if (tracer !== undefined) admitTracer(tracer)
   const starting = trace.getActiveSpan()
-  if (starting !== undefined) admitSpan(starting) // it is active in all that follows, commands too
+  if (starting !== undefined) admitSpan(starting) // it stays active afterwards, including in commands
   const logger = logs.getLogger(SCOPE)
   guard.admit(logger, ["emit"], emitInCommand)
   guard.admit(logger, ["enabled"], quietly(true))
   const meter = metrics.getMeter(PROBE_SCOPE)
   if (meter === createNoopMeter()) return
-  // their classes have no other way in; what nobody records is not exported
+  // Creating instruments is the only way to reach their classes. Instruments that record nothing are not
+  // exported.
   guard.admit(meter.createCounter("counter"), ["add"], quietly(undefined))
   guard.admit(meter.createUpDownCounter("up-down-counter"), ["add"], quietly(undefined))
   guard.admit(meter.createHistogram("histogram"), ["record"], quietly(undefined))
   guard.admit(meter.createGauge("gauge"), ["record"], quietly(undefined))
 }
 
-/** The one that the program has registered, if it has. */
+/**
+ * Returns Lockstep's OpenTelemetry tracer, or undefined if the application has not registered a tracer
+ * provider.
+ */
 export function registeredTracer(): Tracer | undefined {
   const provider = trace.getTracerProvider()
   return provider instanceof ProxyTracerProvider
@@ -47,7 +52,10 @@ export function registeredTracer(): Tracer | undefined {
     : provider.getTracer(SCOPE)
 }
 
-/** Calls this while spans that are begun hang below this context, also where no context manager is registered. */
+/**
+ * Runs a function so that the spans it starts become children of `parent`, even if no context manager is
+ * registered.
+ */
 export function within<Result>(parent: Context, run: () => Result): Result {
   const before = surrounding
   surrounding = parent
@@ -58,7 +66,7 @@ export function within<Result>(parent: Context, run: () => Result): Result {
   }
 }
 
-/** What the running command's own spans hang below; undefined where nobody traces it. */
+/** The parent context for spans created by the running command. Undefined if the command is not traced. */
 let surrounding: Context | undefined
 
 export function admitTracer(tracer: Tracer): void {
@@ -75,7 +83,10 @@ export function admitSpan<Some extends Span>(span: Some): Some {
   return span
 }
 
-/** Whether its methods may not be admitted yet: those of another object of its class are its own. */
+/**
+ * Whether an object's methods may still need wrapping. Instances of a class share their methods, so each
+ * prototype is wrapped once.
+ */
 function isNew(owner: object): boolean {
   const ofClass: unknown = Object.getPrototypeOf(owner)
   if (typeof ofClass !== "object" || ofClass === null || ofClass === Object.prototype) return true
@@ -100,28 +111,31 @@ const SPAN_METHODS: ReadonlyArray<keyof Span> = [
 
 const NO_SPAN = trace.wrapSpanContext(INVALID_SPAN_CONTEXT)
 
-/** Below the command or one of its own spans, wherever it says to begin; otherwise each replica would begin a trace of its own. */
+/**
+ * Wraps `startSpan` to force new spans under the command's span, even if `root` is requested. Otherwise each
+ * replica would start a separate trace.
+ */
 const startSpan: Admitted = ({ args, isSilent, original }) => {
-  const [name, options, given] = args as Parameters<Tracer["startSpan"]> // of a Tracer
+  const [name, options, given] = args as Parameters<Tracer["startSpan"]> // wraps Tracer.startSpan
   const parent = parentOf(given)
   if (isSilent || parent === undefined) return NO_SPAN
-  const span = attempt(() => original([name, { ...options, root: false }, parent]) as Span | undefined) // it starts spans
+  const span = attempt(() => original([name, { ...options, root: false }, parent]) as Span | undefined) // startSpan returns a Span
   return span === undefined ? NO_SPAN : admitSpan(span)
 }
 
 const startActiveSpan: Admitted = ({ self, args, isSilent }) => {
   const run = args.at(-1)
   if (typeof run !== "function") return undefined
-  const [name, options, given] = args.slice(0, -1) as [string, SpanOptions?, Context?] // what is before the function
+  const [name, options, given] = args.slice(0, -1) as [string, SpanOptions?, Context?] // the arguments before the callback
   const parent = parentOf(given)
-  if (isSilent || parent === undefined) return Reflect.apply(run, undefined, [NO_SPAN]) as unknown // as the command wants it
-  const span = (self as Tracer).startSpan(name, options, parent) // whose method this is
-  return within(trace.setSpan(parent, span), () => Reflect.apply(run, undefined, [span]) as unknown) // as the command wants it
+  if (isSilent || parent === undefined) return Reflect.apply(run, undefined, [NO_SPAN]) as unknown // avoids `any`
+  const span = (self as Tracer).startSpan(name, options, parent) // wraps a Tracer method
+  return within(trace.setSpan(parent, span), () => Reflect.apply(run, undefined, [span]) as unknown) // avoids `any`
 }
 
 const emitInCommand: Admitted = ({ args, isSilent, original }) => {
   if (isSilent) return
-  const [record] = args as Parameters<ReturnType<typeof logs.getLogger>["emit"]> // of a Logger
+  const [record] = args as Parameters<ReturnType<typeof logs.getLogger>["emit"]> // wraps Logger.emit
   attempt(() => original([{ ...record, context: record.context ?? parentOf(undefined) ?? ROOT_CONTEXT }]))
 }
 
@@ -129,7 +143,10 @@ function quietly(silent: unknown): Admitted {
   return ({ isSilent, original }) => (isSilent ? silent : attempt(original))
 }
 
-/** The context that was given, or is active, where it has a span. */
+/**
+ * Returns the given or active context if it has a valid span, otherwise the command's context. Undefined
+ * outside a traced command.
+ */
 function parentOf(given: Context | undefined): Context | undefined {
   if (surrounding === undefined) return undefined
   const parent = given ?? context.active()
@@ -141,7 +158,7 @@ function attempt<Result>(call: () => Result): Result | undefined {
   try {
     return call()
   } catch (cause) {
-    diag.error("lockstep: what a command told OpenTelemetry was lost", cause)
+    diag.error("lockstep: an OpenTelemetry call inside a command threw, so its telemetry was dropped", cause)
     return undefined
   }
 }

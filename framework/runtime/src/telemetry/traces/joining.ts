@@ -8,7 +8,7 @@ import {
   TraceFlags,
 } from "@opentelemetry/api"
 
-/** A span that is no span of OpenTelemetry's API, such as one of Effect. */
+/** A span from a tracer that does not use the OpenTelemetry API, such as Effect's. */
 export interface ForeignSpan {
   readonly traceId: string
   readonly spanId: string
@@ -16,7 +16,10 @@ export interface ForeignSpan {
   readonly isRemote: boolean
 }
 
-/** Calls that this makes, at once or when their schemas have waited, join this span: whatever context manager there is, or none. */
+/**
+ * Runs a function so that the actor calls it makes become children of a foreign span, including calls delayed
+ * by asynchronous schema validation. Works with any context manager, or none.
+ */
 export function joining<Result>(
   { traceId, spanId, isSampled, isRemote }: ForeignSpan,
   run: () => Result,
@@ -24,7 +27,7 @@ export function joining<Result>(
   const span = { traceId, spanId, isRemote, traceFlags: isSampled ? TraceFlags.SAMPLED : TraceFlags.NONE }
   isUsed = true
   const active = context.active()
-  // where it is known already, more may be known of it
+  // If the span is already active, keep the active context, which may carry more information.
   if (!isSpanContextValid(span) || trace.getSpanContext(active)?.spanId === spanId) return run()
   const parent = trace.setSpanContext(active, span)
   return context.with(parent, () => {
@@ -34,18 +37,18 @@ export function joining<Result>(
   })
 }
 
-/** Whether any call has joined a span in this way. */
+/** Whether {@link withForeignSpan} has ever been called in this process. */
 export function isJoining(): boolean {
   return isUsed
 }
 
 let isUsed = false
 
-/** Where a call is made. */
+/** Returns the caller's current trace context, including a span set by {@link withForeignSpan}. */
 export function surroundings(): Context {
   const active = context.active()
   return active === ROOT_CONTEXT ? (joined?.getStore() ?? active) : active
 }
 
-/** Where no context manager is registered. */
+/** Carries the foreign span if no context manager is registered. */
 let joined: AsyncLocalStorage<Context> | undefined

@@ -3,11 +3,14 @@ import type { HostEvent } from "../../host/events.ts"
 import { ATTRIBUTES, SCOPE, SPANS } from "../names.ts"
 import { aboutPlace, type Place } from "../place.ts"
 
-/** One span for all that a replica executes once more when it starts: others have told of each command when it was new. */
+/**
+ * Creates a single span for a replica's log replay at startup. The individual commands were already traced
+ * when they first executed.
+ */
 export class Replays {
   readonly #about: Attributes
   #startMs: number | undefined
-  /** Where its checkpoint stands, if it begins at one. */
+  /** Position of the checkpoint that the replay starts from, or 0 if there is none. */
   #from = 0
 
   constructor(place: Place) {
@@ -29,7 +32,7 @@ export class Replays {
         return
       case "caught-up":
         return this.#replayed(event.seq, event.executed)
-      default: // says nothing of a start
+      default: // unrelated to replay
     }
   }
 

@@ -18,22 +18,33 @@ import type { HostEvent } from "../../host/events.ts"
 import { ATTRIBUTES, SCOPE, SPANS } from "../names.ts"
 import { aboutPlace, type Place } from "../place.ts"
 
-/** Commands whose context is remembered until they are recorded; some never are, because this replica is the primary no more. */
+/**
+ * Maximum trace contexts retained for commands that await their record. Some never get one, because the
+ * replica loses the primary role.
+ */
 const CONTEXTS_MAX = 4096
 
-/** Why a primary waits for a backup no more: as the protocol says, or because this replica ends, or begins anew. */
+/**
+ * Why the primary stopped waiting for a backup: a reason from the protocol, or `"ended"` if this replica
+ * stops or rejoins.
+ */
 type Ending = Parameters<ShipmentObservation["end"]>[0] | "ended"
 
-/** What somebody meant to be: that is no error. */
+/** Intentional reasons to stop waiting for a backup. They do not mark the span as failed. */
 const MEANT: ReadonlySet<Ending> = new Set(["leaving", "removed", "hand-over", "ended"])
 
 /**
- * Spans of what traced commands came to, on its way from the replica that executed them to each other one. Those of a primary belong to the call. Where all replicas take
- * writes, one may be cut off for days: then each is a trace of its own, and links to the calls. So is a merge that drops an assignment, without links.
+ * Creates `replicate` spans, which track a traced command's record from the executing replica to each other
+ * replica. With a primary, they are part of the call's trace. If every replica accepts writes, a peer may be
+ * unreachable for days, so each span starts its own trace and links to the calls. A `merge` span for an
+ * overwritten value also starts its own trace, without links.
  */
 export class Replications implements ShipmentObserver {
   readonly #about: Attributes
-  /** Of the commands that are executed, by what their caller sent: what is recorded hangs below it. */
+  /**
+   * The `process` span context of each executing command, keyed by the trace context its caller sent. Parent
+   * of the `replicate` spans.
+   */
   readonly #contexts = new Map<string, Context>()
   readonly #open = new Set<Replication>()
   readonly #isApart: boolean
@@ -43,7 +54,7 @@ export class Replications implements ShipmentObserver {
     this.#isApart = executes === "any"
   }
 
-  /** A traced command is executed here; what it comes to will be recorded. */
+  /** Remembers a traced command's context until its record is written. */
   executing(traceparent: string, process: Context): void {
     this.#contexts.set(traceparent, process)
     if (this.#contexts.size <= CONTEXTS_MAX) return
@@ -65,13 +76,15 @@ export class Replications implements ShipmentObserver {
     else if (event.event === "failed" || event.event === "halted") this.end()
   }
 
-  /** The protocol that was watched says no more. */
+  /** Ends all open spans, because the replica's protocol has stopped. */
   end(): void {
     for (const replication of this.#open) replication.end("ended")
     this.#contexts.clear()
   }
 
-  /** Without the key and the value, which may be personal data: the event has them. */
+  /**
+   * Emits a `merge` span. Omits the key and value, which may be personal data; the host event includes them.
+   */
   #dropped({ type, field, by }: OverwrittenValue): void {
     const attributes = { ...this.#about, [ATTRIBUTES.peer]: by, [ATTRIBUTES.field]: `${type}/${field}` }
     trace.getTracer(SCOPE).startSpan(SPANS.merge, { kind: SpanKind.INTERNAL, attributes, root: true }).end()
@@ -84,7 +97,7 @@ export class Replications implements ShipmentObserver {
       [ATTRIBUTES.logSeq]: position,
     }
     const tracer = trace.getTracer(SCOPE)
-    // no more than that: one message carries many records, and its receiver makes no span
+    // Not a PRODUCER span: one message carries many records, and the receiver creates no span.
     const options = { kind: SpanKind.INTERNAL, attributes }
     const spans = this.#isApart
       ? [tracer.startSpan(SPANS.replicate, { ...options, root: true, links: parents.flatMap(linkTo) })]
@@ -100,7 +113,7 @@ function linkTo(parent: Context): ReadonlyArray<Link> {
   return context === undefined ? [] : [{ context }]
 }
 
-/** One record on its way to one backup: a span for each of its commands that is traced. */
+/** The `replicate` spans for one record sent to one backup, one span per traced command. */
 class Replication implements ShipmentObservation {
   readonly #spans: ReadonlyArray<Span>
   readonly #onEnd: () => void
@@ -116,7 +129,10 @@ class Replication implements ShipmentObservation {
       if (how !== "held") span.setAttribute(ATTRIBUTES.reason, how)
       if (how !== "held" && !MEANT.has(how)) {
         span.setAttribute(ATTRIBUTES.errorType, how)
-        span.setStatus({ code: SpanStatusCode.ERROR, message: "the backup has not acknowledged it" })
+        span.setStatus({
+          code: SpanStatusCode.ERROR,
+          message: "The receiving replica did not acknowledge the record",
+        })
       }
       span.end()
     }

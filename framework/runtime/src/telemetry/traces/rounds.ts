@@ -5,7 +5,10 @@ import { ATTRIBUTES, SCOPE, SPANS } from "../names.ts"
 import { aboutPlace, type Place } from "../place.ts"
 import { contextOf } from "./traceparent.ts"
 
-/** Spans of the rounds in which a coordinator asks a quorum, one in the trace of each call. They are made when the round ends, so none is ever left open. */
+/**
+ * Creates a span for each quorum round of a leaderless coordinator, in the trace of every call involved.
+ * Spans are created when the round ends, so none can be left open.
+ */
 export class Rounds implements QuorumObserver {
   readonly #about: Attributes
 
@@ -28,7 +31,10 @@ export class Rounds implements QuorumObserver {
       for (const parent of traces.flatMap((sent) => contextOf(sent) ?? [])) {
         const span = trace.getTracer(SCOPE).startSpan(SPANS.quorum(kind), options, parent)
         if (!isReached)
-          span.setStatus({ code: SpanStatusCode.ERROR, message: "too few replicas have answered" })
+          span.setStatus({
+            code: SpanStatusCode.ERROR,
+            message: "Too few replicas replied to reach a quorum",
+          })
         span.end(wallMs(performance.now()))
       }
     }

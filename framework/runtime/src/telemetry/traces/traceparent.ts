@@ -11,15 +11,17 @@ import {
 import { BAGGAGE_LENGTH_MAX, withBaggage } from "./baggage.ts"
 
 const TRACEPARENT = /^00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})$/
-/** Characters of a tracestate, at most: what W3C Trace Context asks everybody to pass on. */
+/**
+ * Maximum tracestate length in characters. W3C Trace Context asks vendors to propagate at least this much.
+ */
 export const TRACESTATE_LENGTH_MAX = 512
 const TRACESTATE = /^[ -~]+$/
 export const TRACEPARENT_LENGTH = 55
 const TRACE_LENGTH_MAX = TRACEPARENT_LENGTH + 1 + TRACESTATE_LENGTH_MAX + 1 + BAGGAGE_LENGTH_MAX
 
 /**
- * What travels with a traced call, inside the envelope: the W3C traceparent of a span, mostly that alone; then its tracestate and baggage, a line each.
- * Undefined where there is no span.
+ * Encodes the trace context that is sent in a call's envelope: the W3C traceparent, optionally followed by
+ * tracestate and baggage on separate lines. Returns undefined if the span is invalid.
  */
 export function traceOf(span: Span, baggage = ""): string | undefined {
   const traceparent = traceparentOf(span)
@@ -29,7 +31,7 @@ export function traceOf(span: Span, baggage = ""): string | undefined {
   return tracestate === "" ? traceparent : `${traceparent}\n${tracestate}`
 }
 
-/** A span's context as a W3C traceparent; undefined where there is none. */
+/** Formats a span's context as a W3C traceparent. Returns undefined if the span is missing or invalid. */
 export function traceparentOf(span: Span | undefined): string | undefined {
   const context = span?.spanContext()
   if (context === undefined || !isSpanContextValid(context)) return undefined
@@ -37,11 +39,12 @@ export function traceparentOf(span: Span | undefined): string | undefined {
 }
 
 /**
- * The context that travelled here, as a parent for what happens here; undefined for a text that names none. A tracestate, or baggage, that is malformed or
- * too long is not there.
+ * Decodes a received trace context for use as a parent. Returns undefined if the traceparent is invalid. A
+ * malformed or oversized tracestate or baggage is ignored.
  */
 export function contextOf(text: string): Context | undefined {
-  // mostly it is that alone, and was read from the log a moment ago: what follows it costs more than all the rest
+  // Fast path for the common case of a bare traceparent. Parsing tracestate and baggage costs more than
+  // everything else here.
   if (text.length === TRACEPARENT_LENGTH) {
     const parent = parentOf(text)
     return parent && trace.setSpanContext(ROOT_CONTEXT, parent)

@@ -5,13 +5,13 @@ import type { World } from "../../simulator/world.ts"
 
 type Session = readonly [replica: ReplicaId, name: string]
 
-/** Whom callers have relied on for each call, and whether those still run. */
+/** Tracks the coordinator and witnesses of each call, and whether they are still running. */
 export class Attempts {
-  /** Calls whose coordinator has failed, and a witness too if they had any. */
+  /** Ids of the calls that lost their coordinator and, if they had witnesses, at least one witness. */
   readonly stranded = new Set<string>()
   readonly #world: World
   readonly #asked: Array<readonly [ReplicaId, Uint8Array]> = []
-  /** How the names of its sessions begin in this life, by replica. */
+  /** Prefix of the session names of each replica's current incarnation. */
   readonly #runs = new Map<ReplicaId, string>()
 
   constructor(world: World) {
@@ -26,7 +26,10 @@ export class Attempts {
     this.#asked.push([replica, bytes])
   }
 
-  /** A call has ended undecided. It is hopeless if it is stranded for good; while faults go on, callers retry anyway. */
+  /**
+   * Classifies a call that ended with an unknown outcome. Returns `"hopeless"` if the call is permanently
+   * stranded. Before healing it always returns `"open"`, so that callers keep retrying.
+   */
   undecided({ id, caller }: CallRecord): "hopeless" | "open" {
     for (const [coordinator, bytes] of this.#asked.toReversed()) {
       const question = decode(Question, bytes)

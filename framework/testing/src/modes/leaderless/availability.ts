@@ -4,14 +4,14 @@ import type { Findings } from "../../checkers/findings.ts"
 import type { World } from "../../simulator/world.ts"
 import type { LeaderlessScenario } from "./scenario.ts"
 
-/** Callers and replicas adapt to a fault, or to its end, within this time and ten round trips. */
+/** Callers and replicas must adapt to the start or end of a fault within this time plus ten round trips. */
 const SETTLE_MS = 2500
 const SAMPLE_MS = 250
-/** An execution that takes longer delays other calls. */
+/** Executions longer than this count as a cause of errors, because they delay other calls. */
 const SLOW_EXECUTION_MS = 100
 const SLOWING: ReadonlySet<string> = new Set(["slow", "disk-slow"])
 
-/** The reasons for which the mode's page lets a call fail. */
+/** The causes for which the leaderless documentation allows a call to fail. */
 const CAUSES = [
   "too few owners",
   "failover",
@@ -28,17 +28,20 @@ interface Period {
   readonly cause: Cause
   readonly fromMs: number
   readonly untilMs: number
-  /** Default: all clients. */
+  /** The affected client. Default: all clients. */
   readonly client?: string | undefined
 }
 
-/** What the checker needs to know of the current roster. */
+/** The current roster epoch and key ownership. */
 interface Placement {
   readonly epoch: () => number
   readonly ownersOf: (key: string) => ReadonlyArray<string>
 }
 
-/** Checks that every error is explained by a fault. A replica that is down explains none while a quorum is up. */
+/**
+ * Checks that a fault explains every call error. A replica that is down is no explanation while a quorum is
+ * up.
+ */
 export class AvailabilityChecker {
   readonly #world: World<LeaderlessScenario>
   readonly #placement: Placement
@@ -61,7 +64,7 @@ export class AvailabilityChecker {
     this.#note("failover")
     this.#periods.push({ cause: "failover", fromMs: endMs, untilMs: endMs })
     if (SLOWING.has(kind)) this.#note("slow or half-connected replica", durationMs)
-    // a clock that is behind makes the others seem ahead
+    // to a replica with a slow clock, the other clocks appear to be ahead
     if (kind.startsWith("clock")) this.#note("too few owners", durationMs)
   }
 
@@ -70,7 +73,10 @@ export class AvailabilityChecker {
     if (untilMs - fromMs > SLOW_EXECUTION_MS) this.#periods.push({ cause: "slow command", fromMs, untilMs })
   }
 
-  /** `stranded`: the calls that have lost their coordinator and a witness. */
+  /**
+   * Reports each unexplained error. `stranded` holds the ids of calls that lost their coordinator and a
+   * witness.
+   */
   judge(findings: Findings, stranded: ReadonlySet<string>): void {
     const unexplained: Array<string> = []
     for (const cause of CAUSES) findings.excuse(`error: ${cause}`, 0)
@@ -125,7 +131,7 @@ export class AvailabilityChecker {
     this.#running = running
     const routes = Array.from(new Set(records.map(({ call }) => call.key)), this.#placement.ownersOf)
     for (const client of clients.map((_, i) => `c${i}`)) {
-      // calls for one actor hold up the client's others
+      // blocked calls to one actor delay the client's other calls
       const causes = new Set(routes.map((owners) => this.#obstacle(client, { owners, up, sound })))
       for (const cause of causes) if (cause !== undefined) this.#note(cause, SAMPLE_MS, client)
     }

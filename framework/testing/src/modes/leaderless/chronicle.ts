@@ -4,10 +4,13 @@ import { compareStamps } from "@lockstep/replication"
 import { VersionVector, type Writer } from "@lockstep/replication/crdt"
 import { type Deed, isAccount } from "../../crdt/deeds.ts"
 
-/** Every run of a command, whether it came to count or not. Its dot and stamp follow from what it saw and from its replica's clock: no row is read for them. */
+/**
+ * Records every execution of a command, whether or not it took effect. Derives each dot and timestamp from
+ * what the command saw and from its replica's clock, without reading any row.
+ */
 export class Chronicle {
   readonly deeds = new Map<string, Deed>()
-  /** What its own coordinator has built on, and so may have folded. */
+  /** The operations that their own coordinator has built on, and so may have compacted. */
   readonly foldable = new VersionVector()
 
   add(
@@ -16,7 +19,7 @@ export class Chronicle {
     { wallMs, isAfterLoss }: { readonly wallMs: number; readonly isAfterLoss: boolean },
   ): void {
     if (execution.writer === undefined) return
-    const writer = execution.writer as Writer // the coordinator's
+    const writer = execution.writer as Writer // set by the coordinator
     const accounts = decodeOutcomes(outcomes, execution.commands.length).flatMap((outcome) =>
       outcome._tag === "Returned" && isAccount(outcome.value) ? [outcome.value] : [],
     )
@@ -38,7 +41,7 @@ export class Chronicle {
           after,
           stamp,
           index,
-          isAfterLoss: isAfterLoss && account.act === "forget", // assignments are never folded here
+          isAfterLoss: isAfterLoss && account.act === "forget", // this mode never compacts assignments
         })
     }
   }

@@ -1,11 +1,14 @@
 import { rowsOn } from "./rows.ts"
 import type { LeaderlessRun } from "./run.ts"
 
-/** Anti-entropy comes to each peer within this time, twice; and so often somebody looks. Virtual milliseconds. */
+/** Virtual time in which anti-entropy reaches every peer twice. */
 const CONVERGING_MS = 45_000
 const LOOK_MS = 1000
 
-/** Lets time pass, in which nobody calls, until each actor is on the disks of its owners and on no others. Yields what is still amiss in the end. */
+/**
+ * Advances time without calls until each actor is on its owners' disks and on no others. Returns the problems
+ * that remain at the timeout.
+ */
 export function converge(run: LeaderlessRun): ReadonlyArray<string> {
   const { schedule } = run.world
   const untilMs = schedule.nowMs + CONVERGING_MS
@@ -21,9 +24,9 @@ function unsettled({ world, operator }: LeaderlessRun): ReadonlyArray<string> {
   return world.replicas.flatMap(({ replica, protocol, isRetired }) => {
     if (protocol === undefined) return isRetired ? [] : `${replica} is down`
     const { roster, caughtUp, quorums } = protocol.status
-    if (roster.epoch !== operator.roster.epoch) return `${replica} is in epoch ${roster.epoch}`
-    if (!caughtUp || quorums?.().isFilled !== true) return `${replica} is not filled`
-    return quorums().hints > 0 ? `${replica} holds hints` : []
+    if (roster.epoch !== operator.roster.epoch) return `${replica} is still in the old epoch ${roster.epoch}`
+    if (!caughtUp || quorums?.().isFilled !== true) return `${replica} has not fetched all the actors it owns`
+    return quorums().hints > 0 ? `${replica} still holds undelivered hints` : []
   })
 }
 
@@ -36,10 +39,11 @@ function misplaced({ world, operator }: LeaderlessRun): ReadonlyArray<string> {
   return [...disks].flatMap(([replica, rows]) =>
     [...rows].flatMap(([id, row]) => {
       const { owners } = operator.ring.routeOf(id)
-      if (!owners.includes(replica)) return `${replica} keeps ${JSON.stringify(id)}, and does not own it`
+      if (!owners.includes(replica))
+        return `${replica} stores actor ${JSON.stringify(id)} but does not own it`
       return owners
         .filter((owner) => Buffer.compare(row, disks.get(owner)?.get(id) ?? Buffer.alloc(0)) !== 0)
-        .map((owner) => `${JSON.stringify(id)} at ${owner} is not what it is at ${replica}`)
+        .map((owner) => `actor ${JSON.stringify(id)} differs between ${owner} and ${replica}`)
     }),
   )
 }

@@ -7,10 +7,16 @@ import { MEMBERSHIP_CHANGES, type MembershipChange, type ScenarioLimits } from "
 import type { LeaderlessScenario, Quorums } from "./scenario.ts"
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
-/** In dense worlds calls meet. Few last so long that a silent replica counts as gone: they cost ten times as much. */
+/**
+ * Maximum world durations. Dense worlds make calls overlap. Long worlds let a silent replica count as gone;
+ * they are rare because they cost ten times as much.
+ */
 const DURATIONS_MS_MAX = { dense: 3000, usual: 12_000, long: 110_000 }
 
-/** Draws a run of the leaderless mode: the callers and faults of a multi-master world, in less time, with quorums and an operator. */
+/**
+ * Generates a leaderless scenario from a seed. Compresses the callers and faults of a multi-master scenario
+ * into less time, and adds quorums and roster changes.
+ */
 export function drawLeaderless(seed: number, limits: ScenarioLimits): LeaderlessScenario {
   const random = new Random(`leaderless ${seed}`)
   const world = drawMultiMaster(seed, limits)
@@ -61,7 +67,10 @@ export function drawLeaderless(seed: number, limits: ScenarioLimits): Leaderless
   return limits.rules === undefined && random.chance(0.06) ? withPartialWrites(random, scenario) : scenario
 }
 
-/** A split leaves writes on too few owners, while each side answers queries. */
+/**
+ * Returns a variant in which a partition leaves writes on too few owners while each side still serves
+ * queries.
+ */
 function withPartialWrites(random: Random, scenario: LeaderlessScenario): LeaderlessScenario {
   const { setting, network } = scenario
   const durationMs = DURATIONS_MS_MAX.usual
@@ -77,7 +86,10 @@ function withPartialWrites(random: Random, scenario: LeaderlessScenario): Leader
   }
 }
 
-/** One replica is out of service throughout, and nothing else goes wrong: hardly any error has an excuse. */
+/**
+ * Returns a variant whose only fault is one replica that stays out of service, so that almost no error is
+ * excusable.
+ */
 function withOneOutage(random: Random, scenario: LeaderlessScenario): LeaderlessScenario {
   const { setting, network } = scenario
   const durationMs = DURATIONS_MS_MAX.usual
@@ -102,7 +114,9 @@ function drawLimits(random: Random): Limits {
   }
 }
 
-/** What a class states is not drawn. Majorities are likeliest; any numbers are possible. */
+/**
+ * Generates n, r and w, unless `rules` fixes them. Majorities are most likely, but any valid sizes can occur.
+ */
 function drawQuorums(random: Random, rules: ScenarioLimits["rules"]): Quorums {
   if (rules !== undefined)
     return {
@@ -116,7 +130,10 @@ function drawQuorums(random: Random, rules: ScenarioLimits["rules"]): Quorums {
   return { n, r: size(), w: size(), sloppy: random.chance(0.2) }
 }
 
-/** Around a moment, such as that of a change: some owners have missed writes or do not hear the news, and then a disk is lost. */
+/**
+ * Generates faults around a critical time such as a roster change: some owners miss writes or the new roster,
+ * and then a replica crashes or loses its disk.
+ */
 function drawAmbush(random: Random, atMs: number, targets: ReadonlyArray<number>): ReadonlyArray<Fault> {
   const fault = (kind: string, fromMs: number, untilMs: number): Fault => {
     const sinceMs = Math.max(0, atMs + fromMs)

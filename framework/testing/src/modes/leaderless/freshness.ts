@@ -2,15 +2,18 @@ import type { CallRecord } from "../../cluster/caller.ts"
 import type { LeaderlessRun } from "./run.ts"
 import type { Sight } from "./sights.ts"
 
-/** A call has not seen a deed that was told of before it began. */
+/** A call that did not see a write which was reported to some caller before the call started. */
 export interface Miss {
   readonly record: CallRecord
   readonly detail: string
-  /** The mode does not promise it, after what disks have lost. */
+  /** True if disk losses allow the call to miss the write. */
   readonly isExcused: boolean
 }
 
-/** What each of `later` has missed of what `earlier` had told by then: commands their own deeds, queries all that they saw. */
+/**
+ * Finds the writes that each `later` call missed although an `earlier` call had reported them before it
+ * started. A command reports its own write; a query reports all writes it saw.
+ */
 export function missesOf(
   { losses }: LeaderlessRun,
   { earlier, later }: Readonly<Record<"earlier" | "later", ReadonlyArray<Sight>>>,
@@ -25,7 +28,7 @@ export function missesOf(
       .filter(([deed, by]) => endOf(by) < record.calledAtMs && !saw.has(deed))
       .map(([deed, by]) => ({
         record,
-        detail: `${record.id}, called at ${Math.round(record.calledAtMs)} ms, did not see ${deed} in ${record.call.key}, which ${by.id} was told of at ${Math.round(endOf(by))} ms`,
+        detail: `call ${record.id}, started at ${Math.round(record.calledAtMs)} ms, did not see write ${deed} to actor ${record.call.key}, which call ${by.id} had returned at ${Math.round(endOf(by))} ms`,
         isExcused: losses.excuses(deed, record),
       })),
   )

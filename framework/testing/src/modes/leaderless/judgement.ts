@@ -14,12 +14,15 @@ import { promisesOf } from "./scenario.ts"
 import { lastLook, type Sight, sightsOf } from "./sights.ts"
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
-/** Limits that the mode's page states. */
+/** Names of the documented limits of the leaderless mode, as counted in `excused`. */
 const LOST = "w disks lost: write gone"
 const STALE = "w disks lost: write missed"
 const PARTLY_REMOVED = "w disks lost: sum not removed"
 
-/** Judges a run of the leaderless mode. Only its own workloads say what each call saw. */
+/**
+ * Runs all checkers on a finished leaderless run. Checks of individual writes only apply to the mode's
+ * built-in workloads, which report what each call saw.
+ */
 export function judgeLeaderless(run: LeaderlessRun): Judgement {
   const { world } = run
   const { records, workload, replicas, callers, scenario } = world
@@ -38,8 +41,12 @@ export function judgeLeaderless(run: LeaderlessRun): Judgement {
     replicas.flatMap(({ replica, halts }) => halts.map(({ detail }) => `${replica}: ${detail}`)),
   )
   findings.found("everybody is served after the last fault", [
-    ...unserved.map(({ name }) => `${name} was answered fewer than ${CALLS_AFTER_HEALING} calls`),
-    ...[...last].flatMap(([key, view]) => (view === undefined ? `nobody answers for ${key}` : [])),
+    ...unserved.map(
+      ({ name }) => `caller ${name} completed fewer than ${CALLS_AFTER_HEALING} calls after the last fault`,
+    ),
+    ...[...last].flatMap(([key, view]) =>
+      view === undefined ? `the final query of actor ${key} got no reply` : [],
+    ),
   ])
   findings.found("owners come to equal bytes, and nobody else keeps any", amiss)
   const sights = model === undefined ? [] : sightsOf(records)
@@ -69,7 +76,10 @@ interface Evidence {
   readonly last: ReadonlyMap<string, View | undefined>
 }
 
-/** What holds whatever the numbers are. Yields the commands that took effect without an answer. */
+/**
+ * Checks the guarantees that hold for any n, r and w. Returns the commands that took effect without returning
+ * a result.
+ */
 function judgeDeeds(
   { world, chronicle, losses }: LeaderlessRun,
   { model, sights, last }: Evidence,
@@ -79,7 +89,7 @@ function judgeDeeds(
   const views = [
     ...sights.map(({ record, saw, value }) => ({ who: record.id, saw, value })),
     ...[...last].map(([key, view]) => ({
-      who: `the last look at ${key}`,
+      who: `the final query of actor ${key}`,
       saw: view?.saw ?? [],
       value: view?.value,
     })),
@@ -92,7 +102,7 @@ function judgeDeeds(
       const isSo = (reading: typeof deeds): boolean => encode(model(reading)).equals(encode(value))
       if (isSo(deeds)) return []
       if (![...readingsOf(deeds, chronicle.foldable)].some(isSo))
-        return `${who}: it is ${JSON.stringify(value)}, and should be ${JSON.stringify(model(deeds))}`
+        return `${who}: got ${JSON.stringify(value)}, expected ${JSON.stringify(model(deeds))}`
       findings.excuse(PARTLY_REMOVED)
       return []
     }),
@@ -101,7 +111,8 @@ function judgeDeeds(
     "what was acknowledged is kept",
     sights.flatMap(({ record: { id, call }, deed }) => {
       if (deed === undefined || kept.includes(deed)) return []
-      if (!losses.forfeited.has(deed)) return `${id} was answered, and ${deed} is gone from ${call.key}`
+      if (!losses.forfeited.has(deed))
+        return `call ${id} was acknowledged, but its write ${deed} to actor ${call.key} is on no disk`
       findings.excuse(LOST)
       return []
     }),
@@ -116,7 +127,9 @@ function judgeDeeds(
   findings.found(
     "no command is applied twice",
     commands.flatMap(({ record, deeds }) =>
-      deeds.length > 1 ? `${record.id} took effect as ${deeds.map(({ deed }) => deed).join(" and ")}` : [],
+      deeds.length > 1
+        ? `call ${record.id} took effect more than once, as writes ${deeds.map(({ deed }) => deed).join(" and ")}`
+        : [],
     ),
   )
   findings.found(
@@ -130,14 +143,17 @@ function judgeDeeds(
   )
 }
 
-/** What holds where quorums overlap. Yields what the black-box checker says, where reads can be linearizable. */
+/**
+ * Checks the guarantees of overlapping quorums. Returns the linearizability verdict, or undefined if the
+ * quorum sizes do not allow linearizable reads.
+ */
 function judgeOrder(
   run: LeaderlessRun,
   sights: ReadonlyArray<Sight>,
   findings: Findings,
 ): Verdict | undefined {
   const { world } = run
-  /** By key: from here on, its registers may have gone back. */
+  /** By key: the time from which disk losses may have reverted the actor's registers. */
   const excusedMs = new Map<string, number>()
   const judge = (rule: string, calls: Parameters<typeof missesOf>[1]): void => {
     const misses = missesOf(run, calls)
@@ -169,7 +185,7 @@ function judgeOrder(
   )
   if (verdict._tag === "NotLinearizable")
     findings.found("registers are linearizable", [
-      `${verdict.key}: cannot place ${JSON.stringify(verdict.stuck)}`,
+      `register ${verdict.key}: no valid order exists for the operations ${JSON.stringify(verdict.stuck)}`,
     ])
   return verdict
 }

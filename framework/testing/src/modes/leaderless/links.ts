@@ -2,7 +2,10 @@ import type { Fault } from "../../faults/faults.ts"
 import { Random } from "../../simulator/random.ts"
 import type { World } from "../../simulator/world.ts"
 
-/** Some replicas do not hear some others (`links`), or some clients (`client-links`), who then choose different coordinators. Yields what mends that. */
+/**
+ * Cuts random one-way links between replicas (`links`), or from clients to replicas (`client-links`), which
+ * makes clients choose different coordinators. Returns a function that restores the links.
+ */
 export function cutLinks({ replicas, clients, network }: World, { kind, atMs, amount }: Fault): () => void {
   const random = new Random(`${kind} ${atMs} ${amount}`)
   const names = replicas.map(({ replica }): string => replica)

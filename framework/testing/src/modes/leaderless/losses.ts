@@ -10,21 +10,27 @@ interface Period {
   untilMs: number
 }
 
-/** How often somebody looks whether what was overlooked is back, milliseconds. */
+/** Interval between checks of whether a lost write is back on all its owners. */
 const LOOK_MS = 1000
 
-/** What disks have lost, and which promises end with that: deed by deed. */
+/** Tracks the writes that each disk has lost, and the durability and freshness guarantees that this voids. */
 export class Losses {
-  /** w disks that had them were without them at one time. */
+  /**
+   * Ids of the writes that may be lost for good, because w disks that had them were missing them at the same
+   * time.
+   */
   readonly forfeited = new Set<string>()
-  /** By deed: from when it was forfeited, until all its owners had it. */
+  /**
+   * By write id: the periods in which calls may miss the write, from its loss on w disks until all its owners
+   * have it.
+   */
   readonly #overlooked = new Map<string, Array<Period>>()
   readonly #ownersOf: (key: string) => ReadonlyArray<string>
   readonly #world: World<LeaderlessScenario>
   readonly #chronicle: Chronicle
-  /** By replica: what it had, and is not known to have again. */
+  /** By replica: the ids of the writes that it lost and is not known to have recovered. */
   readonly #lost = new Map<number, ReadonlySet<string>>()
-  /** They have not started since: what seems to be on their disks may be rotten. */
+  /** Replicas that have not restarted since a disk fault. Their disk contents may be corrupt. */
   readonly #robbed = new Set<number>()
 
   constructor(
@@ -37,7 +43,7 @@ export class Losses {
     this.#chronicle = chronicle
   }
 
-  /** A disk is about to lose something. */
+  /** Must be called just before a fault destroys data on the replica's disk. */
   robs(replica: number): void {
     for (const other of this.#lost.keys()) this.#lost.set(other, new Set(this.#lacking(other)))
     const text = this.#textOn(replica)
@@ -51,17 +57,20 @@ export class Losses {
     this.#overlook(forfeited)
   }
 
-  /** A replica starts. Returns whether its disk has lost something since its last start. */
+  /** Records a replica start. Returns whether its disk has lost data since its previous start. */
   begins(replica: number): boolean {
     return this.#robbed.delete(replica)
   }
 
-  /** From now on its disk counts as whole. A sloppy or moving copy is not fetched again where quorums do not overlap. */
+  /**
+   * Treats the replica's disk as complete again, if quorums overlap. Otherwise recovery does not refetch
+   * sloppy or moving copies, so its losses still count.
+   */
   recovered(replica: number): void {
     if (promisesOf(this.#world.scenario.setting).isFresh) this.#lost.delete(replica)
   }
 
-  /** Whether this call is allowed to miss the deed. */
+  /** Returns whether disk losses allow this call to miss the write with id `deed`. */
   excuses(deed: string, { calledAtMs, returnedAtMs = Infinity }: CallRecord): boolean {
     return (
       this.#overlooked

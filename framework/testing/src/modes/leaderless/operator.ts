@@ -7,12 +7,15 @@ import type { MembershipChange } from "../../simulator/scenario.ts"
 import type { World } from "../../simulator/world.ts"
 import type { LeaderlessScenario } from "./scenario.ts"
 
-/** How often it looks again at what it waits for, milliseconds. */
+/** Polling interval while the operator waits for a condition. */
 const AGAIN_MS = 200
-/** Replicas get this long to recover without its help. */
+/** Time after the last fault in which replicas must recover without the operator's help. */
 const PATIENCE_MS = 15_000
 
-/** Changes the roster as soon as that is allowed, and stops the replicas that it has removed. Each hears of a change at a time of its own. */
+/**
+ * Simulated operator of a leaderless group. Changes the roster as soon as that is safe, and stops removed
+ * replicas. Each replica learns of a change after its own random delay.
+ */
 export class Operator {
   roster: Roster
   ring: Ring
@@ -28,7 +31,7 @@ export class Operator {
     this.#rosters = [world.genesis]
   }
 
-  /** What a process is told that starts, or asks: now and then any earlier one. */
+  /** The roster that a process gets when it starts or refreshes. Sometimes an outdated one. */
   get copy(): Roster {
     return this.#random.chance(0.3) ? this.#random.pick(this.#rosters) : this.roster
   }
@@ -55,7 +58,10 @@ export class Operator {
     }
   }
 
-  /** All voters are filled in this epoch, but for n − w that are silent. */
+  /**
+   * Returns whether at most n − w voters are unreachable, and all others have fetched their actors for this
+   * epoch.
+   */
   #mayChange(): boolean {
     const { replicas, scenario } = this.#world
     const { epoch, voters } = this.roster
@@ -80,7 +86,10 @@ export class Operator {
     return others.length === 0 ? undefined : [...staying, this.#random.pick(others).replica]
   }
 
-  /** Tells a replica of the roster whenever it follows another; stops one that was removed, once nobody needs it. */
+  /**
+   * Polls one replica. Sends it the roster while it has an older one, and stops it once it is removed and not
+   * needed.
+   */
   #attend(replica: SimulatedReplica, roster: Roster): void {
     if (roster !== this.roster) return
     const status = this.#ask(replica)
@@ -110,14 +119,14 @@ export class Operator {
     )
   }
 
-  /** Long after the last fault, a replica still says that it waits for this one. */
+  /** Returns whether some replica still waits for this one, long after the last fault. */
   #isAwaited({ replica }: SimulatedReplica): boolean {
     const { replicas, schedule, scenario } = this.#world
     if (schedule.nowMs < scenario.durationMs + PATIENCE_MS) return false
     return replicas.some((other) => this.#ask(other)?.waits?.includes(replica) === true)
   }
 
-  /** Undefined where it is silent. */
+  /** Returns the replica's status, or undefined if it is down or unreachable. */
   #ask({ replica, isUp, protocol }: SimulatedReplica): ReplicaStatus | undefined {
     const { network } = this.#world
     return isUp && !network.isCut(replica, "log") && !network.isCut("log", replica)

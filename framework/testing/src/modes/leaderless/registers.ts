@@ -4,7 +4,7 @@ import { checkLinearizability, type SequentialModel, type Verdict } from "../../
 import { FIELDS } from "../../crdt/deeds.ts"
 import { sightsOf } from "./sights.ts"
 
-/** An input is what is assigned, or `READ`. */
+/** The input of a read operation. Any other input is a value to write. */
 const READ = "read"
 const register: SequentialModel<string> = {
   initial: () => "null",
@@ -12,7 +12,10 @@ const register: SequentialModel<string> = {
   identify: (state) => state,
 }
 
-/** Judges each field that is assigned as a register, by its commands and the queries that wrote back. */
+/**
+ * Checks each assigned field as a linearizable register, using the commands and the linearizable (write-back)
+ * queries.
+ */
 export function checkRegisters(records: ReadonlyArray<CallRecord>): Verdict {
   const reads = sightsOf(records.filter((record) => record.reads === "linearizable")).flatMap(
     ({ record, value }) =>
@@ -27,7 +30,7 @@ export function checkRegisters(records: ReadonlyArray<CallRecord>): Verdict {
   const writes = records.flatMap((record) => {
     const [, field = "", input = ""] = record.call.args.map(String)
     const operation = { ...operationOf(record, field), input, output: record.output && "done" }
-    // one that is indeterminate, and that nobody has read, may as well not have happened
+    // omit an indeterminate write that no query read: it may never have happened
     const counts = record.output !== undefined || (record.tookEffect !== "no" && read.has(input))
     return counts && keys.has(operation.key) ? operation : []
   })

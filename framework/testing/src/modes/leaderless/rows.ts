@@ -1,7 +1,7 @@
 import { decode, Header, JournalRecord, Row } from "@lockstep/replication/leaderless"
 import type { SimulatedDisk } from "../../cluster/disk.ts"
 
-/** The actors on a disk, by their ids. */
+/** Returns the actor rows on a disk by actor id: the checkpoint with the journal applied. */
 export function rowsOn(disk: SimulatedDisk | undefined): ReadonlyMap<string, Uint8Array> {
   const checkpoint = disk?.load()
   const rows = new Map(Array.from(checkpoint?.rows ?? [], ([id, bytes]) => [id, new Row(bytes)]))
@@ -20,7 +20,7 @@ export function rowsOn(disk: SimulatedDisk | undefined): ReadonlyMap<string, Uin
   return new Map([...rows].flatMap(([id, row]) => (row === Row.NONE ? [] : [[id, row.bytes]])))
 }
 
-/** All of these as one text, in which the name of each of their deeds stands. */
+/** Concatenates all rows on a disk into one string, which can be searched for operation ids. */
 export function textOn(disk: SimulatedDisk | undefined): string {
   return Buffer.concat([...rowsOn(disk).values()]).toString("latin1")
 }

@@ -19,12 +19,15 @@ import { Losses } from "./losses.ts"
 import { Operator } from "./operator.ts"
 import { type LeaderlessScenario, promisesOf } from "./scenario.ts"
 
-/** A minute, by the slowest clock. */
+/** Time until a silent replica counts as gone: one minute on the slowest clock. */
 const GONE_MS = 75_000
-/** A wrong clock is off by up to one of these. */
+/** Possible maximum offsets of a clock fault: 15 seconds or one day. */
 const CLOCK_ERRORS_MS = [15_000, 86_400_000]
 
-/** Any number of replicas are struck at a time, while the roster changes. Somebody writes down what was executed, and what disks have lost. */
+/**
+ * The leaderless part of one simulated run. Injects faults into any number of replicas while the roster
+ * changes, and records all executions and disk losses for the checkers.
+ */
 export class LeaderlessRun implements ModeRun {
   readonly world: World<LeaderlessScenario>
   readonly operator: Operator
@@ -33,7 +36,7 @@ export class LeaderlessRun implements ModeRun {
   readonly availability: AvailabilityChecker
   readonly invariants = new Invariants()
   readonly logSkewMs = 0
-  /** Its judge waits until the replicas have converged. */
+  /** No quiet period is needed, because the checker itself waits for convergence. */
   readonly quietMs = 0
   readonly attempts: Attempts
   readonly #sites: Sites
@@ -50,7 +53,9 @@ export class LeaderlessRun implements ModeRun {
     this.#sites = new Sites(world, CLOCK_ERRORS_MS)
   }
 
-  /** A replica that was removed and stopped is waited for until it counts as gone. */
+  /**
+   * Extra time for callers if a replica was retired, because its peers wait for it until it counts as gone.
+   */
   get graceMs(): number {
     return this.world.replicas.some(({ isRetired }) => isRetired) ? GONE_MS : 0
   }
@@ -90,7 +95,7 @@ export class LeaderlessRun implements ModeRun {
         executor.begin(definitions)
         this.attempts.begins(replica, executor.incarnation)
         const disk = disks[index]
-        // the mode's page requires that a disk which has gone back in time is started as lost
+        // the leaderless documentation requires starting a disk that has gone back in time as lost
         if (this.losses.begins(index) && disk !== undefined) disk.state = "lost"
         const journal = disk?.journal.records() ?? []
         return {
@@ -130,7 +135,7 @@ export class LeaderlessRun implements ModeRun {
     this.#sites.strike(fault, happen)
   }
 
-  /** An old copy of a disk is put back. */
+  /** Called just before an old backup of the disk is restored. Records the loss and always allows it. */
   admits(_: string, replica: number): boolean {
     this.losses.robs(replica)
     return true
@@ -144,7 +149,7 @@ export class LeaderlessRun implements ModeRun {
     this.#sites.heal()
   }
 
-  /** The protocol, for the step in which it is told what this execution came to. */
+  /** Wraps the protocol so that an `Executed` input is recorded before the protocol handles it. */
   #chronicled(protocol: ReplicaProtocol, execution: Execution): ReplicaProtocol {
     return {
       get status() {

@@ -2,14 +2,17 @@ import type { LeaderlessOptions } from "@lockstep/replication"
 import type { Limits } from "@lockstep/replication/leaderless"
 import type { MultiMasterScenario } from "../../crdt/scenario.ts"
 
-/** A run of the leaderless mode. `replicas` vote at first: n, or more. */
+/** A scenario for the leaderless mode. `setting.replicas` is the initial number of voters, at least n. */
 export interface LeaderlessScenario extends MultiMasterScenario {
   readonly setting: MultiMasterScenario["setting"] & Quorums & { readonly limits: Limits }
 }
 
 export type Quorums = Required<Omit<LeaderlessOptions, "conflicts">>
 
-/** What such numbers promise. The protocol is not asked for that: it is judged by it. */
+/**
+ * Returns the guarantees that these quorum sizes give. Deliberately computed without the protocol's code,
+ * which is checked against them.
+ */
 export function promisesOf({ n, r, w, sloppy }: Quorums): {
   readonly isFresh: boolean
   readonly isOrdered: boolean

@@ -4,20 +4,20 @@ import type { CallRecord } from "../../cluster/caller.ts"
 import { isAccount, isView, type View } from "../../crdt/deeds.ts"
 import type { World } from "../../simulator/world.ts"
 
-/** How long the last queries may take, virtual milliseconds. */
+/** Virtual time allowed for the final queries. */
 const LAST_LOOK_MS = 30_000
 
-/** A call, and the deeds that it found in its actor. */
+/** A completed call and the ids of the writes that it saw in its actor. */
 export interface Sight {
   readonly record: CallRecord
   readonly saw: ReadonlySet<string>
-  /** Of a command: its own. */
+  /** Id of the call's own write, if the call is a command that wrote. */
   readonly deed?: string
-  /** Of a query. */
+  /** The actor's value, if the call only read it. */
   readonly value?: View["value"]
 }
 
-/** Of the calls that were answered. */
+/** Extracts an observation from each call that returned a report. */
 export function sightsOf(records: ReadonlyArray<CallRecord>): ReadonlyArray<Sight> {
   return records.flatMap((record) => {
     const told =
@@ -26,7 +26,10 @@ export function sightsOf(records: ReadonlyArray<CallRecord>): ReadonlyArray<Sigh
   })
 }
 
-/** Another process asks for each actor; undefined where it is not answered. */
+/**
+ * Queries every actor from a restarted client. Maps each key to its report, or to undefined if the query got
+ * no reply.
+ */
 export function lastLook({
   schedule,
   workload,
@@ -43,7 +46,7 @@ export function lastLook({
   let open = views.size
   const ask = (key: string): void =>
     client?.invoke({ id: `the last look at ${key}`, key, ...look }, (settlement) => {
-      if (settlement._tag !== "Settled") return ask(key) // some queries take long
+      if (settlement._tag !== "Settled") return ask(key) // retry: slow queries can time out
       const { outcome } = settlement
       if (outcome._tag === "Returned" && isView(outcome.value)) views.set(key, outcome.value)
       open--

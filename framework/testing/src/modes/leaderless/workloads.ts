@@ -5,10 +5,16 @@ import type { Workload } from "../../workloads/workload.ts"
 
 type Modelled = Workload & { readonly model: Model }
 
-/** One actor grows large enough to travel as deltas, and some are so seldom called that only repair brings them up to date. */
+/**
+ * Skewed key distribution. Actor "a" grows large enough to be sent as deltas. The last keys are called so
+ * rarely that only repair updates them.
+ */
 const KEYS = ["a", "a", "a", "a", "a", "a", "b", "b", "c", "d", "e"]
 
-/** Those of the multi-master mode, with more actors, more queries, and a command that changes nothing. */
+/**
+ * The CRDT workloads adapted for the leaderless mode: more actors, more queries, and a command that changes
+ * nothing.
+ */
 export const LEADERLESS_WORKLOADS = {
   crdt: spread(MULTI_MASTER_WORKLOADS.crdt),
   "last-write-wins": spread(MULTI_MASTER_WORKLOADS["last-write-wins"]),

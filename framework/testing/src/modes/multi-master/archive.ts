@@ -11,20 +11,22 @@ import { VersionVector } from "@lockstep/replication/crdt"
 import type { Schedule } from "../../simulator/schedule.ts"
 import { type Deed, isAccount } from "../../crdt/deeds.ts"
 
-/** Reads all journals, and so knows what was done, and on whose disks it certainly is. */
+/** Observes all replicas' journals to track every write and the disks that definitely hold it. */
 export class Archive {
   readonly deeds = new Map<string, Deed>()
-  /** What was on no disk but one that lost it. */
+  /** Ids of the writes whose only copy was on a disk that lost it. */
   readonly robbed = new Set<string>()
-  /** What any disk has lost, even if others have it. */
+  /** Ids of the writes that some disk lost, even if other disks still hold them. */
   readonly dropped = new Set<string>()
-  /** What any record has called stable. */
+  /** The writes that any record has declared stable, and that replicas may therefore have compacted. */
   readonly folded = new VersionVector()
-  /** When a disk first lost something. */
+  /** Time at which a disk first lost a write. */
   lossAtMs = Number.POSITIVE_INFINITY
   readonly #disks: ReadonlyArray<Disk>
   readonly #schedule: Schedule
-  /** By their bytes: every replica writes a record down, and reads it again in each life. */
+  /**
+   * Cache of decoded records by their bytes. Every replica journals each record and rereads it on each start.
+   */
   readonly #records = new Map<string, OperationRecord>()
 
   constructor(replicas: number, schedule: Schedule) {
@@ -32,7 +34,9 @@ export class Archive {
     this.#schedule = schedule
   }
 
-  /** A life begins with this checkpoint and journal. */
+  /**
+   * Recomputes the contents of a replica's disk from the checkpoint header and journal that it starts with.
+   */
   begins(replica: number, header: Uint8Array | undefined, journal: ReadonlyArray<Uint8Array>): void {
     const disk = this.#disk(replica)
     const snapshot = header && decodeMultiMasterSnapshot(header)
@@ -66,35 +70,43 @@ export class Archive {
     this.#disk(replica).writes.push({ write: output.write, adds })
   }
 
-  /** The disk is gone or damaged: nothing is certainly on it until its replica starts again. */
+  /** Marks the disk as lost or corrupt. It counts as empty until its replica restarts. */
   robs(replica: number): void {
     this.endangers(replica)
     this.#reset(this.#disk(replica), new VersionVector())
   }
 
-  /** A fault may take something from this disk. Without one, nothing that is missing there is excused. */
+  /**
+   * Notes that a fault may destroy data on this disk. Data missing from an unmarked disk is never excused.
+   */
   endangers(replica: number): void {
     this.#disk(replica).isFaulty = true
   }
 
-  /** From now on the replica may write without having seen what is stable, and cannot know that. */
+  /** Notes that, from now on, the replica may unknowingly write without having seen all stable writes. */
   misleads(replica: number): void {
     this.#disk(replica).isMisled = true
   }
 
-  /** The others stop waiting for this replica, also for what it has written already. */
+  /**
+   * Notes that the replica left the roster. Its peers stop waiting for it, so even its earlier writes may
+   * arrive after compaction.
+   */
   removed(replica: number): void {
     this.misleads(replica)
     for (const [name, deed] of this.deeds)
       if (deed.dot.writer.startsWith(`r${replica}~`)) this.deeds.set(name, { ...deed, isAfterLoss: true })
   }
 
-  /** Notes what the other disks hold as this replica starts to recover. */
+  /** Records what the peers' disks hold when this replica starts to recover. */
   recovers(replica: number, from: ReadonlyArray<number>): void {
     this.#disk(replica).owed = new Map(from.map((peer) => [this.#disk(peer), this.#disk(peer).has.copy()]))
   }
 
-  /** Whether it has all of that which these peers still hold. */
+  /**
+   * Returns whether the replica has all writes that these peers held when its recovery started. Ignores peers
+   * that have lost data since.
+   */
   hasRecovered(replica: number, from: ReadonlyArray<number>): boolean {
     const { owed, has } = this.#disk(replica)
     return from.every((peer) => has.covers(owed.get(this.#disk(peer)) ?? has))
@@ -127,7 +139,7 @@ export class Archive {
     const record = decodeOperationRecord(bytes)
     this.#records.set(text, record)
     const { outcomes, count, dot, after, stamp, stable } = record
-    // its writer is the first to write it down
+    // the record's writer is the first replica to journal it
     const origin = {
       dot,
       after,
@@ -146,7 +158,7 @@ export class Archive {
 }
 
 class Disk {
-  /** What is certainly on it. */
+  /** The writes that are definitely on this disk. */
   has = new VersionVector()
   owed = new Map<Disk, VersionVector>()
   isFaulty = false

@@ -13,9 +13,11 @@ import { forgets } from "../../simulator/session-limits.ts"
 import type { World } from "../../simulator/world.ts"
 import type { MultiMasterScenario } from "../../crdt/scenario.ts"
 
-/** How long the effects of a fault may outlast it: the longest retry delay, by the slowest clock. */
+/**
+ * Time for which a fault can still cause errors after it ends: the longest retry delay on the slowest clock.
+ */
 const AFTERMATH_MS = 2500
-/** A replica that was behind may have to fetch a checkpoint. */
+/** Time allowed for a lagging replica to catch up, which may include fetching a checkpoint. */
 const CATCH_UP_MS = 5000
 
 interface Period {
@@ -23,10 +25,13 @@ interface Period {
   untilMs: number
 }
 
-/** Checks that every error is explained by a fault. A cut between replicas alone explains no unanswered call. */
+/**
+ * Checks that a fault explains every call error. A cut between replicas alone does not explain a call without
+ * a reply.
+ */
 export class Availability {
   readonly #world: World<MultiMasterScenario>
-  /** When a replica, a link between a client and a replica, or replication (`PEERS`) was impaired. */
+  /** Outage periods, keyed by replica, by client-replica link, or by `PEERS` for replication. */
   readonly #outages = new Map<string, Array<Period>>()
   /** Batches sent, by client id. */
   readonly #requests = new Map<string, Array<{ readonly replica: ReplicaId; readonly atMs: number }>>()
@@ -36,13 +41,13 @@ export class Availability {
     world.network.onMishap = (from, to, delayMs) => this.#add(linkOf(from, to), delayMs)
   }
 
-  /** The replica cannot serve promptly, from now on for this long. */
+  /** Records that the replica cannot serve promptly for the next `durationMs`. */
   impaired(replica: ReplicaId, durationMs: number): void {
     this.#add(replica, durationMs)
     this.#add(PEERS, durationMs)
   }
 
-  /** Notes which links are cut now. */
+  /** Records an outage of `durationMs` for each link that is currently cut. */
   sampleLinks(durationMs: number): void {
     const { network, replicas, clients } = this.#world
     const names = [...replicas.map(({ replica }) => replica), ...clients.map((_, i) => `c${i}`)]
@@ -60,7 +65,10 @@ export class Availability {
     this.#requests.set(client, requests)
   }
 
-  /** `lossAtMs`: when a disk first lost a record, which a client may have seen. */
+  /**
+   * Reports each unexplained error. `lossAtMs` is the time at which a disk first lost a record that a client
+   * may have seen.
+   */
   judge(findings: Findings, lossAtMs: number): void {
     const unexplained: Array<string> = []
     for (const { id, client, calledAtMs, errors, failedAtMs } of this.#world.records)
@@ -78,7 +86,7 @@ export class Availability {
     if (error instanceof SessionExpired) return forgets(scenario.sessionLimits) ? TABLE_FULL : undefined
     const requests = (this.#requests.get(client) ?? []).filter(({ atMs }) => atMs <= period.untilMs)
     if (error instanceof Overloaded) {
-      if (!error.message.includes("lacks something that this client has seen")) return undefined
+      if (!error.message.includes("is missing writes that this client has already observed")) return undefined
       const hasMoved = requests.some(({ replica }) => replica !== requests[0]?.replica)
       const mayLag = lossAtMs <= period.untilMs || (hasMoved && this.#wasOut(PEERS, period, CATCH_UP_MS))
       return mayLag ? "error: the replica is behind the session" : undefined

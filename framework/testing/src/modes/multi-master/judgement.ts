@@ -11,10 +11,10 @@ import { type Deed, isAccount, isView, type Model, type View } from "../../crdt/
 import type { MultiMasterRun } from "./run.ts"
 import { MULTI_MASTER_WORKLOADS } from "../../crdt/workloads.ts"
 
-/** How long one replica may take to say in the end what there is, virtual milliseconds. */
+/** Virtual time allowed for each replica to serve the final queries. */
 const LAST_LOOK_MS = 30_000
 
-/** Judges a run of the multi-master mode. */
+/** Runs all checkers on a finished multi-master run. */
 export function judgeMultiMaster(run: MultiMasterRun): Judgement {
   const { world } = run
   const { records, workload } = world
@@ -40,7 +40,7 @@ export function judgeMultiMaster(run: MultiMasterRun): Judgement {
     ...countCalls(records),
     checked: {
       order: known === undefined ? 0 : records.length,
-      linearizability: 0, // nothing is, here
+      linearizability: 0, // this mode is not linearizable
       convergence: run.archive.deeds.size,
       tail: world.callers.length,
     },
@@ -60,14 +60,17 @@ function halted({ world }: MultiMasterRun, findings: Findings): ReadonlyArray<st
   })
 }
 
-/** The digest covers the bytes of every actor, so the class needs no query. */
+/**
+ * Checks that all voters have the same state digest. The digest covers every actor's bytes, so the class
+ * needs no query.
+ */
 function different({ operator }: MultiMasterRun): ReadonlyArray<string> {
   const digests = operator.voters.map(({ protocol }) => protocol?.status.stateDigest())
   if (new Set(digests).size <= 1) return []
   return [operator.voters.map(({ replica }, i) => `${replica} has ${digests[i]}`).join(", ")]
 }
 
-/** What actors were at any time, and what they are in the end, against what was done to them. */
+/** Checks all query results, during the run and at its end, against the recorded writes. */
 function judgeDeeds(
   run: MultiMasterRun,
   { model, last }: { readonly model: Model; readonly last: ReadonlyMap<string, View> },
@@ -79,7 +82,7 @@ function judgeDeeds(
     const view = returned(output)
     return isView(view) ? [{ who: `${id} (${call.key})`, view }] : []
   })
-  for (const [key, view] of last) views.push({ who: `the last look at ${key}`, view })
+  for (const [key, view] of last) views.push({ who: `the final query of actor ${key}`, view })
   findings.found(
     "an actor is what its commands have made of it",
     views.flatMap(({ who, view }) =>
@@ -99,16 +102,16 @@ function wrongView(
   findings: Findings,
 ): ReadonlyArray<string> {
   const seen = saw.flatMap((name) => deeds.get(name) ?? [])
-  if (seen.length < saw.length) return ["it holds what nobody has written down"]
+  if (seen.length < saw.length) return ["the actor contains a write that no replica has journaled"]
   const isSo = (reading: ReadonlyArray<Deed>): boolean => encode(model(reading)).equals(encode(value))
   if (isSo(seen)) return []
   if (![...readingsOf(seen, folded)].some(isSo))
-    return [`it is ${JSON.stringify(value)}, and should be ${JSON.stringify(model(seen))}`]
+    return [`got ${JSON.stringify(value)}, expected ${JSON.stringify(model(seen))}`]
   findings.excuse("writes behind compaction")
   return []
 }
 
-/** Another process asks each replica for each actor, while it reaches no other one. */
+/** Queries every actor on each voter in turn, from a restarted client that can reach only that voter. */
 function lastLook({ world, operator }: MultiMasterRun): {
   readonly views: ReadonlyMap<string, View>
   readonly silent: ReadonlyArray<string>
@@ -129,7 +132,7 @@ function lastLook({ world, operator }: MultiMasterRun): {
     let answers = 0
     const ask = (key: string): void =>
       client.invoke({ id: `the last look at ${key}`, key, ...look }, (settlement) => {
-        if (settlement._tag === "Failed") return ask(key) // some queries take long
+        if (settlement._tag === "Failed") return ask(key) // retry: slow queries can time out
         if (settlement._tag === "Abandoned") return
         answers++
         const { outcome } = settlement
@@ -143,7 +146,7 @@ function lastLook({ world, operator }: MultiMasterRun): {
   return { views, silent }
 }
 
-/** Commands that were answered, and are in no actor. */
+/** Returns a message for each acknowledged command that is missing from its actor's final state. */
 function forgotten(
   { archive, world }: MultiMasterRun,
   last: ReadonlyMap<string, View>,
@@ -153,7 +156,9 @@ function forgotten(
     const account = returned(output)
     if (!isAccount(account) || last.get(call.key)?.saw.includes(account.deed) !== false) return []
     if (!archive.robbed.has(account.deed))
-      return [`${id} (${account.act} ${account.of}) was answered, and is gone`]
+      return [
+        `call ${id} (${account.act} ${account.of}) was acknowledged but is missing from the final state`,
+      ]
     findings.excuse("the only copy was lost")
     return []
   })
@@ -164,11 +169,14 @@ function doubled({ archive }: MultiMasterRun, last: ReadonlyMap<string, View>): 
     const names = saw.map((deed) => archive.deeds.get(deed)?.name)
     return names
       .filter((name, i) => names.indexOf(name) !== i)
-      .map((name) => `${name} stands more than once in ${key}`)
+      .map((name) => `call ${name} was applied more than once to actor ${key}`)
   })
 }
 
-/** Calls that did not see what their client had been told before it made them. */
+/**
+ * Checks read-your-writes and monotonic reads: each call must see all writes that its client had seen before
+ * making it.
+ */
 function forgetful(
   { world: { records }, archive }: MultiMasterRun,
   findings: Findings,
@@ -188,13 +196,17 @@ function forgetful(
     if (missing.length === 0) return []
     const wasRefused = refusals.some((other) => other.client === client && other.calledAtMs <= returnedAtMs)
     const unexplained = missing.find((deed) => !wasRefused || !archive.dropped.has(deed))
-    if (unexplained !== undefined) return [`${id} did not see ${unexplained}, which its client knew of`]
+    if (unexplained !== undefined)
+      return [`call ${id} did not see write ${unexplained}, which its client had already seen`]
     findings.excuse("a session forgets lost writes")
     return []
   })
 }
 
-/** Lamport's clock condition. Commands of one record share its stamp. */
+/**
+ * Checks Lamport's clock condition: a write must be stamped later than every write it saw. Commands in one
+ * record share its timestamp.
+ */
 function backdated({ archive: { deeds }, world }: MultiMasterRun, findings: Findings): ReadonlyArray<string> {
   const wrongSinceMs = world.scenario.events.find(({ kind }) => kind === "clock")?.atMs ?? Infinity
   return [...deeds.values()].flatMap(({ deed, saw, stamp, index, atMs = 0 }) => {
@@ -203,7 +215,7 @@ function backdated({ archive: { deeds }, world }: MultiMasterRun, findings: Find
       return cause !== undefined && (compareStamps(cause.stamp, stamp) || cause.index - index) >= 0
     })
     if (later === undefined) return []
-    if (atMs < wrongSinceMs) return [`${deed} saw ${later}, and is not stamped later`]
+    if (atMs < wrongSinceMs) return [`write ${deed} saw write ${later} but does not have a later timestamp`]
     findings.excuse("wrong clocks")
     return []
   })

@@ -8,7 +8,10 @@ import type { MultiMasterScenario } from "../../crdt/scenario.ts"
 
 const RETRY_MS = 200
 
-/** Adds sites that have caught up, and retires sites, lost or running. Each replica hears of it at its own time. */
+/**
+ * Simulated operator of a multi-master group. Adds sites that have caught up, and retires lost or running
+ * sites. Each replica learns of a change after its own random delay.
+ */
 export class Operator {
   /** The current roster. */
   copy: Roster

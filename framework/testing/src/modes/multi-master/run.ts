@@ -21,28 +21,33 @@ import { Operator } from "./operator.ts"
 import type { MultiMasterScenario } from "../../crdt/scenario.ts"
 import { Sites } from "../../crdt/sites.ts"
 
-/** A wrong clock is off by up to 15 seconds, or by up to a day. */
+/** Possible maximum offsets of a clock fault: 15 seconds or one day. */
 const CLOCK_ERRORS_MS = [15_000, 86_400_000]
-/** How often outages are noted. */
+/** Interval at which outages are sampled. */
 const SAMPLE_MS = 250
-/** After these faults a replica answers late or never. */
+/** Faults that make a replica reply late or never. */
 const SLOWED: ReadonlySet<string> = new Set(["slow", "disk-slow", "disk-full", "stop"])
 
-/** Every replica takes writes, whatever becomes of the others: somebody reads all journals, and knows what was done and where it is. */
+/**
+ * The multi-master part of one simulated run. Every replica accepts writes independently, so the run observes
+ * all journals to know which writes exist and where they are stored.
+ */
 export class MultiMasterRun implements ModeRun {
   readonly world: World<MultiMasterScenario>
   readonly archive: Archive
-  /** No leader of a log matters here. */
+  /** Zero, because this mode does not use the log's clock. */
   readonly logSkewMs = 0
   readonly quietMs = 10_000
   readonly availability: Availability
   readonly operator: Operator
   readonly invariants = new Invariants()
-  /** Replicas that were ready after a lost disk, and lacked something that another voter held. */
+  /** Replicas that reported ready after a disk loss while missing a write that another voter held. */
   readonly unrecovered: Array<string> = []
-  /** Records stamped further ahead of their writer's clock than `clockErrorMs`. */
+  /** Records whose timestamp is more than `clockErrorMs` ahead of their writer's clock. */
   readonly postdated: Array<string> = []
-  /** Replicas that have not been ready as voters since they started, and whether their disks were lost. */
+  /**
+   * Replicas that have not become ready voters since their last start, with their disk state at that start.
+   */
   readonly #starting = new Map<number, DiskState>()
   readonly #sites: Sites
 
@@ -62,7 +67,10 @@ export class MultiMasterRun implements ModeRun {
     return { reads: "eventual", isHopeless: (record) => this.isStranded(record) }
   }
 
-  /** The command was sent to a site that is now retired: only that site could rule out that it was executed. */
+  /**
+   * Returns whether the call's outcome must stay unknown: it was sent to a site that is now retired, and only
+   * that site could rule out its execution.
+   */
   isStranded({ errors, output }: CallRecord): boolean {
     const error = errors.at(-1)
     if (output !== undefined || !(error instanceof OutcomeUnknown)) return false
@@ -84,7 +92,7 @@ export class MultiMasterRun implements ModeRun {
       onLinger: (delayMs) => this.availability.impaired(replica, delayMs),
       state: mode.state,
     })
-    const disk = (): SimulatedDisk => disks[index] as SimulatedDisk // made before its replica begins
+    const disk = (): SimulatedDisk => disks[index] as SimulatedDisk // created before the replica starts
     return {
       begin: (header) => {
         const journal = disk().journal.records()
@@ -117,14 +125,19 @@ export class MultiMasterRun implements ModeRun {
   #checkStamps(outputs: ReadonlyArray<ReplicaOutput>, limitMs: number): void {
     for (const bytes of outputs.flatMap((output) => (output._tag === "Journal" ? output.records : []))) {
       const { ms, writer } = decodeOperationRecord(bytes).stamp
-      if (ms > limitMs) this.postdated.push(`${writer} stamped ${Math.ceil(ms - limitMs)} ms too far ahead`)
+      if (ms > limitMs)
+        this.postdated.push(
+          `${writer} issued a timestamp ${Math.ceil(ms - limitMs)} ms beyond the allowed clock error`,
+        )
     }
   }
 
   #checkStart(index: number, { caughtUp, role }: ReplicaStatus): void {
     if (!caughtUp || role !== "voter") return
     if (this.#starting.get(index) === "lost" && !this.archive.hasRecovered(index, this.#voters))
-      this.unrecovered.push(`r${index} at ${Math.round(this.world.schedule.nowMs)} ms`)
+      this.unrecovered.push(
+        `r${index} reported ready at ${Math.round(this.world.schedule.nowMs)} ms while missing writes that its peers held`,
+      )
     this.#starting.delete(index)
   }
 
@@ -134,7 +147,8 @@ export class MultiMasterRun implements ModeRun {
 
   schedule(): void {
     const { disks, genesis, schedule } = this.world
-    for (const disk of disks.slice(genesis.voters.length)) disk.state = "lost" // as a new site is told
+    // a new site is started as lost
+    for (const disk of disks.slice(genesis.voters.length)) disk.state = "lost"
     const sample = (): void => {
       this.#sample()
       if (!this.world.isOver) schedule.after(SAMPLE_MS, "outages are noted", sample)

@@ -3,11 +3,12 @@ import { Random } from "../../simulator/random.ts"
 import { PRIMARY_FAULTS, type PrimaryBackupScenario, type PrimaryFault, type Step } from "./scenario.ts"
 
 /**
- * The world with faults at the moments when a succession is most easily hurt: what was written last is with some of the backups only, the primary is gone,
- * and whoever offers to take over, or has just done so, is struck. No fault that comes at any time comes often enough just then.
+ * Adds faults that target the most fragile moments of a failover: the latest writes have reached only some
+ * backups, the primary is gone, and the candidate or new primary then fails too. Randomly timed faults hit
+ * these moments too rarely.
  */
 export function drawAmbushes(world: PrimaryBackupScenario, replicas: number): PrimaryBackupScenario {
-  // of its own, so that worlds without are drawn as if there were none
+  // a separate generator, so that the rest of the scenario is the same with or without these faults
   const random = new Random(`ambush ${world.seed}`)
   const { durationMs, setting } = world
   if (world.purpose === "broken-log" || !random.chance(0.3)) return world
@@ -20,7 +21,7 @@ export function drawAmbushes(world: PrimaryBackupScenario, replicas: number): Pr
       faults.push({
         kind: random.pick(["isolate", "deaf", "mute", "disk-slow"]),
         atMs: Math.max(0, atMs - random.real() * backupTimeoutMs),
-        // half of them last until somebody else is the primary
+        // half of these faults last until another replica is the primary
         durationMs: random.pick([0, leaseMs * 1.5]) + random.exponential(leaseMs),
         target,
         amount,
@@ -52,7 +53,7 @@ export function drawAmbushes(world: PrimaryBackupScenario, replicas: number): Pr
   return { ...world, events: [...world.events, ...events].toSorted((a, b) => a.atMs - b.atMs) }
 }
 
-/** Which step of a succession this output is, if it is one. */
+/** Returns the failover step that a replica's output represents, if any. */
 export function stepOf(output: ReplicaOutput): Step | undefined {
   if (output._tag === "Report" && output.event.event === "term")
     return output.event.isPrimary ? "term" : undefined

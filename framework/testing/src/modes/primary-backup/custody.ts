@@ -4,14 +4,15 @@ import type { SimulatedDisk } from "../../cluster/disk.ts"
 import type { Setting } from "./scenario.ts"
 
 /**
- * Looks into all disks whenever a primary calls something acknowledged: it must be on its own, and on those of as many others as the class asks for,
- * or, where the class allows fewer and the log has said so, on so many.
+ * Inspects all disks whenever a primary acknowledges a write. The write must be on the primary's disk and on
+ * as many backups' disks as the class requires. If the class allows degrading and the log has recorded a
+ * lower number, that number applies.
  */
 export class Custody {
   readonly broken: Array<string> = []
   readonly #setting: Setting
   readonly #diskOf: (replica: ReplicaId) => SimulatedDisk | undefined
-  /** What a primary called acknowledged last, by term. */
+  /** The last acknowledged position that was checked, by term. */
   readonly #checked = new Map<number, number>()
 
   constructor(setting: Setting, diskOf: (replica: ReplicaId) => SimulatedDisk | undefined) {
@@ -24,15 +25,15 @@ export class Custody {
     if (!isPrimary) return
     const before = this.#checked.get(term)
     this.#checked.set(term, committed)
-    // what it begins with was acknowledged by the one before
+    // a term's initial position was acknowledged by the previous primary
     if (before === undefined || committed <= before) return
     const others = current.inSync.filter((other) => other !== replica)
     const holders = others.filter((other) => this.#holds(other, committed)).length
     if (!this.#holds(replica, committed))
-      this.broken.push(`${replica} acknowledged ${committed}, which is not on its own disk`)
+      this.broken.push(`${replica} acknowledged position ${committed}, which is not on its own disk`)
     if (holders < this.#needed(current, others.length))
       this.broken.push(
-        `${replica} acknowledged ${committed}, which is on the disks of ${holders} others only`,
+        `${replica} acknowledged position ${committed}, which is on the disks of only ${holders} backups`,
       )
   }
 

@@ -17,7 +17,7 @@ import {
   type Setting,
 } from "./scenario.ts"
 
-/** Draws a run of the primary-backup mode. */
+/** Generates a primary-backup scenario from a seed. */
 export function drawPrimaryBackup(seed: number, limits: ScenarioLimits): PrimaryBackupScenario {
   const random = new Random(`primary-backup ${seed}`)
   const dice = random.real()
@@ -55,7 +55,7 @@ export function drawPrimaryBackup(seed: number, limits: ScenarioLimits): Primary
     sessionLimits: drawSessionLimits(seed, random.chance(0.15) ? random.integer(1, 6) : undefined),
     checkpointEveryBatches: random.pick([3, 10, 30, NEVER]),
     truncationMargin: breaks ? NEVER : random.pick([NEVER, 0, 5, 60]),
-    // apart from the other draws: what a seed does otherwise stays as it is
+    // a separate generator, so that this choice does not affect the rest of the scenario
     actorBytesMax: new Random(`memory ${seed}`).pick([0, 1000, NEVER]),
     spares: 0,
     sparesFromMs: 0,
@@ -64,7 +64,7 @@ export function drawPrimaryBackup(seed: number, limits: ScenarioLimits): Primary
   return drawAmbushes(drawMembership(scenario, replicas), replicas)
 }
 
-/** How many replicas may be faulty together without a loss that is not reported. */
+/** Returns how many replicas may be faulty at once without unreported data loss. */
 function faultsMax({ replication, replicas, acknowledgements }: Setting): number {
   switch (replication) {
     case "synchronous":
@@ -76,10 +76,13 @@ function faultsMax({ replication, replicas, acknowledgements }: Setting): number
   }
 }
 
-/** What a class states is not drawn. Its timing is: how wrong clocks are goes with it. */
+/**
+ * Overrides the generated setting with the options that a class declares. Timing stays generated, because the
+ * simulated clock errors depend on it.
+ */
 function withRules(setting: Setting, rules: ScenarioLimits["rules"]): Setting {
   if (rules === undefined) return setting
-  const { replication, replicas, inSyncMin, acknowledgements, below } = rules as unknown as Rules // of this mode
+  const { replication, replicas, inSyncMin, acknowledgements, below } = rules as unknown as Rules // this mode's rules
   return { ...setting, replication, replicas, inSyncMin, acknowledgements, below }
 }
 
@@ -104,7 +107,10 @@ function drawSetting(random: Random): Setting {
   }
 }
 
-/** More than may happen together: the nemesis leaves out what would be too much just then. Every second fault of a primary outlasts its lease. */
+/**
+ * Generates more faults than the group can tolerate at once; the nemesis skips those that would exceed the
+ * budget. Half of the faults of a primary outlast its lease.
+ */
 function drawReplicaFaults(
   random: Random,
   {
@@ -118,7 +124,7 @@ function drawReplicaFaults(
   },
 ): ReadonlyArray<PrimaryFault> {
   const drawn = random.shuffle(PRIMARY_FAULTS).slice(0, random.integer(1, PRIMARY_FAULTS.length))
-  // who only asks goes on asking a primary that is aside
+  // a read-only client keeps querying a primary that the "aside" fault has cut off
   const kinds = hasReader ? [...drawn, "aside" as const] : drawn
   const faults: Array<PrimaryFault> = []
   const meanMs = random.pick([500, 2000, 6000])
@@ -138,7 +144,10 @@ function drawReplicaFaults(
   return faults
 }
 
-/** Half of them come soon after a primary is back that was away for longer than its lease: it may then forget what it has learned. */
+/**
+ * Generates power failures and hand-overs. Half of them occur soon after a primary returns from an outage
+ * longer than its lease, when it could forget what it has just learned.
+ */
 function drawGroupFaults(
   random: Random,
   {

@@ -1,13 +1,14 @@
 import type { CallRecord } from "../../cluster/caller.ts"
 
 /**
- * A query that may be old by so much sees everything that was answered so long before it was called; and everything that its client was told
- * itself. By positions: that what it was answered is the state at its position is for others to check.
+ * Checks bounded staleness: a query must see every call that completed more than `maxStalenessMs` before it
+ * started, and every earlier call of its own client. Compares only positions; other checkers verify that a
+ * result matches the state at its position.
  */
 export function checkFreshness(
   records: ReadonlyArray<CallRecord>,
   clocks: {
-    /** By which share of a time a clock may be wrong. */
+    /** Maximum clock drift, as a fraction of elapsed time. */
     readonly rateError: number
   },
 ): ReadonlyArray<string> {
@@ -25,7 +26,7 @@ export function checkFreshness(
       .slice(0, 1)
       .map(
         (other) =>
-          `${query.id} was called at ${calledAtMs.toFixed(1)} and answered as of ${seq}; ${other.id} was answered at ${other.returnedAtMs?.toFixed(1)} as of ${other.seq}`,
+          `stale read: query ${query.id} started at ${calledAtMs.toFixed(1)} ms and read position ${seq}, but ${other.id} had completed at ${other.returnedAtMs?.toFixed(1)} ms with position ${other.seq}`,
       )
   })
 }

@@ -24,7 +24,7 @@ import { clockErrors, type PrimaryBackupScenario } from "./scenario.ts"
 import { forgets } from "../../simulator/session-limits.ts"
 import { checkTail } from "../../checkers/tail.ts"
 
-/** Judges a run of the primary-backup mode. */
+/** Runs all checkers on a finished primary-backup simulation. */
 export function judgePrimary(run: PrimaryBackupRun): Judgement {
   const { world, chronicle } = run
   const { scenario, records } = world
@@ -42,7 +42,7 @@ export function judgePrimary(run: PrimaryBackupRun): Judgement {
     findings.found("what is acknowledged is on as many disks as it should be", run.custody?.broken ?? [])
   }
   const lost = survives ? judgeAnswers(run, findings) : []
-  // an old copy of a disk may hold what was lost with an earlier primary, and bring it back
+  // a disk restored from an old backup can bring back writes that were lost with an earlier primary
   const mayReturn =
     scenario.setting.replication === "asynchronous" && (run.world.faults["disk-rolled-back"] ?? 0) > 0
   const isWhole = survives && lost.length === 0 && !mayReturn
@@ -52,7 +52,8 @@ export function judgePrimary(run: PrimaryBackupRun): Judgement {
       findings.found(
         "what a primary begins with is a prefix of the history",
         checkSuccession(chronicle.terms, chronicle.proclamations, {
-          // of those who hold all that was acknowledged, also one that was not heard of at an election may be the next one
+          // any replica that holds all acknowledged writes may become the next primary, even one that missed
+          // an election
           mayPassOver: scenario.setting.replication !== "asynchronous",
         }),
       )
@@ -79,8 +80,8 @@ export function judgePrimary(run: PrimaryBackupRun): Judgement {
 }
 
 /**
- * Answers against the history of the last primary. Yields the calls that were answered by what is not in it, which an asynchronous group allows: commands
- * that are lost, and queries that saw some.
+ * Checks the calls' results against the last primary's history. Returns the calls that this history does not
+ * account for, which asynchronous replication allows: lost commands, and queries that saw them.
  */
 function judgeAnswers(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<CallRecord> {
   const { chronicle } = run
@@ -116,14 +117,14 @@ function judgeAnswers(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
     ...checkAnswers(commands, final.executions),
     ...wrongEverywhere(queries, [
       final,
-      // what is gone was right, while it was there
+      // a query may have read a history that was later abandoned
       ...chronicle.ends.map((end) => replay(historyUpTo(end), { records, definition, invariants })),
     ]),
   ])
   return [...lost, ...deceived]
 }
 
-/** Queries that are right in none of these histories. */
+/** Reports the queries whose result matches none of `histories`. */
 function wrongEverywhere(
   queries: ReadonlyArray<CallRecord>,
   histories: ReadonlyArray<Replayed>,
@@ -134,7 +135,10 @@ function wrongEverywhere(
   })
 }
 
-/** Who reads something else than the others, or halts because of that, may say something else. */
+/**
+ * Excludes replicas that read the corrupted log or halted because of it, since they may legitimately
+ * disagree.
+ */
 function proclamationsOf(run: PrimaryBackupRun): ReadonlyArray<Proclamation> {
   const { chronicle } = run
   const { scenario, replicas } = run.world
@@ -144,7 +148,7 @@ function proclamationsOf(run: PrimaryBackupRun): ReadonlyArray<Proclamation> {
   return chronicle.proclamations.filter(({ replica }) => reading.some((other) => other.replica === replica))
 }
 
-/** In the histories that replicas have in the end. */
+/** Reports commands that appear twice in a replica's final history. */
 function doubled(run: PrimaryBackupRun): ReadonlyArray<string> {
   return run.world.replicas.flatMap(({ replica }) => {
     const seen = new Set<string>()
@@ -152,7 +156,7 @@ function doubled(run: PrimaryBackupRun): ReadonlyArray<string> {
       .historyOf(replica)
       .flatMap(({ record }) => executedIn(record).map(({ id }) => [id, record.position] as const))
       .filter(([id]) => seen.size === seen.add(id).size)
-      .map(([id, position]) => `${replica}: ${id} stands at ${position} once more`)
+      .map(([id, position]) => `${replica}: command ${id} appears a second time at position ${position}`)
   })
 }
 
@@ -170,13 +174,13 @@ function lastPrimary(run: PrimaryBackupRun) {
   return terms.toSorted((a, b) => b.term - a.term)[0]?.primary
 }
 
-/** Of the last primary. */
+/** Returns the last primary's committed position. */
 function committedOf(run: PrimaryBackupRun): number {
   const primary = lastPrimary(run)
   return run.world.replicas.find(({ replica }) => replica === primary)?.protocol?.status.term?.committed ?? 0
 }
 
-/** Replicas without a vote that the last primary, or the log, still counts on. */
+/** Reports non-voters that the last term still lists as in sync or as the primary. */
 function voteless(run: PrimaryBackupRun): ReadonlyArray<string> {
   const { voters } = run.world.operator.stated
   const terms = run.world.replicas.flatMap(({ protocol }) => protocol?.status.term ?? [])
@@ -184,10 +188,10 @@ function voteless(run: PrimaryBackupRun): ReadonlyArray<string> {
   const counted = new Set([...(last?.inSync ?? []), ...(last?.primary === undefined ? [] : [last.primary])])
   return [...counted]
     .filter((replica) => !voters.includes(replica))
-    .map((replica) => `${replica} has no vote, and is in sync or the primary in term ${last?.term}`)
+    .map((replica) => `${replica} is not a voter, but is still in sync or the primary in term ${last?.term}`)
 }
 
-/** Of those that a roster names: to others a primary sends nothing. */
+/** Returns the final states of the replicas in the roster. The primary does not replicate to any others. */
 function finalStates(run: PrimaryBackupRun) {
   const { voters, standbys } = run.world.operator.stated
   const listed = run.world.replicas.filter(({ replica }) => [...voters, ...standbys].includes(replica))
@@ -207,7 +211,7 @@ function finalStates(run: PrimaryBackupRun) {
   })
 }
 
-/** Which errors a run may show, given what was done to it. */
+/** Reports client errors that the scenario's faults cannot explain. */
 function unexplained(
   records: ReadonlyArray<CallRecord>,
   scenario: PrimaryBackupScenario,
@@ -219,7 +223,7 @@ function unexplained(
   const isExplained = (error: LockstepError): boolean => {
     if (error instanceof Diverged) return false
     if (error instanceof NotEnoughReplicas) return isDisturbed
-    // what was acknowledged is there, sessions too, except where an asynchronous primary took them with it
+    // sessions survive like all acknowledged writes, unless they were lost with an asynchronous primary
     if (error instanceof SessionExpired) return evicts || setting.replication === "asynchronous"
     return isDisturbed || isSlow || evicts
   }
@@ -228,7 +232,7 @@ function unexplained(
   )
 }
 
-/** A floor of answered calls, where faults leave most of the time to answer them in. */
+/** Requires a minimum number of completed calls if the faults left the group available most of the time. */
 function idle(run: PrimaryBackupRun): ReadonlyArray<string> {
   const { scenario, records, healedAtMs, clients } = run.world
   const { events, changes, durationMs, setting, network, sessionLimits } = scenario
@@ -240,7 +244,7 @@ function idle(run: PrimaryBackupRun): ReadonlyArray<string> {
   const floor = lostMs < durationMs / 2 && !isHopeless ? clients.length : 0
   const answered = records.filter(({ returnedAtMs = Infinity }) => returnedAtMs < healedAtMs).length
   return answered < floor
-    ? [`${answered} calls were answered while the faults lasted, fewer than ${floor}`]
+    ? [`only ${answered} calls completed during the fault phase; expected at least ${floor}`]
     : []
 }
 

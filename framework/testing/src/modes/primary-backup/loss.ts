@@ -2,7 +2,10 @@ import type { CallRecord } from "../../cluster/caller.ts"
 import type { Proclamation } from "./chronicle.ts"
 import type { Execution } from "../../checkers/order.ts"
 
-/** Calls that were answered and are not in the history, or only because they were tried again after what they were told of was lost. */
+/**
+ * Returns the acknowledged commands that are missing from the history at their acknowledged position.
+ * Includes commands that were lost and then executed elsewhere by a retry.
+ */
 export function lostCalls(
   records: ReadonlyArray<CallRecord>,
   executions: ReadonlyMap<string, ReadonlyArray<Pick<Execution, "seq">>>,
@@ -13,7 +16,10 @@ export function lostCalls(
   })
 }
 
-/** What is lost stood where a failover said that something may be lost: above what the new primary had, and within the window. */
+/**
+ * Checks that every lost call lies in a loss window that a failover reported: after the new primary's start
+ * position, and at most `lossWindow` positions beyond it.
+ */
 export function checkLoss(
   lost: ReadonlyArray<Pick<CallRecord, "id" | "seq">>,
   proclamations: ReadonlyArray<Pick<Proclamation, "report">>,
@@ -23,6 +29,10 @@ export function checkLoss(
     const isTold = [...windows.values()].some(
       ({ position, lossWindow }) => seq > position && seq <= position + lossWindow,
     )
-    return isTold ? [] : [`${id} was acknowledged at ${seq} and is lost, and no failover said so`]
+    return isTold
+      ? []
+      : [
+          `${id} was acknowledged at position ${seq} and then lost, but no failover reported a possible loss there`,
+        ]
   })
 }

@@ -5,24 +5,24 @@ import type { PrimaryBackupScenario } from "./scenario.ts"
 import type { Quorum, Succession } from "./succession.ts"
 
 /**
- * How much more may go wrong in a group with a primary. A replica is harmed from the beginning of a fault until that has ended and the log calls
- * the replica in sync again, in the life that it is in.
+ * Decides whether a primary-backup group can tolerate another fault. A replica counts as impaired from the
+ * start of a fault until the fault has ended and the log lists the replica's current incarnation as in sync.
  */
 export class Margin {
   readonly #scenario: PrimaryBackupScenario
   readonly #succession: Succession
   readonly #replicas: () => ReadonlyArray<SimulatedReplica>
   readonly #incarnationOf: (index: number) => string | undefined
-  /** By index of the replica: how many faults last. */
+  /** Number of active faults, by replica index. */
   readonly #harmed = new Map<number, number>()
-  /** Those whose disks do not hold what they held. */
+  /** Indexes of the replicas whose disks have lost data. */
   readonly #robbed = new Set<number>()
 
   constructor(options: {
     readonly scenario: PrimaryBackupScenario
     readonly succession: Succession
     readonly replicas: () => ReadonlyArray<SimulatedReplica>
-    /** Of the life that a replica is in. */
+    /** Returns the id of a replica's current incarnation. */
     readonly incarnationOf: (index: number) => string | undefined
   }) {
     this.#scenario = options.scenario
@@ -38,7 +38,10 @@ export class Margin {
     return index < 0 ? undefined : index
   }
 
-  /** Whether the group can do without this replica, whatever it has on its disk: the others that are in sync know all that was acknowledged. */
+  /**
+   * Whether the group can lose this replica and its disk, because the remaining in-sync replicas hold every
+   * acknowledged write.
+   */
   isSpare(index: number): boolean {
     this.#recover()
     const { setting, faults } = this.#scenario
@@ -52,17 +55,17 @@ export class Margin {
     })
   }
 
-  /** Whether a fault of this kind may come over this replica now. */
+  /** Whether a fault of this kind may be injected into this replica now. */
   allows(kind: string, index: number): boolean {
     if (this.#scenario.purpose !== "survive" || this.isSpare(index)) return true
-    // what is lost there is reported; but where nobody is left who has read the log, an operator must help
+    // asynchronous mode reports its losses, but needs an operator if no replica that has read the log is left
     const isLossy = this.#scenario.setting.replication === "asynchronous"
     if (isLossy) return !ROBS.has(kind) && this.#areDisksWhole
-    // whoever is away comes back, with all that it held
+    // a replica whose disk is intact comes back with all its data
     return !ROBS.has(kind) || this.#areEnoughWithout(index)
   }
 
-  /** Whether what was acknowledged is on a disk that is whole, also if this one were not. */
+  /** Whether every acknowledged write would still be on an intact disk if this replica lost its disk. */
   #areEnoughWithout(index: number): boolean {
     this.#recover()
     const robbed = new Set([...this.#robbed, index])
@@ -72,7 +75,7 @@ export class Margin {
     })
   }
 
-  /** Whether all of them may lose power at once: nothing that they hold on their disks is lost. */
+  /** Whether all replicas may lose power at once. Requires that no member's disk has lost data. */
   get allowsPowerFailure(): boolean {
     this.#recover()
     return this.#scenario.purpose !== "survive" || this.#areDisksWhole
@@ -103,7 +106,7 @@ export class Margin {
     }
   }
 
-  /** Whether the group counts on this replica, or may soon: it is in sync, or may be once it has caught up. */
+  /** Whether this replica is in sync, or is a voter that will be in sync once it has caught up. */
   #isNamed(index: number, quorums: ReadonlyArray<Quorum>): boolean {
     const replica = this.#replicas()[index]?.replica
     return quorums.some(
@@ -116,7 +119,10 @@ export class Margin {
     return this.#replicas().findIndex(({ replica }) => replica === life.replica)
   }
 
-  /** Whether this replica is still in that life. Before the first primary, any is the first. */
+  /**
+   * Whether `member` is the replica's current incarnation. Before the first election the incarnation is empty
+   * and matches any.
+   */
   #isIn(life: Life, index = this.#indexOf(life)): boolean {
     const replica = this.#replicas()[index]
     if (replica?.replica !== life.replica) return false

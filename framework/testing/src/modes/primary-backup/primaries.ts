@@ -2,7 +2,7 @@ import type { ReplicaId } from "@lockstep/core"
 import type { TermReport } from "@lockstep/replication"
 import { nameOf, type Page, type Proclamation } from "./chronicle.ts"
 
-/** In each term all replicas say the same: who is the primary, and where that one begins. */
+/** Checks that all replicas agree on each term's primary and start position. */
 export function checkOnePrimary(proclamations: ReadonlyArray<Proclamation>): ReadonlyArray<string> {
   const known = new Map<number, Proclamation>()
   return proclamations.flatMap((proclamation) => {
@@ -16,18 +16,21 @@ export function checkOnePrimary(proclamations: ReadonlyArray<Proclamation>): Rea
   })
 }
 
-/** Records that one primary made. */
+/** The range of records that the primary of one term created. */
 export interface TermBegan {
   readonly term: number
   readonly first: Page
   readonly last: Page
-  /** Up to here its primary called its history acknowledged. */
+  /** The highest position that the term's primary acknowledged. */
   readonly acknowledged: number
 }
 
 /**
- * What each primary begins with is a prefix, without holes, of what the one before had; and that is what the log said of it. `mayPassOver`: a
- * primary who acknowledged nothing that it made leaves nothing behind where any backup may be the next one, and that one then has what it had before.
+ * Checks that each primary starts with a gap-free prefix of its predecessor's history, at the position that
+ * the log recorded.
+ *
+ * With `mayPassOver`, a primary that acknowledged none of its own records may be skipped. Any backup can
+ * succeed it, and that backup still has the history of an earlier term.
  */
 export function checkSuccession(
   terms: ReadonlyArray<TermBegan>,
@@ -39,7 +42,9 @@ export function checkSuccession(
     const { position } = first.record
     const start = starts.get(term)
     if (start !== undefined && start !== position - 1)
-      return [`the primary of term ${term} was to begin after ${start}, and made record ${position} first`]
+      return [
+        `the primary of term ${term} should have continued after position ${start}, but its first record is at ${position}`,
+      ]
     const before = terms[i - 1]?.last
     const since = mayPassOver ? terms.slice(0, i).findLastIndex(acknowledgedItsOwn) : i - 1
     const may = terms.slice(Math.max(0, since), i)
@@ -47,7 +52,7 @@ export function checkSuccession(
     return isPrefix
       ? []
       : [
-          `the primary of term ${term} began with ${nameOf(first.before)}, and the one before had ${nameOf(before)}`,
+          `the primary of term ${term} started from record ${nameOf(first.before)}, which is not in the previous primary's history (last record: ${nameOf(before)})`,
         ]
   })
 }
@@ -56,7 +61,7 @@ function acknowledgedItsOwn({ first, acknowledged }: TermBegan): boolean {
   return acknowledged >= first.record.position
 }
 
-/** Whether a history that ends there has this record. */
+/** Whether the history that ends at `end` contains `node`. */
 function isIn(page: Page | undefined, end: Page | undefined): boolean {
   for (let at = end; at !== undefined; at = at.before) if (at === page) return true
   return false

@@ -6,17 +6,23 @@ import type { Page } from "./chronicle.ts"
 import type { Execution } from "../../checkers/order.ts"
 import type { Output, Workload, WorkloadCall } from "../../workloads/workload.ts"
 
-/** What a history came to, and what it should have. */
+/** The result of re-executing a history and comparing it with the recorded outcomes. */
 export interface Replayed {
-  /** By the id of the call: where it stands, and what its record says that it came to; of a query, what it would come to there. */
+  /**
+   * Position and output of each call, by call id. A command has its recorded output; a query has the output
+   * expected at its position.
+   */
   readonly executions: ReadonlyMap<string, ReadonlyArray<Execution>>
-  /** Records whose outcomes are not those of their commands, one after the other. */
+  /** Descriptions of the recorded outcomes that differ from sequential re-execution. */
   readonly wrong: ReadonlyArray<string>
-  /** The first command after which an invariant of the class did not hold, by the name of that. */
+  /** The first violation of each class invariant, by invariant name. */
   readonly broken: ReadonlyMap<string, string>
 }
 
-/** The commands of a record with what they came to; those that were postponed stand in a later one. */
+/**
+ * Returns the commands of a journal record with their outcomes. Skips postponed commands, which appear in a
+ * later record.
+ */
 export function executedIn({ position, traces, count, outcomes }: Page["record"]): ReadonlyArray<{
   readonly id: string
   readonly index: number
@@ -35,12 +41,14 @@ export interface ReplayOptions {
   readonly invariants: Workload["invariants"]
 }
 
-/** Queries stand behind everything else at their position. */
+/** Sorts queries after all commands at the same position. */
 const QUERY_INDEX = 100_000
 
 /**
- * Does everything once more that stands in a history with a single primary, one call at a time, on objects of its own. Calls that look at the world
- * are believed: nobody can say what they should have seen. So are the others of their batch on the same actor, and its record says what that came to.
+ * Re-executes a primary's history sequentially on fresh actor objects.
+ *
+ * Nondeterministic calls cannot be verified, so their recorded outcomes are trusted. The same applies to
+ * other calls on that actor in the same batch; the actor's state is then loaded from the record.
  */
 export function replay(history: ReadonlyArray<Pick<Page, "record">>, of: ReplayOptions): Replayed {
   const { definition, invariants } = of
@@ -58,7 +66,7 @@ export function replay(history: ReadonlyArray<Pick<Page, "record">>, of: ReplayO
     actors.set(call.key, actor)
     const member = definition.members.get(call.member)
     if (member === undefined || looksAtWorld(call, definition)) return told
-    const args = decode(encode(call.args)) as Array<Canonical> // a list, as it was; the actor may keep it
+    const args = decode(encode(call.args)) as Array<Canonical> // a copy of the list, as the actor may keep it
     return outputOf(() => callAtomically(definition, member, actor, args))
   }
   const note = (id: string, execution: Execution): void =>
@@ -81,17 +89,22 @@ export function replay(history: ReadonlyArray<Pick<Page, "record">>, of: ReplayO
       const call = calls.get(id)
       const told = toldBy(outcome)
       if (call === undefined) {
-        wrong.push(`${id} at ${position} was called by nobody`)
+        wrong.push(`command ${id} at position ${position} was never sent by a client`)
         continue
       }
       const right = believed.has(call.key) ? told : perform(call, told)
       if (right === undefined || !encode(right).equals(encode(told)))
-        wrong.push(`${id} (${call.member}) at ${position} came to something else`)
+        wrong.push(
+          `command ${id} (${call.member}) at position ${position} has a different outcome than in a sequential replay`,
+        )
       note(id, { seq: position, index, ...call, output: told })
       const actor = actors.get(call.key)
       for (const [name, holds] of invariants)
         if (actor !== undefined && !broken.has(name) && !holds(actor))
-          broken.set(name, `does not hold of ${call.key} after ${id} (${call.member}) at ${position}`)
+          broken.set(
+            name,
+            `violated by actor ${call.key} after command ${id} (${call.member}) at position ${position}`,
+          )
     }
     query(position)
   }
@@ -99,7 +112,7 @@ export function replay(history: ReadonlyArray<Pick<Page, "record">>, of: ReplayO
 }
 
 function looksAtWorld(call: WorkloadCall, definition: ActorDefinition): boolean {
-  if (call.idempotencyKey !== undefined) return true // whether it is still remembered, the primary's clock says
+  if (call.idempotencyKey !== undefined) return true // key expiry depends on the primary's clock
   const called = definition.members.get(call.member)
   return called !== undefined && (called.args ?? call.args).length < called.parameters
 }

@@ -26,26 +26,32 @@ import {
 } from "./scenario.ts"
 import { Succession } from "./succession.ts"
 
-/** A copy of a disk that is put back after a power failure is younger. */
+/** Maximum age of a disk backup that is restored after a power failure. */
 const COPY_AGE_MAX_MS = 5000
 
-/** One replica executes, until another takes over: somebody writes down what all of them ever had, and the faults follow the primary. */
+/**
+ * The primary-backup part of a simulation: records every replica's history, and aims faults at the current
+ * primary.
+ */
 export class PrimaryBackupRun implements ModeRun {
   readonly world: World<PrimaryBackupScenario>
   readonly agreement = new Agreement()
-  /** What became of records and primaries. */
+  /** The histories and term announcements of all replicas. */
   readonly chronicle = new Chronicle()
   readonly succession: Succession
-  /** Who holds what is acknowledged; where disks are robbed, nobody can say afterwards who did. */
+  /** Undefined if the scenario has disk loss, which destroys the evidence of which replicas held a write. */
   readonly custody: Custody | undefined
   readonly #random: Random
   readonly #margin: Margin
   readonly #executors: Array<SimulatedExecutor> = []
-  /** Faults that wait for somebody to do something. */
+  /** Faults that are waiting for a failover step to trigger them. */
   readonly #ambushes: Array<{ readonly fault: PrimaryFault; readonly happen: Happen }> = []
-  /** Commands that each replica acknowledged while degraded, in all of its lives. */
+  /**
+   * Commands that each replica acknowledged while degraded, in earlier incarnations (`before`) and in the
+   * current one (`now`).
+   */
   readonly #degraded: Array<{ before: number; now: number }> = []
-  /** Whose disk somebody has copied last, and when. */
+  /** The replica whose disk was backed up last, and the time of that backup. */
   #copied: { readonly index: number; readonly atMs: number } | undefined
 
   constructor(world: World<PrimaryBackupScenario>, random: Random) {
@@ -70,7 +76,7 @@ export class PrimaryBackupRun implements ModeRun {
     return 2 * clockErrors(this.world.scenario.setting).logMs
   }
 
-  /** Commands that were acknowledged with fewer copies than the class asks for. */
+  /** Number of commands acknowledged with fewer copies than the class requires. */
   get degradedCommands(): number {
     return this.#degraded.reduce((sum, { before, now }) => sum + before + now, 0)
   }
@@ -94,7 +100,7 @@ export class PrimaryBackupRun implements ModeRun {
     const { lingering } = scenario.setting
     const classes = defineAll([workload.actorClass])
     const definitions = lingering > 0 ? lingeringBuild(classes) : classes
-    // each seed has always drawn this here: without it, it would be another world
+    // the value is unused, but removing this call would change the run of every seed
     this.#random.bits()
     const executor = (this.#executors[index] = new SimulatedExecutor({
       schedule,
@@ -156,7 +162,7 @@ export class PrimaryBackupRun implements ModeRun {
     }
   }
 
-  /** A replica takes this step: whoever has waited for that strikes it. */
+  /** Schedules the first fault that is waiting for `step`, aimed at the replica that took the step. */
   #took(step: Step, target: number): void {
     const { schedule, scenario } = this.world
     const waiting = this.#ambushes.findIndex(({ fault }) => fault.ambush?.upon === step)
@@ -185,7 +191,7 @@ export class PrimaryBackupRun implements ModeRun {
     })
   }
 
-  /** An operator wants another primary. */
+  /** Simulates an operator's hand-over request. */
   #handOver(to: number): void {
     const { replicas } = this.world
     const next = replicas[to]
@@ -210,13 +216,19 @@ export class PrimaryBackupRun implements ModeRun {
     })
   }
 
-  /** Somebody copies the disk of a replica that nobody has heard of: it may hold what the others do not, and never will. */
+  /**
+   * Backs up the disk of a replica that was isolated. The disk may hold records that the other replicas will
+   * never have.
+   */
   #copy(index: number): void {
     this.world.disks[index]?.backUp()
     this.#copied = { index, atMs: this.world.schedule.nowMs }
   }
 
-  /** What every second power failure takes from one of the disks. If there is a copy that is not old, that is put back. */
+  /**
+   * Chooses the disk damage that accompanies half of all power failures. If there is a recent backup, the
+   * disk is rolled back to it.
+   */
   #robberyOf({ amount, target }: PrimaryFault): Robbery | undefined {
     if (amount < 0.5) return undefined
     const { index, atMs } = this.#copied ?? { index: target, atMs: Number.NEGATIVE_INFINITY }

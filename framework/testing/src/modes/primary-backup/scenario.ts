@@ -2,55 +2,64 @@ import type { PrimaryBackupOptions, Timing } from "@lockstep/replication"
 import { type Fault, REPLICA_FAULTS, SERVER_FAULTS } from "../../faults/faults.ts"
 import type { Scenario } from "../../simulator/scenario.ts"
 
-/** A run of the primary-backup mode. */
+/** The parameters and faults of one primary-backup simulation. */
 export interface PrimaryBackupScenario extends Scenario {
   readonly setting: Setting
   readonly events: ReadonlyArray<PrimaryFault>
 }
 
-/** What a class states, and what is special to the world around it. */
+/** The class's primary-backup options, plus the simulation parameters that are specific to this mode. */
 export interface Setting {
   readonly replication: PrimaryBackupOptions["replication"]
   readonly replicas: number
-  /** Of a synchronous group. */
+  /** Minimum number of in-sync replicas. Synchronous replication only. */
   readonly inSyncMin: number
-  /** k, of a semi-synchronous group. */
+  /** Number of backups that must acknowledge a write (k). Semi-synchronous replication only. */
   readonly acknowledgements: number
   readonly below: "refuse" | "degrade"
   readonly timing: Timing
-  /** The share of executions that take long, as commands do that wait for the outside world. */
+  /** Fraction of executions that are slow, like commands that wait for external I/O. */
   readonly lingering: number
-  /** Where there are several clients, the last one only asks. */
+  /** Whether the last client sends only queries. Applies only if there are several clients. */
   readonly hasReader: boolean
-  /** What the queries of every second caller may miss; 0 where all see everything. */
+  /** Staleness bound for the queries of every second caller. 0 makes all queries linearizable. */
   readonly maxStalenessMs: number
 }
 
-/** A fault that may follow the primary. */
+/** A fault that can target the current primary, or wait for a failover step. */
 export interface PrimaryFault extends Fault {
-  /** Whoever is the primary at that time, if anybody is, in place of `target`. */
+  /** If true, the fault hits the current primary instead of `target`, provided there is one. */
   readonly ofPrimary?: boolean
-  /** It waits from `atMs` on for somebody to do this, and comes over that one a moment later, in place of `target`. */
+  /**
+   * If set, the fault waits from `atMs` until a replica takes the given step, and then hits that replica
+   * instead of `target`.
+   */
   readonly ambush?: Ambush
 }
 
-/** Steps of a succession: a replica offers to take over, says in the log who keeps up, or is the primary. */
+/**
+ * A step of a failover: a replica offers to take over (`candidacy`), writes the in-sync set to the log
+ * (`renewal`), or becomes the primary (`term`).
+ */
 export type Step = "candidacy" | "renewal" | "term"
 
 export interface Ambush {
   readonly upon: Step
-  /** Milliseconds. */
+  /** Delay between the step and the fault. */
   readonly laterMs: number
 }
 
 export const PRIMARY_FAULTS = [...REPLICA_FAULTS, ...SERVER_FAULTS] as const
-/** Of the whole group: it loses power, and perhaps what is on one disk, or an operator wants another primary. */
+/**
+ * Events that affect the whole group: a power failure, which may also damage one disk, and an operator's
+ * hand-over request.
+ */
 export const GROUP_FAULTS = ["power-failure", "hand-over"] as const
 
-/** After these a primary comes back with what nobody else has. */
+/** Network faults after which a primary can return with records that no other replica has. */
 export const CUTS: ReadonlySet<string> = new Set(["isolate", "deaf", "mute", "aside"])
 
-/** The setting as a user states it. */
+/** Converts a setting to the options that a user would pass to `primaryBackup()`. */
 export function optionsOf(setting: Setting): PrimaryBackupOptions {
   const { replication, replicas, inSyncMin, acknowledgements, below, timing } = setting
   switch (replication) {
@@ -63,7 +72,10 @@ export function optionsOf(setting: Setting): PrimaryBackupOptions {
   }
 }
 
-/** By how much clocks may be wrong here: a replica's rate, and the log's own clock when its leader changes. */
+/**
+ * Returns the simulated clock errors: the maximum drift rate of a replica's clock, and the maximum jump of
+ * the log's clock at a leader change.
+ */
 export function clockErrors({ timing }: Setting): {
   readonly rate: number
   readonly logMs: number

@@ -13,27 +13,36 @@ import {
 import type { SimulatedLog } from "../../cluster/log.ts"
 import { optionsOf, type Setting } from "./scenario.ts"
 
-/** Whom a write needs, to be acknowledged; and who votes: they are in sync soon, if they are not yet. */
+/**
+ * The in-sync replicas and the number of acknowledgements that a write needs, plus the voters, which may soon
+ * be in sync too.
+ */
 export type Quorum = Pick<Term, "inSync" | "acknowledgements"> & Pick<Roster, "voters">
 
-/** Who is the primary and who is in sync, as the log says, and as the primary has said on the way to it. The nemesis asks, so that it knows how far it may go. */
+/**
+ * Tracks the primary and the in-sync set, from the log and from entries still in flight to it. The nemesis
+ * uses this to decide which faults are tolerable.
+ */
 export class Succession {
-  /** Masters that took over from one that was silent. */
+  /** Number of primaries that took over from an unresponsive primary. */
   failovers = 0
-  /** Masters whom the one before named. */
+  /** Number of primaries that were appointed by their predecessor. */
   handovers = 0
   readonly #log: SimulatedLog
   readonly #rules: Rules
   readonly #terms: Terms
   #read = 0
   #timeNs = 0n
-  /** Renewals that the log may still get. */
+  /** Renewals that were sent and may still reach the log. */
   #said: Array<Renewal> = []
-  /** Offers of this term, whether or not the log has them. */
+  /** Candidacies sent during the current term, whether or not they have reached the log. */
   #candidacies: Array<Candidacy> = []
-  /** What operators have stated, whether or not the log has it. */
+  /** Rosters that operators have sent, whether or not they have reached the log. */
   readonly #rosters: () => ReadonlyArray<Roster>
-  /** Whom the last primary that has said so counted on: an election says nothing of what is on whose disk. */
+  /**
+   * The in-sync set from the latest renewal. It outlives an election, which carries no information about what
+   * is on each disk.
+   */
   #stated: Pick<Term, "inSync" | "acknowledgements"> | undefined
 
   constructor(options: {
@@ -53,7 +62,10 @@ export class Succession {
     return this.#terms.current.primary
   }
 
-  /** Those that count now, and those that may count already where nobody has read them: of a primary that steps down, those of its successor. */
+  /**
+   * The current write quorum, plus every quorum that in-flight entries may already have established, such as
+   * that of a departing primary's successor.
+   */
   get quorums(): ReadonlyArray<Quorum> {
     this.#follow()
     return this.#withRosters(this.#terms)
@@ -65,33 +77,36 @@ export class Succession {
       })
   }
 
-  /** A replica writes this to the log. */
+  /** Records an entry that a replica has sent to the log. */
   said(bytes: Uint8Array): void {
     const envelope = understood(bytes)
     if (envelope?._tag === "Renewal") this.#said.push(envelope)
     else if (envelope?._tag === "Candidacy") this.#candidacies.push(envelope)
   }
 
-  /** What the log says, and what it would say if what is on the way to it were its next entry. */
+  /** Returns `now`, plus each state that would result if an in-flight entry were appended next. */
   #withWhatIsSaid(now: Terms): ReadonlyArray<Terms> {
     return [now, ...this.#said.map((renewal) => this.#after(renewal, now)), this.#afterCandidacies(now)]
   }
 
-  /** If this renewal were its next entry. */
+  /** Returns the state that would result if `renewal` were appended next. */
   #after(renewal: Renewal, now: Terms): Terms {
     const terms = this.#copy(now)
     terms.renew(renewal, this.#timeNs)
     return terms
   }
 
-  /** If these candidacies were its next entries, once the lease is over. */
+  /** Returns the state that would result if the pending candidacies were appended when the lease expires. */
   #afterCandidacies(now: Terms): Terms {
     const terms = this.#copy(now)
     for (const candidacy of this.#candidacies) terms.candidacy(candidacy, terms.current.leaseEndNs)
     return terms
   }
 
-  /** What the log says, and what it would say if its next entry were one of these rosters, while nobody is the primary. */
+  /**
+   * Returns `now`, plus each state that would result if a pending roster were appended after the lease has
+   * expired.
+   */
   #withRosters(now: Terms): ReadonlyArray<Terms> {
     const stated = this.#rosters().filter(({ epoch }) => epoch > this.#terms.roster.epoch)
     const restated = stated.map((roster) => {

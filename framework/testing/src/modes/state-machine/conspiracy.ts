@@ -13,8 +13,9 @@ import type { ReplicaOutput } from "@lockstep/replication"
 import type { Random } from "../../simulator/random.ts"
 
 /**
- * What a liar who was removed makes of what its heir says: the same, in its own name, in the epoch in which it voted, or in the
- * heir's. So two replicas say one wrong thing, of which only one may be counted.
+ * Copies a lying replica's vote or attestation under the name of `accomplice`, a liar that was removed from
+ * the roster. A copied vote claims the current or the previous epoch. Two replicas then send the same wrong
+ * result, and only one of them may be counted.
  */
 export function echo(
   output: ReplicaOutput,
@@ -37,7 +38,7 @@ export function echo(
     }
     return undefined
   } catch (cause) {
-    if (cause instanceof Malformed) return undefined // the heir sent nonsense
+    if (cause instanceof Malformed) return undefined // the liar sent garbage
     throw cause
   }
 }

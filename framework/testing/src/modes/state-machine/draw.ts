@@ -12,15 +12,16 @@ import { drawRollout } from "./rollout.ts"
 import { type LyingReplica, MEMORY_FLIP, type StateMachineScenario } from "./scenario.ts"
 import { drawUpgrade } from "./upgrade.ts"
 
-/** How long a replica may need, after its fault ended, to be as good as the others again. */
+/** Time allowed for a replica to recover fully after its fault has ended. */
 const RECOVERY_MS = 5000
 
-/** Draws a run of the state machine mode. */
+/** Generates a state machine scenario from a seed. */
 export function drawStateMachine(seed: number, limits: ScenarioLimits): StateMachineScenario {
   const random = new Random(seed)
   const dice = random.real()
   const purpose = limits.purpose ?? (dice < 0.7 ? "survive" : dice < 0.85 ? "exceed" : "broken-log")
-  // where replicas are trusted, one that read a broken log is believed: that mode trusts the log as well
+  // the crash fault model trusts the replicas, and therefore the log too, so it is never tested with a broken
+  // log
   const faultModel = purpose === "survive" && random.chance(0.15) ? "crash" : "byzantine"
   const faults = random.chance(0.2) ? 2 : 1
   const replicas = faultModel === "crash" ? faults + 1 : 2 * faults + 1
@@ -90,12 +91,13 @@ function drawLiars(
     replica,
     lies: random.shuffle(LIES).slice(0, random.integer(1, 4)),
     rate: random.pick([0.05, 0.3, 1]),
-    // two builds with one bug may well give one wrong answer: nothing masks that, so it proves nothing
+    // two builds with the same bug can agree on a wrong result; no protocol can mask that, so such a run
+    // proves nothing
     damageRate: purpose === "exceed" ? 0 : random.pick([0, 0, 0.02, 0.2]),
   }))
 }
 
-/** Faults of replicas, of which at most `together` overlap, their time of recovery included. */
+/** Generates replica faults. At most `together` of them overlap, including their recovery time. */
 function drawReplicaFaults(
   random: Random,
   options: {
@@ -139,7 +141,10 @@ function drawReplicaFaults(
   return faults
 }
 
-/** The world with a replica that begins to lie once a liar was removed: at each time, there are no more liars among the voters than before. */
+/**
+ * May add a replica that starts lying once another liar has been removed. The number of liars among the
+ * voters never increases.
+ */
 function withHeir(world: StateMachineScenario, replicas: number, random: Random): StateMachineScenario {
   const [first] = world.liars
   if (first === undefined || !random.chance(0.6)) return world
@@ -161,7 +166,7 @@ function withHeir(world: StateMachineScenario, replicas: number, random: Random)
   }
 }
 
-/** The liar whom the heir waits for loses the vote. */
+/** Returns the membership change that replaces the liar that `heir` succeeds. */
 function expulsion(heir: LyingReplica, durationMs: number, random: Random): MembershipChange {
   return {
     kind: "replace",

@@ -29,7 +29,7 @@ import { forgets } from "../../simulator/session-limits.ts"
 import type { StateMachineRun } from "./run.ts"
 import { checkTail } from "../../checkers/tail.ts"
 
-/** Judges a run of the state machine mode. */
+/** Runs all checkers on a finished state machine simulation. */
 export function judgeVotes(run: StateMachineRun): Judgement {
   const { world, agreement } = run
   const { scenario, records } = world
@@ -60,7 +60,7 @@ export function judgeVotes(run: StateMachineRun): Judgement {
     findings.found("a broken log is noticed", unnoticed(world))
     findings.found("who halted begins anew where f+1 others go on", stranded(run))
   }
-  // its model knows nothing of builds
+  // the linearizability model does not account for build changes
   const linearizable = run.rollout === undefined ? judgeHistory(world, findings) : undefined
   findings.found("errors are ones that the faults explain", unexplained(records, scenario))
   if (survives) {
@@ -87,7 +87,7 @@ export function judgeVotes(run: StateMachineRun): Judgement {
   }
 }
 
-/** All that one machine would have done; up to this position, where one is given. */
+/** Replays the run's log up to `lastSeq` on the sequential reference implementation. */
 export function referenceOf(run: StateMachineRun, lastSeq = Number.POSITIVE_INFINITY): Reference {
   const reference = new Reference({
     builds: run.builds,
@@ -99,7 +99,10 @@ export function referenceOf(run: StateMachineRun, lastSeq = Number.POSITIVE_INFI
   return reference
 }
 
-/** Where code changes on the way: which one counts at a position. */
+/**
+ * Returns a lookup of the class definitions in effect at each log position, or undefined if the run has no
+ * rollout.
+ */
 function definitionsAt(
   run: StateMachineRun,
 ): ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined {
@@ -111,21 +114,23 @@ function definitionsAt(
   )
   const first = rebuilt(definitions, 0)
   const buildAt = timeline(run.world.log.entries(), { votes, roster: run.world.genesis })
-  return (seq) => builds.get(buildAt(seq) as Digest) ?? first // undefined before the first statement
+  return (seq) => builds.get(buildAt(seq) as Digest) ?? first // undefined until the log records a build
 }
 
-/** A replica that f+1 others contradict on a checkpoint must not go on, whatever it says. */
+/** Reports replicas that keep running although f+1 others contradict their checkpoint. */
 function unstopped(run: StateMachineRun): ReadonlyArray<string> {
   return run.agreement.wrong.flatMap(([index, seq]) => {
     const replica = run.world.replicas[index]
     const isStable = (replica?.protocol?.status.stable ?? 0) >= seq
     return replica === undefined || !isStable || replica.halts.length > 0
       ? []
-      : [`${replica.replica} goes on although its checkpoint at ${seq} is wrong, and a right one is stable`]
+      : [
+          `${replica.replica} kept running although its checkpoint at position ${seq} differs from the stable checkpoint`,
+        ]
   })
 }
 
-/** Once the others have shown it its error, it votes again: with a state that they agree with. */
+/** Reports replicas that repaired their corrupted state but are still on probation long afterwards. */
 function unhealed(run: StateMachineRun): ReadonlyArray<string> {
   const entries = run.world.log.entries().length
   return run.world.replicas.flatMap(({ replica, protocol, repairs, repairedAtSeq }, i) => {
@@ -136,7 +141,10 @@ function unhealed(run: StateMachineRun): ReadonlyArray<string> {
   })
 }
 
-/** Of correct replicas, and of those that have healed themselves. (One that is wrong may be so until a checkpoint shows it.) */
+/**
+ * Returns the final states of the correct and the repaired replicas. A corrupted replica is excluded, because
+ * it may stay wrong until a checkpoint exposes it.
+ */
 function finalStates(run: StateMachineRun) {
   return run.world.replicas.flatMap(({ replica, protocol }, i) =>
     run.isLiar(i) ||
@@ -155,7 +163,7 @@ function finalStates(run: StateMachineRun) {
   )
 }
 
-/** A floor of answered calls while the faults last: a run in which nothing happens finds nothing. */
+/** Requires a minimum number of completed calls during the fault phase, because an idle run finds no bugs. */
 function idle(run: StateMachineRun): ReadonlyArray<string> {
   const { events, changes, upgrade, durationMs } = run.world.scenario
   const answered = run.world.records.filter(
@@ -164,23 +172,23 @@ function idle(run: StateMachineRun): ReadonlyArray<string> {
   const cutOffMs = events
     .filter(({ kind }) => CUTS_OFF.has(kind))
     .map((fault): Pick<typeof fault, "atMs" | "durationMs"> => fault)
-    // from its entry on until enough replicas have the next build
+    // an upgrade blocks calls from its log entry until enough replicas run the next build
     .concat(upgrade === undefined ? [] : [{ atMs: upgrade.atMs, durationMs }])
     .concat(changes.map(({ atMs, copiedAfterMs }) => ({ atMs, durationMs: copiedAfterMs })))
     .reduce((sum, fault) => sum + Math.min(4 * fault.durationMs, durationMs - fault.atMs), 0)
-  // where all who are right are needed, any of them may be waited for as long as a message may be late: seconds
+  // if every correct replica is needed for a quorum, one delayed message can block a call for seconds
   const { liars, faults, network } = run.world.scenario
   const mayWait = network.straggling > 0 && liars.length >= faults
   const floor = cutOffMs < durationMs / 10 && !mayWait ? run.world.clients.length : 0
   return answered < floor
-    ? [`${answered} calls were answered while the faults lasted, fewer than ${floor}`]
+    ? [`only ${answered} calls completed during the fault phase; expected at least ${floor}`]
     : []
 }
 
-/** While these last, nobody can be answered. */
+/** Faults during which no call can complete. */
 const CUTS_OFF: ReadonlySet<string> = new Set(["log-away", "log-flaps", "log-full", "client-isolated"])
 
-/** Which errors a run may show, given what was done to it. */
+/** Reports client errors that the scenario's faults cannot explain. */
 function unexplained(
   records: ReadonlyArray<CallRecord>,
   scenario: StateMachineScenario,
@@ -190,9 +198,10 @@ function unexplained(
   const logFails = ["log-away", "log-flaps", "log-full", "log-silent", "client-isolated"].some((kind) =>
     happened.has(kind),
   )
-  // while callers cannot read who votes, nobody whom they believe answers them
+  // until callers can read the new roster, they get no replies from replicas that they trust
   const isLate = scenario.changes.some(({ copiedAfterMs }) => copiedAfterMs > scenario.deadlineMs / 4)
-  const waits = scenario.upgrade !== undefined || scenario.rollout !== undefined // for the next build
+  // calls wait for the next build
+  const waits = scenario.upgrade !== undefined || scenario.rollout !== undefined
   const networkFails =
     waits || isLate || network.loss > 0 || network.straggling > 0 || scenario.deadlineMs < 5000
   const evicts = forgets(sessionLimits)
@@ -201,7 +210,7 @@ function unexplained(
     if (error instanceof Diverged) return false
     if (error instanceof SessionExpired) return evicts || logFails || networkFails
     if (error instanceof NoQuorum) return logFails || networkFails || evicts
-    // clients that evict each other's sessions do not get to send
+    // clients that evict each other's sessions may never get to send
     if (error instanceof Overloaded && sessionLimits.sessionsMax < scenario.clients) return true
     return (error instanceof OutcomeUnknown || error instanceof Overloaded) && (logFails || networkFails)
   }
@@ -210,7 +219,10 @@ function unexplained(
   )
 }
 
-/** Replicas that stay halted although f+1 others went on after that, and so proved that the log can be read. */
+/**
+ * Reports replicas that stay halted although f+1 others made progress afterwards, which proves that the log
+ * is readable.
+ */
 function stranded(run: StateMachineRun): ReadonlyArray<string> {
   return run.world.replicas.flatMap(({ replica, protocol, repairs, activeAtMs: haltedAtMs }) => {
     const { halted, applied = 0 } = protocol?.status ?? {}
@@ -222,9 +234,12 @@ function stranded(run: StateMachineRun): ReadonlyArray<string> {
     const isFinal = halted === undefined || halted.reason === "log-recreated" || repairs > 0
     return isFinal || ahead.length <= run.world.scenario.faults
       ? []
-      : [`${replica} stays halted at ${applied}`]
+      : [`${replica} is still halted at position ${applied}`]
   })
 }
 
-/** Who goes on is heard of twice, and further the second time: reports are told every half a second, and may be late. */
+/**
+ * Time that a halted replica needs to notice a peer's progress. That takes two reports, which are sent every
+ * 500 ms and may be delayed.
+ */
 const SEEN_GOING_ON_MS = 2000

@@ -30,46 +30,51 @@ import {
 } from "@lockstep/replication"
 import type { Random } from "../../simulator/random.ts"
 
-/** The ways in which a replica can be wrong about what it says. (One that is wrong in its state runs a faulty build.) */
+/**
+ * The ways in which a Byzantine replica can falsify its messages. Corrupted state is simulated separately,
+ * with a faulty build.
+ */
 export const LIES = [
-  /** Answers something else. */
+  /** Votes for a wrong result. */
   "wrong-value",
-  /** Answers rightly to some clients and wrongly to others. */
+  /** Sends correct results to some clients and wrong results to others. */
   "two-faced",
-  /** Says again what it said before, in place of what is asked. */
+  /** Sends an earlier vote instead of the current one. */
   "replayed-vote",
   /** Claims another position in the log. */
   "other-seq",
-  /** Claims another history. */
+  /** Claims a different hash chain. */
   "other-chain",
-  /** Sends bytes that do not have the digest that it votes for. */
+  /** Sends result bytes that do not match the digest in its vote. */
   "wrong-bytes",
-  /** Votes for another client's batch, by number. */
+  /** Votes with the wrong batch number. */
   "other-number",
-  /** Reads out other rows to a peer that needs its checkpoint. */
+  /** Sends corrupted chunks to a peer that is fetching its checkpoint. */
   "wrong-chunk",
-  /** Reads out a checkpoint of its own making, whose parts fit together. */
+  /** Serves a forged checkpoint whose digests are self-consistent. */
   "forged-checkpoint",
-  /** Attests another state. */
+  /** Attests a wrong state digest. */
   "wrong-state-attested",
-  /** Signs with another replica's name. */
+  /** Votes under another replica's name. */
   "false-name",
-  /** Sends nonsense. */
+  /** Sends random bytes. */
   "garbage",
-  /** Says nothing. */
+  /** Drops its vote. */
   "silence",
 ] as const
 
 export type Lie = (typeof LIES)[number]
 
-/** Stands between a replica's protocol and the network, and distorts some of what it says. */
+/**
+ * Makes a replica Byzantine: sits between its protocol and the network, and falsifies some of its outputs.
+ */
 export class Liar {
   readonly #random: Random
   readonly #lies: ReadonlyArray<Lie>
   readonly #rate: number
-  /** Makes lies of one replica differ from those of another. */
+  /** Makes this replica's lies differ from those of other liars. */
   readonly #salt: number
-  /** Whether it lies now; it is right before. */
+  /** Whether the replica has started lying. Until then it behaves correctly. */
   readonly isActive: () => boolean
   readonly #said: Array<ReplicaOutput & { _tag: "Send" }> = []
   #healed = false
@@ -77,7 +82,7 @@ export class Liar {
   constructor(options: {
     readonly random: Random
     readonly lies: ReadonlyArray<Lie>
-    /** The share of messages that are distorted. */
+    /** Fraction of messages to falsify. */
     readonly rate: number
     readonly salt: number
     readonly isActive: () => boolean
@@ -94,7 +99,9 @@ export class Liar {
     return outputs.flatMap((output) => this.#distortOne(output))
   }
 
-  /** The checkpoints that it shows to a peer. */
+  /**
+   * Returns the checkpoints to serve to peers: forged ones if that lie is active, otherwise `disk` unchanged.
+   */
   show(disk: Library): Library {
     if (!this.#lies.includes("forged-checkpoint") || !this.isActive()) return disk
     const bucket = (seq: number, index: number): ReadonlyMap<string, Uint8Array> => {
@@ -112,7 +119,7 @@ export class Liar {
     return { manifest, bucket }
   }
 
-  /** What it reads out to a peer, some of it wrong. */
+  /** Corrupts some of the checkpoint chunks that are sent to a peer. */
   distortAnswers(answers: ReadonlyArray<TransferAnswer>): ReadonlyArray<TransferAnswer> {
     if (!this.#lies.includes("wrong-chunk") || !this.isActive()) return answers
     return answers.map((answer) =>
@@ -122,7 +129,7 @@ export class Liar {
     )
   }
 
-  /** From now on it passes on what the protocol says. */
+  /** Stops falsifying the protocol's outputs. */
   heal(): void {
     this.#healed = true
   }
@@ -179,7 +186,7 @@ export class Liar {
     }
   }
 
-  /** The vote with other outcomes, and a digest that fits them. */
+  /** Returns the vote with changed outcomes and a matching digest. */
   #changed(
     honest: ReplicaOutput & { _tag: "Send" },
     change: (outcomes: ReadonlyArray<Outcome>) => ReadonlyArray<Outcome>,
@@ -197,7 +204,7 @@ export class Liar {
     return bytes === undefined ? honest : { ...honest, bytes }
   }
 
-  /** The vote with another claim. */
+  /** Returns the vote with changed statement fields. */
   #claiming(
     honest: ReplicaOutput & { _tag: "Send" },
     claim: (statement: Statement) => Partial<Statement>,
@@ -221,7 +228,7 @@ export class Liar {
   }
 }
 
-/** A value of the same kind that is another one, and differs from liar to liar. */
+/** Returns a plausible value that differs from `value`. Different salts give different values. */
 export function wrongValue(value: Canonical, salt: number): Canonical {
   switch (typeof value) {
     case "number":

@@ -22,7 +22,7 @@ import type { Execution } from "../../checkers/order.ts"
 import type { Output } from "../../workloads/workload.ts"
 import type { Builds } from "./upgrade.ts"
 
-/** A rule that the actors broke. */
+/** A violation of a class invariant, with the log position and the actor's key. */
 export interface BrokenInvariant {
   readonly invariant: string
   readonly seq: number
@@ -30,15 +30,16 @@ export interface BrokenInvariant {
 }
 
 /**
- * A plain, sequential reading of a log: what one correct machine would do that never fails. It is written apart from the
- * replica that it judges, with a session table that forgets nothing it need not, and calls the class's methods directly.
+ * The test oracle: executes a log sequentially, as one correct machine that never fails would. It is
+ * implemented independently of the replica under test. Its session table evicts only what it must, and it
+ * calls the class's methods directly.
  */
 export class Reference {
-  /** By command id, in order of execution: more than one is a command that was doubled. */
+  /** Executions by command id, in order. More than one means that the command was executed twice. */
   readonly executions = new Map<string, Array<Execution>>()
   readonly broken: Array<BrokenInvariant> = []
   readonly #builds: Builds
-  /** What executes from here on. */
+  /** The class definitions in effect at the current position. */
   #definitions: ReadonlyMap<string, ActorDefinition>
   #schema: Schema = { number: 0, versions: new Map() }
   readonly #invariants: ReadonlyMap<string, (actor: object) => boolean>
@@ -46,7 +47,9 @@ export class Reference {
   readonly #definitionsAt: ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined
   readonly #actors = new Map<string, object>()
   readonly #sessions = new Map<SessionId, SessionMemory>()
-  /** By actor and idempotency key. A run has fewer of them than an actor remembers. */
+  /**
+   * Results by actor and idempotency key. Needs no size limit: a run uses fewer keys than an actor retains.
+   */
   readonly #answers = new Map<string, { readonly output: Output; readonly atMs: number }>()
   readonly #context = new CommandContext()
   #timeNs = 0n
@@ -55,7 +58,7 @@ export class Reference {
     readonly builds: Builds
     readonly invariants: ReadonlyMap<string, (actor: object) => boolean>
     readonly limits: SessionLimits
-    /** What executes each position, where code changes on the way. */
+    /** Returns the class definitions in effect at a position. Set only if the code changes during the run. */
     readonly definitionsAt?: ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined
   }) {
     this.#builds = options.builds
@@ -76,12 +79,12 @@ export class Reference {
     }
   }
 
-  /** What an actor is now, by the key that callers use; undefined where nobody has called it. */
+  /** Returns the current actor object for a key, or undefined if it was never called. */
   actorOf(key: string): object | undefined {
     return [...this.#actors].find(([name]) => name.endsWith(`\0${key}`))?.[1]
   }
 
-  /** Another build executes from here on: every actor is migrated at once. */
+  /** Applies a schema entry. If it switches to the next build, migrates every actor immediately. */
   #upgrade(schema: Schema, source: string): void {
     if (objectionToSchema(schema, { source, current: this.#schema }) !== undefined) return
     this.#schema = schema
@@ -93,19 +96,22 @@ export class Reference {
       const definition = next.get(name.split("\0")[0] ?? "")
       if (definition === undefined) continue
       const migrate = definition.migrations.get(definition.version - 1)
-      if (migrate === undefined) continue // this class is the same in both
+      if (migrate === undefined) continue // the class is the same in both builds
       const fields = migrate({ ...actor })
       this.#actors.set(name, Object.assign(new definition.actorClass(), fields))
     }
   }
 
   #open(client: ClientId, seq: number): void {
-    this.#sessions.set(seq as SessionId, { client, floor: 0, executed: new Set(), answers: [] }) // a session is named after its entry
+    this.#sessions.set(seq as SessionId, { client, floor: 0, executed: new Set(), answers: [] }) // the id is the entry's position
     const [idle] = this.#sessions.keys()
     if (this.#sessions.size > this.#limits.sessionsMax && idle !== undefined) this.#sessions.delete(idle)
   }
 
-  /** Of an open session, not settled, and without a number that was executed before. */
+  /**
+   * Whether the batch must be executed: its session is open, it is not settled, and none of its numbers was
+   * executed before. Also updates the session.
+   */
   #isNew(batch: Batch): boolean {
     const session = this.#sessions.get(batch.session)
     if (session === undefined || session.client !== batch.client) return false
@@ -140,7 +146,7 @@ export class Reference {
       const nowMs = Number(this.#timeNs / 1_000_000n)
       const { client: caller, session, number: first } = batch
       this.#context.begin({ log: "log", seq, index, nowMs, caller, session, number: first + index }, { key })
-      const sent = decode(command.args) as Sent // by a client of ours
+      const sent = decode(command.args) as Sent // encoded by our own client
       const args = "args" in sent ? sent.args : sent
       const name = "key" in sent ? JSON.stringify([definition.type, key, sent.key]) : undefined
       const before = name === undefined ? undefined : this.#answers.get(name)
@@ -174,17 +180,17 @@ interface SessionMemory {
   readonly client: ClientId
   floor: number
   readonly executed: Set<number>
-  /** Of those that the client has not settled: behind their last number, and bytes of outcomes. */
+  /** One item per unsettled batch: the number after its last command, and the size of its outcomes. */
   answers: Array<{ readonly end: number; bytes: number }>
 }
 
-/** The arguments of a call, or those of one with an idempotency key. */
+/** A command's decoded arguments, wrapped in an object if the call has an idempotency key. */
 type Sent = ReadonlyArray<Canonical> | { readonly args: ReadonlyArray<Canonical>; readonly key: string }
 
-/** How long an actor remembers what a call with a key came to. */
+/** How long an actor retains the result of a call with an idempotency key. */
 const REMEMBERED_MS = 24 * 3_600_000
 
-/** Of the outcome of a command that is postponed. */
+/** Encoded size of a postponed command's outcome. */
 const POSTPONED_BYTES = 3
 
 function bytesOf(output: Output): number {
@@ -201,7 +207,7 @@ function withContext(
   return member.args !== undefined || args.length < member.parameters ? [...args, context] : [...args]
 }
 
-/** What a method came to, as it was at that moment: the actor may change its own objects later. */
+/** Runs a method and returns a deep copy of its result, because the actor may mutate its objects later. */
 function outcomeOf(run: () => unknown): Output {
   try {
     return { returned: decode(encode(run())) }

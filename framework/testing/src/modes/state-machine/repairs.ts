@@ -3,13 +3,13 @@ import type { SimulatedReplica } from "../../cluster/replica.ts"
 import type { StateMachineScenario } from "./scenario.ts"
 
 /**
- * Which replicas were robbed of what their disks held, and have not got it back: no more at a time than may be faulty. A scenario leaves them time for
- * that, but on a bad network, or without a log, it may take longer.
+ * Limits the replicas that have lost their disk and not yet recovered to the number of tolerated faults.
+ * Scenarios allow time for recovery, but it can take longer on a bad network or while the log is down.
  */
 export class Repairs {
   readonly #scenario: StateMachineScenario
   readonly #replicas: () => ReadonlyArray<SimulatedReplica>
-  /** By index. */
+  /** Indexes of the replicas that lost their disk. */
   readonly #robbed = new Set<number>()
 
   constructor(scenario: StateMachineScenario, replicas: () => ReadonlyArray<SimulatedReplica>) {
@@ -17,7 +17,7 @@ export class Repairs {
     this.#replicas = replicas
   }
 
-  /** Whether a fault of this kind may come over this replica now; then it does. */
+  /** Whether a fault of this kind may be injected into this replica now. If so, records it as injected. */
   admits(kind: string, index: number): boolean {
     if (!ROBS.has(kind)) return true
     const { purpose, faults, liars } = this.#scenario

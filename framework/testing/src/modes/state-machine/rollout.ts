@@ -8,14 +8,14 @@ import type { SimulatedReplica } from "../../cluster/replica.ts"
 import { MEMORY_FLIP, type Restart, type RollingRestart, type StateMachineScenario } from "./scenario.ts"
 import type { Schedule } from "../../simulator/schedule.ts"
 
-/** A supervisor looks so often whether a replica is ready: the next one is not touched before. */
+/** Interval at which the supervisor checks whether a restarted replica is ready. */
 const LOOK_AGAIN_MS = 50
-/** Its patience with a replica that is to end. */
+/** How long the supervisor waits for a replica to drain. */
 const PATIENCE_MS = 5000
 
-/** The world in which code changes on the way. */
+/** Randomly adds a rolling restart with new code to a scenario that can tolerate one. */
 export function drawRollout(world: StateMachineScenario, replicas: number): StateMachineScenario {
-  // of its own, so that worlds without it are drawn as if there were none
+  // a separate generator, so that the rest of the scenario is the same with or without a rollout
   const random = new Random(`rollout ${world.seed}`)
   const { purpose, durationMs, dataShards, checkpointEveryBatches, faults, liars } = world
   const isPossible =
@@ -45,27 +45,27 @@ export function drawRollout(world: StateMachineScenario, replicas: number): Stat
   if (random.chance(0.2)) roll(all(), random.pick([0, 2]))
   else if (mayLose && random.chance(0.15)) {
     const at = restarts.length - random.integer(1, replicas)
-    // with one that is gone, a second one that is killed is more than f: the others end in peace
+    // with one replica lost, killing a second would exceed f, so the remaining replicas are drained
     for (const [i, restart] of restarts.entries())
       if (i >= at) restarts[i] = { ...restart, isLost: i === at, how: i === at ? restart.how : "drained" }
   }
   return {
     ...world,
-    // whoever is down is one of those that may be
+    // a restarting replica uses up the fault budget, so drop the other replica faults
     events: world.events.filter((event) => !isOfReplica(event) && event.kind !== MEMORY_FLIP),
     rollout: { fromMs: random.integer(0, durationMs / 2), restarts },
   }
 }
 
-/** Starts replicas again as a supervisor does: the next one once the last one is ready. */
+/** Simulates a supervisor's rolling restart: each replica restarts only after the previous one is ready. */
 export class SimulatedRollout {
   readonly #schedule: Schedule
   readonly #rolling: RollingRestart
   readonly #replicas: () => ReadonlyArray<SimulatedReplica>
-  /** Nobody else is started again. */
+  /** Whether the run is over, so that no more replicas are restarted. */
   readonly #isOver: () => boolean
   readonly #builds = new Map<number, number>()
-  /** Restarts that have ended. */
+  /** Number of completed restarts. */
   done = 0
 
   constructor(options: {
@@ -80,7 +80,7 @@ export class SimulatedRollout {
     this.#isOver = options.isOver
   }
 
-  /** Which code this replica is started with. */
+  /** Returns the number of the build that this replica starts with. */
   buildOf(index: number): number {
     return this.#builds.get(index) ?? 0
   }
@@ -89,7 +89,7 @@ export class SimulatedRollout {
     this.#schedule.after(this.#rolling.fromMs, "a rolling restart begins", () => this.#begin())
   }
 
-  /** Before replicas have said in the log what they run, code must not change. */
+  /** Waits until the replicas have recorded their build in the log. The code must not change before that. */
   #begin(): void {
     if (this.#replicas().every(({ protocol }) => protocol?.status.build !== undefined)) return this.#next()
     this.#schedule.after(LOOK_AGAIN_MS, "a supervisor waits", () => this.#begin())
@@ -100,7 +100,7 @@ export class SimulatedRollout {
     const replica = restart && this.#replicas()[restart.replica]
     if (restart === undefined || replica === undefined) return
     const start = (): void => {
-      // whoever starts it, it has the new code
+      // set this first, so that any restart of the replica uses the new build
       this.#builds.set(restart.replica, restart.build)
       this.#schedule.after(restart.downMs, `${replica.replica} gets build ${restart.build}`, () => {
         if (!restart.isLost) replica.start()
@@ -124,7 +124,7 @@ export class SimulatedRollout {
   }
 }
 
-/** The build of a number. */
+/** Returns a synthetic build descriptor whose digest is derived from `number`. */
 export function simulatedBuild(definitions: ReadonlyMap<string, ActorDefinition>, number: number): Build {
   const code = digest(Buffer.from(`build ${number}`))
   const classes = new Map([...definitions].map(([type, { version }]) => [type, { version, fields: [] }]))
@@ -132,8 +132,9 @@ export function simulatedBuild(definitions: ReadonlyMap<string, ActorDefinition>
 }
 
 /**
- * The same classes with other code. Each answer says which build gave it, and which ones have executed the commands of its actor before: so
- * whoever executes the past again, or with another build than the others, is found out.
+ * Wraps the classes so that every result includes the build number and a hash of the builds that executed the
+ * actor's earlier commands. This exposes a replica that executes an entry with a different build than the
+ * others, including during replay.
  */
 export function rebuilt(
   definitions: ReadonlyMap<string, ActorDefinition>,
@@ -157,7 +158,10 @@ export function rebuilt(
   )
 }
 
-/** Which build's work counts at each position of a log, by its digest; undefined where nothing was stated. */
+/**
+ * Returns a lookup from log position to the digest of the build in effect there. The lookup returns undefined
+ * until the log records a build.
+ */
 export function timeline(
   entries: ReadonlyArray<Entry>,
   of: { readonly votes: number; readonly roster: Roster },

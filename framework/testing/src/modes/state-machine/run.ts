@@ -17,7 +17,10 @@ import { MEMORY_FLIP, type StateMachineScenario } from "./scenario.ts"
 import { Builds, SimulatedUpgrade } from "./upgrade.ts"
 import { weakCopyOf } from "./weak-copy.ts"
 
-/** Every replica executes the log: some lie, bits flip, and code changes on the way; the others must agree all the time. */
+/**
+ * The state machine part of a simulation: injects lies, bit flips and code changes, and checks that the
+ * correct replicas always agree.
+ */
 export class StateMachineRun implements ModeRun {
   readonly world: World<StateMachineScenario>
   readonly agreement = new Agreement()
@@ -43,7 +46,7 @@ export class StateMachineRun implements ModeRun {
         new Liar({
           ...liar,
           random: random.fork("liar"),
-          // conspirators tell one lie
+          // colluding liars share a salt, so their lies match
           salt: (liar.heirOf ?? liar.replica) + 1,
           isActive: () => liar.heirOf === undefined || this.#hasInherited(liar.replica, liar.heirOf),
         }),
@@ -128,7 +131,7 @@ export class StateMachineRun implements ModeRun {
     return this.#repairs.admits(kind, replica)
   }
 
-  /** One that was wrong on purpose never gets a vote again. */
+  /** A liar that was removed never becomes a voter again. */
   mayVote(replica: number): boolean {
     return !this.isLiar(replica)
   }
@@ -137,7 +140,7 @@ export class StateMachineRun implements ModeRun {
     this.#upgrade?.heal()
   }
 
-  /** Has a bit flipped in this replica's memory? */
+  /** Whether a memory bit flip has been injected into this replica. */
   hasFlipped(index: number): boolean {
     const { scenario, schedule } = this.world
     return scenario.events.some(
@@ -145,19 +148,22 @@ export class StateMachineRun implements ModeRun {
     )
   }
 
-  /** Is this replica one that is wrong on purpose? */
+  /** Whether the scenario makes this replica Byzantine. */
   isLiar(index: number): boolean {
     return this.#liars.has(index)
   }
 
-  /** Has this replica read in the log that the other one has no vote any more? */
+  /** Whether replica `heir` has read a roster in which replica `liar` is not a voter. */
   #hasInherited(heir: number, liar: number): boolean {
     const { replicas } = this.world
     const { roster } = replicas[heir]?.protocol?.status ?? {}
     return roster !== undefined && !roster.voters.some((voter) => voter === replicas[liar]?.replica)
   }
 
-  /** A liar who was removed says what its heir says. */
+  /**
+   * If this replica succeeds a removed liar, returns a callback that makes the removed liar repeat this
+   * replica's outputs.
+   */
   #conspiracyOf(index: number): ((output: ReplicaOutput) => void) | undefined {
     const { scenario } = this.world
     const { heirOf } = scenario.liars.find(({ replica }) => replica === index) ?? {}
@@ -171,7 +177,10 @@ export class StateMachineRun implements ModeRun {
     }
   }
 
-  /** What a replica executes: the class in its first version, or in the next one once it has that build. */
+  /**
+   * Returns a getter for the class definitions that a replica runs: the first version, or the next one after
+   * its upgrade.
+   */
   #buildsOf(index: number): () => ReadonlyMap<string, ActorDefinition> {
     const { rollout } = this
     const [first, next] = this.builds.definitions
@@ -181,7 +190,9 @@ export class StateMachineRun implements ModeRun {
     return () => (this.#upgrade?.isUpgraded(index) === true ? nextBuild : build)
   }
 
-  /** A build in a replica's memory, or with its bugs. */
+  /**
+   * Wraps class definitions with this replica's faults: memory bit flips, or a buggy build if it is a liar.
+   */
   #asItIs(
     definitions: ReadonlyMap<string, ActorDefinition>,
     index: number,
@@ -197,7 +208,10 @@ export class StateMachineRun implements ModeRun {
     return faultyBuild(definitions, random.fork(`build of ${index}`), liar.damageRate)
   }
 
-  /** It began with the next build at an entry where the log had not said so yet: what it has come to is worth nothing, and it knows. */
+  /**
+   * Whether the replica runs the next build before it has read the upgrade entry. Its state is then invalid,
+   * and the replica is aware of that.
+   */
   #isUnsure(index: number): boolean {
     const number = this.world.replicas[index]?.protocol?.status.schema.number ?? 0
     return this.#upgrade?.isUpgraded(index) === true && number < 2
@@ -209,13 +223,16 @@ export class StateMachineRun implements ModeRun {
     if (!this.#isUnsure(index)) this.agreement.checkpoint(seq, state)
   }
 
-  /** A forked log has two chains, of course. */
+  /**
+   * Adds a replica's status to the agreement check. Skips broken-log runs, because a forked log is expected
+   * to have two chains.
+   */
   #compare(index: number, status: ReplicaStatus): void {
     const { purpose } = this.world.scenario
     if (purpose === "broken-log" || status.waits !== undefined || this.#isUnsure(index)) return
     if (this.isLiar(index) || this.hasFlipped(index)) return
     this.agreement.log(status)
-    // what another build makes of an entry than the one that counts is void
+    // the state is invalid if the replica does not run the build that is in effect
     if (status.build?.executes !== false) this.agreement.state(status)
   }
 }

@@ -2,57 +2,66 @@ import type { FaultModel } from "@lockstep/core"
 import type { Scenario } from "../../simulator/scenario.ts"
 import type { Lie } from "./liar.ts"
 
-/** A run of the state machine mode. */
+/** The parameters and faults of one state machine simulation. */
 export interface StateMachineScenario extends Scenario {
   readonly faultModel: FaultModel
   readonly liars: ReadonlyArray<LyingReplica>
-  /** Shards that restore a checkpoint; 0 where each replica keeps a whole copy. */
+  /** Number of shards needed to restore a checkpoint, or 0 if each replica stores a full copy. */
   readonly dataShards: number
   readonly upgrade?: Upgrading | undefined
-  /** Code changes on the way. */
+  /** A rolling restart that changes the code during the run. */
   readonly rollout?: RollingRestart | undefined
 }
 
-/** A bit flips in a replica's memory: alone in its run, because nobody can say how long that lasts: until a checkpoint shows it, and the replica has healed itself. */
+/**
+ * Fault kind: a bit flips in a replica's memory. It is the only replica fault in its run, because its
+ * duration is unknown: it lasts until a checkpoint exposes it and the replica has repaired itself.
+ */
 export const MEMORY_FLIP = "memory-flip"
 
-/** A replica that is wrong for the whole run, or until it is restarted by hand. */
+/** A replica that is Byzantine for the whole run, or until it is restarted manually. */
 export interface LyingReplica {
   readonly replica: number
   readonly lies: ReadonlyArray<Lie>
   readonly rate: number
-  /** How often its build damages an actor's state; 0 for a build that is right. */
+  /** Probability that the replica's build corrupts an actor's state; 0 for a correct build. */
   readonly damageRate: number
-  /** It is right until this other liar has lost its vote; from then on the two conspire. */
+  /**
+   * Index of another liar. This replica behaves correctly until that liar is removed from the voters; then
+   * the two collude.
+   */
   readonly heirOf?: number | undefined
 }
 
-/** An operator upgrades the group, and replicas are started again with the next build. */
+/**
+ * A simulated schema upgrade: an operator writes the new schema to the log, and the replicas restart with the
+ * next build.
+ */
 export interface Upgrading {
-  /** When the log says what is executed, and when it says what is executed from then on. */
+  /** Time at which the operator writes the initial schema to the log. The next schema follows at `atMs`. */
   readonly firstAtMs: number
   readonly atMs: number
-  /** How long it takes, once the checkpoint is held, until each replica is started again. */
+  /** Delay of each replica's restart after the upgrade's checkpoint is durable. */
   readonly restartsAfterMs: ReadonlyArray<number>
-  /** A replica that is started again too early, by index, with the build that nobody has stated yet. */
+  /** Index of a replica that restarts with the next build before the log has the new schema. */
   readonly tooEarly: number | undefined
-  /** Somebody else states the next schema, too: operators of whom one is late, and one who is none. */
+  /** Whether others also write schema entries: a late operator, and a client without authorization. */
   readonly isContested: boolean
 }
 
-/** A replica is started again, perhaps with other code. */
+/** One restart of a replica, possibly with a different build. */
 export interface Restart {
   readonly replica: number
   readonly build: number
   readonly how: "drained" | "killed"
-  /** It does not come back before all faults are over. */
+  /** Whether the replica stays down until all faults have ended. */
   readonly isLost: boolean
   readonly downMs: number
-  /** How long the supervisor waits once the replica is ready. */
+  /** Pause between this replica becoming ready and the next restart. */
   readonly pauseMs: number
 }
 
-/** A supervisor starts replicas again, one after the other, with new code. */
+/** A plan for restarting the replicas one at a time with new code. */
 export interface RollingRestart {
   readonly fromMs: number
   readonly restarts: ReadonlyArray<Restart>

@@ -2,10 +2,13 @@ import { inspect } from "node:util"
 import { referenceOf } from "./judgement.ts"
 import type { StateMachineRun } from "./run.ts"
 
-/** Calls that are told, at most: the last ones. */
+/** Only this many of the most recent calls are shown. */
 const CALLS_MAX = 12
 
-/** What led to a failure, for the author of a class: the calls of an actor in the order of the log, and what it had come to. */
+/**
+ * Explains a failure to the author of a class: lists the affected actor's calls in log order, and its
+ * resulting state.
+ */
 export function storyOf(run: StateMachineRun): ReadonlyArray<string> {
   const reference = referenceOf(run)
   const [broken] = reference.broken
@@ -20,7 +23,7 @@ export function storyOf(run: StateMachineRun): ReadonlyArray<string> {
     const came = "threw" in output ? `threw ${output.threw}` : shown(output.returned)
     return `entry ${at}: ${member}(${args}) → ${came}`
   })
-  const omitted = led.length > CALLS_MAX ? [`… ${led.length - CALLS_MAX} calls before`] : []
+  const omitted = led.length > CALLS_MAX ? [`… ${led.length - CALLS_MAX} earlier calls`] : []
   const state = referenceOf(run, seq).actorOf(key ?? "")
   const lies = run.world.scenario.liars.map(
     ({ replica, lies: told }) => `r${replica} lies: ${told.join(", ") || "wrong state"}`,
@@ -29,7 +32,7 @@ export function storyOf(run: StateMachineRun): ReadonlyArray<string> {
     ...lies,
     ...omitted,
     ...lines,
-    `then ${JSON.stringify(key)} is ${shown(state)}, on every replica that is right`,
+    `resulting state of ${JSON.stringify(key)} on every correct replica: ${shown(state)}`,
   ]
 }
 

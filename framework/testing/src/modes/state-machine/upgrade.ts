@@ -19,26 +19,30 @@ import { MEMORY_FLIP, type StateMachineScenario, type Upgrading } from "./scenar
 import type { Schedule } from "../../simulator/schedule.ts"
 import type { Workload } from "../../workloads/workload.ts"
 
-/** How often an operator looks whether what was stated is in the log, and whether its checkpoint is held. */
+/**
+ * Interval at which the operator checks whether its schema entry is in the log and the upgrade's checkpoint
+ * is durable.
+ */
 const LOOK_AGAIN_MS = 200
 
-/** The world in which the class gets its next version, where it has one. */
+/** Randomly adds a schema upgrade to a scenario whose workload has a second class version. */
 export function drawUpgrade(
   world: StateMachineScenario,
   replicas: number,
   workload: Workload | undefined,
 ): StateMachineScenario {
-  // of its own, so that worlds without an upgrade are drawn as if there were none
+  // a separate generator, so that the rest of the scenario is the same with or without an upgrade
   const random = new Random(`upgrade ${world.seed}`)
   const { purpose, durationMs, dataShards, liars, checkpointEveryBatches, spares } = world
-  // each of the shards counts: where a replica lies, is on probation, or has had no place when it was cut, too few are held
+  // with erasure coding every shard is needed: too few are stored if a replica lies, is on probation, or was
+  // not assigned a shard at the checkpoint
   const isFlipped = world.events.some(({ kind }) => kind === MEMORY_FLIP)
   const isHopeless =
     checkpointEveryBatches === 0 || (dataShards > 0 && (liars.length > 0 || isFlipped || spares > 0))
   if (purpose !== "survive" || workload?.nextClass === undefined || isHopeless || !random.chance(0.8))
     return world
   const firstAtMs = random.integer(durationMs / 20, durationMs / 2)
-  // all others are needed, then
+  // if one replica upgrades early, all the others are needed for a quorum
   const mayBeEarly = liars.length === 0 && dataShards === 0 && !isFlipped
   const isEarly = world.faultModel === "byzantine" && mayBeEarly && random.chance(0.3)
   return {
@@ -63,11 +67,11 @@ export interface UpgradeOptions {
   readonly upgrading: Upgrading
   readonly builds: Builds
   readonly replicas: () => ReadonlyArray<SimulatedReplica>
-  /** Who votes, by what the log states. */
+  /** Returns the voters according to the log. */
   readonly voters: () => ReadonlyArray<ReplicaId>
 }
 
-/** An operator who upgrades, and whoever starts replicas again. */
+/** Simulates the operator who upgrades the schema, and the supervisor that restarts the replicas. */
 export class SimulatedUpgrade {
   readonly #options: UpgradeOptions
   #healed = false
@@ -83,19 +87,19 @@ export class SimulatedUpgrade {
     const { tooEarly, firstAtMs, atMs } = upgrading
     schedule.after(firstAtMs, "an operator looks", () => this.#look())
     if (tooEarly !== undefined)
-      // once its disk may hold a checkpoint, or the log says what it must not execute
+      // by then its disk may hold a checkpoint, or the log has a schema that the next build must not execute
       schedule.after(firstAtMs + (atMs - firstAtMs) / 2, "a replica gets the next build", () => {
         if (this.#stated.number > 0) this.#startAgain(tooEarly)
       })
   }
 
-  /** Nothing is late any more. */
+  /** Completes the remaining upgrade steps without their planned delays. */
   heal(): void {
     this.#healed = true
     this.#restartAll()
   }
 
-  /** Whether this replica has the next build. */
+  /** Whether this replica runs the next build. */
   isUpgraded(index: number): boolean {
     return this.#upgraded.has(index)
   }
@@ -125,14 +129,20 @@ export class SimulatedUpgrade {
     )
   }
 
-  /** The number is taken, by the one or the other; and a client is no operator. */
+  /**
+   * Writes two schema entries that must be ignored: one reuses a schema number, and one comes from a client
+   * instead of an operator.
+   */
   #contest(): void {
     const further = new Map([...this.#options.builds.versions[1], ["simulation/Other", 1]])
     this.#state({ number: 1, versions: further })
     this.#state({ number: 3, versions: further }, "client.mallory")
   }
 
-  /** Voters that attest the checkpoint at the upgrade alike, on their disks: a liar who was removed repeats what another one says. */
+  /**
+   * Counts the voters with matching durable attestations of the upgrade's checkpoint. Non-voters are ignored,
+   * because a removed liar may copy another replica's attestation.
+   */
   #holdersOfUpgrade(): number {
     const entries = this.#options.log.entries()
     const { seq: upgradeSeq } = statedIn(entries)
@@ -161,13 +171,13 @@ export class SimulatedUpgrade {
     if (this.#upgraded.has(index)) return
     this.#upgraded.add(index)
     const replica = this.#options.replicas()[index]
-    if (replica?.protocol === undefined) return // it will be started some time
+    if (replica?.protocol === undefined) return // the replica is down and gets the next build when it starts
     replica.crash()
     replica.start()
   }
 }
 
-/** A class in its two versions. */
+/** The definitions of a workload's class before and after a schema upgrade. */
 export class Builds {
   readonly definitions: readonly [ReadonlyMap<string, ActorDefinition>, ReadonlyMap<string, ActorDefinition>]
 
@@ -185,7 +195,7 @@ function versionsOf(definitions: ReadonlyMap<string, ActorDefinition>): Schema["
   return new Map([...definitions].map(([type, { version }]) => [type, version]))
 }
 
-/** The schema that these entries come to, and the entry that states it. */
+/** Returns the schema in effect after `entries`, and the position of the entry that set it. */
 function statedIn(entries: ReadonlyArray<Entry>): { readonly schema: Schema; readonly seq: number } {
   let current: Schema = { number: 0, versions: new Map() }
   let at = 0

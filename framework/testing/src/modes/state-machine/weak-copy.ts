@@ -7,8 +7,8 @@ import type { World } from "../../simulator/world.ts"
 import type { StateMachineScenario } from "./scenario.ts"
 
 /**
- * In a byzantine group, some clients have a copy of the class that says "crash". Liars confirm it, or claim a
- * quorum that nobody can reach.
+ * Gives some clients of a Byzantine group a copy of the class that wrongly declares the weaker "crash" fault
+ * model. Liars confirm that model, or claim a quorum that cannot be reached.
  */
 export function weakCopyOf(
   client: string,
@@ -23,7 +23,7 @@ export function weakCopyOf(
     encodeContract(contractOf(definitions.map((definition) => [definition, stated])))
   const truth = encoded(mode)
   const lie = encoded(random.pick([weak, weak, stateMachine({ faults: faults + 2, faultModel })]))
-  // an heir is correct while it shares a roster with the liar that it succeeds
+  // a successor liar behaves correctly while its predecessor is still in the roster
   const lies = (name: ReplicaId): boolean =>
     liars.some(({ replica, heirOf }) => heirOf === undefined && replicas[replica]?.replica === name)
   return { mode: weak, statedBy: (replica) => (lies(replica) ? lie : truth) }

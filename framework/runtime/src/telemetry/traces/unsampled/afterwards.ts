@@ -8,24 +8,25 @@ import { decodeNotice, encodeTold, type Notice } from "./notice.ts"
 import { Rate } from "../../rate.ts"
 import { EXECUTIONS_MAX, type RecentExecution, RecentExecutions } from "./recent-executions.ts"
 
-/** Notices that are looked at in a second, at most: any client may send them. */
+/** Maximum dissent notices that a replica handles per second. Limited because any client can send them. */
 export const NOTICES_PER_SECOND = 64
-/** Notices about batches that are still to be executed, at most. The oldest goes first. */
+/** Maximum buffered notices about batches that have not executed yet. The oldest is dropped first. */
 const EARLY_MAX = 64
 
-/** The spans of one command. */
+/** The `process` and `apply` spans of one command on one replica. */
 export interface Started {
   readonly process: Span
   readonly apply: Span
-  /** In which the command runs. */
+  /** The context in which the command runs. */
   readonly inside: Context
 }
 
 type Answer = (to: ClientId, bytes: Uint8Array) => void
 
 /**
- * What a replica tells of commands that were not sampled, once a client has heard that replicas disagree about them: a notice names them, and the last
- * batches are remembered for that. Where the program has registered no tracer, nothing is.
+ * Creates a replica's spans for unsampled commands after they have executed, when a client's dissent notice
+ * reports that replicas disagree about them. Retains recent batches for this purpose, but only if a tracer is
+ * registered.
  */
 export class Afterwards {
   readonly #hosts: (type: string, member: string) => boolean
@@ -33,7 +34,7 @@ export class Afterwards {
   readonly #rate = new Rate(NOTICES_PER_SECOND)
   readonly #early = new Map<Notice, Answer>()
   #recent: RecentExecutions | undefined
-  /** The batch that is being executed, or was last. */
+  /** Log position of the current or most recent batch. */
   #seq = 0
   #isWatched = false
   #orderedMs = 0
@@ -99,7 +100,7 @@ export class Afterwards {
   }
 }
 
-/** All commands of a batch have its times. */
+/** Ends a command's spans at its batch's end time. Commands are not timed individually. */
 function end({ process, apply }: Started, { endMs }: RecentExecution, outcome: Uint8Array | undefined): void {
   const endTime = wallMs(endMs)
   apply.end(endTime)
@@ -107,12 +108,12 @@ function end({ process, apply }: Started, { endMs }: RecentExecution, outcome: U
   process.end(endTime)
 }
 
-/** None where they are no longer kept. */
+/** Splits a batch's outcomes by command. Returns an empty array if they have been evicted. */
 function outcomesOf({ outcomes, count }: RecentExecution): ReadonlyArray<Uint8Array> {
   try {
     return outcomes === undefined ? [] : splitOutcomes(outcomes, count)
   } catch (cause) {
-    if (cause instanceof Malformed) return [] // nothing that is only told of may stop a replica
+    if (cause instanceof Malformed) return [] // telemetry must never stop a replica
     throw cause
   }
 }

@@ -3,12 +3,15 @@ import type { ReplicationMode } from "@lockstep/replication"
 import { type Attributes, type Context, logs, ROOT_CONTEXT, SeverityNumber } from "@opentelemetry/api"
 import { ATTRIBUTES, EVENTS, SCOPE } from "../../names.ts"
 
-/** Log records of calls that too few equal votes came for: each in its trace; of those that are not traced, one for all that end together. */
+/**
+ * Emits log records for calls that failed with too few matching votes: one in the trace of each traced call,
+ * and a single record for untraced calls that fail together.
+ */
 export class NoQuorums {
   readonly #about: Attributes
-  /** A call of which somebody votes, or nobody does. */
+  /** Whether the replication mode decides calls by voting. */
   readonly #isVoted: boolean
-  /** The last one that ended so, and is not traced. */
+  /** The most recent error of an untraced call, held until `flush()`. */
   #untraced: NoQuorum | Diverged | undefined
 
   constructor(partitionClient: {
@@ -29,7 +32,7 @@ export class NoQuorums {
     else this.#emit(error, context)
   }
 
-  /** All that ended together is known. */
+  /** Emits one record for the untraced calls that failed together. */
   tell(): void {
     if (this.#untraced === undefined) return
     const error = this.#untraced
@@ -64,7 +67,7 @@ export class NoQuorums {
   }
 }
 
-/** Where the command stands in the log, as far as anybody has said. */
+/** Returns the log position of a failed command, or undefined if none was reported. */
 export function positionOf(error: NoQuorum | Diverged): number | undefined {
   return error instanceof NoQuorum ? error.seq : error.testimonies[0]?.seq
 }

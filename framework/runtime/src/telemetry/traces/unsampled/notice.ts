@@ -1,31 +1,34 @@
 import { ClientId, decode, encode, Malformed, NAME_LENGTH_MAX, SPAN_ID_LENGTH_MAX } from "@lockstep/core"
 import { TRACEPARENT_LENGTH, TRACESTATE_LENGTH_MAX } from "../traceparent.ts"
 
-/** Calls that one notice names, at most. */
+/** Maximum number of calls in one dissent notice. */
 export const NOTICE_CALLS_MAX = 8
 const BYTES_MAX = 8 * 1024
-/** No baggage goes with it. */
+/** Notices carry no baggage. */
 const TRACE_LENGTH_MAX = TRACEPARENT_LENGTH + 1 + TRACESTATE_LENGTH_MAX
 
-/** A client has heard a dissent about calls that were not sampled, and tells replicas where to tell of them after all. */
+/**
+ * A client's request that replicas retroactively trace unsampled calls, sent after it saw a dissenting vote
+ * on them.
+ */
 export interface Notice {
-  /** Where it wants to hear of it. */
+  /** The client to reply to. */
   readonly client: ClientId
-  /** The position that was decided on. */
+  /** The log position of the disputed batch. */
   readonly seq: number
   readonly calls: ReadonlyArray<NoticedCall>
 }
 
 export interface NoticedCall {
-  /** Its place in the batch. */
+  /** The call's index in the batch. */
   readonly index: number
   readonly type: string
   readonly member: string
-  /** The span that stands for its sending: a traceparent, and a tracestate where there is one. */
+  /** The context of the call's send span: a traceparent, plus tracestate if present. */
   readonly trace: string
 }
 
-/** A replica answers a notice: where it tells of these commands, by their index in the batch. */
+/** A replica's reply to a dissent notice: the ids of the spans it created, by command index in the batch. */
 export interface Told {
   readonly seq: number
   readonly spans: ReadonlyMap<number, string>
@@ -39,7 +42,10 @@ export function encodeNotice({ client, seq, calls }: Notice): Buffer {
   })
 }
 
-/** Undefined where it is none: any client may write there, and anything. */
+/**
+ * Decodes a dissent notice, or returns undefined if it is malformed. The input is untrusted: any client can
+ * publish to the subject.
+ */
 export function decodeNotice(bytes: Uint8Array): Notice | undefined {
   return understood(bytes, (fields) => {
     const client = ClientId(textOf(fields["client"], 64))
@@ -56,7 +62,10 @@ export function decodeNotice(bytes: Uint8Array): Notice | undefined {
   })
 }
 
-/** On the subject of the replica's votes, where nothing else begins like it. */
+/**
+ * Encodes a reply to a dissent notice. Replies share a subject with the replica's votes, and are
+ * distinguished by their first byte.
+ */
 export function encodeTold({ seq, spans }: Told): Buffer {
   return Buffer.concat([
     Buffer.of(TOLD),
@@ -68,7 +77,7 @@ export function isTold(bytes: Uint8Array): boolean {
   return bytes[0] === TOLD
 }
 
-/** Undefined where it is none. */
+/** Decodes a reply to a dissent notice, or returns undefined if it is malformed. */
 export function decodeTold(bytes: Uint8Array): Told | undefined {
   return understood(bytes.subarray(1), (fields) => {
     const spans = arrayOf(fields["calls"]).map((call): readonly [number, string] => {
@@ -79,7 +88,7 @@ export function decodeTold(bytes: Uint8Array): Told | undefined {
   })
 }
 
-/** A vote begins with another byte. */
+/** First byte of a notice reply. No vote starts with this byte. */
 const TOLD = 0x53
 
 function understood<Value>(
@@ -90,25 +99,28 @@ function understood<Value>(
   try {
     const value = decode(bytes)
     if (typeof value !== "object" || value === null) return undefined
-    return read(value as Readonly<Record<string, unknown>>) // whatever it has, its fields are looked at one by one
+    return read(value as Readonly<Record<string, unknown>>) // each field is validated by `read`
   } catch (cause) {
-    // a TypeError: a name that is none
+    // `ClientId()` throws a TypeError for an invalid id.
     if (cause instanceof Malformed || cause instanceof TypeError) return undefined
     throw cause
   }
 }
 
 function arrayOf(value: unknown): ReadonlyArray<unknown> {
-  if (!Array.isArray(value) || value.length > NOTICE_CALLS_MAX) throw new Malformed("no list, or too long")
-  return value as ReadonlyArray<unknown> // of anything
+  if (!Array.isArray(value) || value.length > NOTICE_CALLS_MAX)
+    throw new Malformed(`expected an array of at most ${NOTICE_CALLS_MAX} items`)
+  return value as ReadonlyArray<unknown> // `unknown` instead of `any`
 }
 
 function textOf(value: unknown, lengthMax: number): string {
-  if (typeof value !== "string" || value.length > lengthMax) throw new Malformed("no text, or too long")
+  if (typeof value !== "string" || value.length > lengthMax)
+    throw new Malformed(`expected a string of at most ${lengthMax} characters`)
   return value
 }
 
 function countOf(value: unknown): number {
-  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) throw new Malformed("no count")
+  if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0)
+    throw new Malformed("expected a non-negative integer")
   return value
 }

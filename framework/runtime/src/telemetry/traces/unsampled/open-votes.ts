@@ -4,15 +4,23 @@ import { type Span, TraceFlags } from "@opentelemetry/api"
 import { ATTRIBUTES } from "../../names.ts"
 import type { Told } from "./notice.ts"
 
-/** How long a vote's span waits for replicas that have said nothing yet, milliseconds. */
+/** How long a vote span stays open for replicas that have not voted yet. */
 const WAIT_MS = 1000
-/** Spans that wait, at most. Those at the position that has waited for longest are ended first. */
+/**
+ * Maximum number of vote spans held open for late votes. On overflow, those of the oldest position are ended
+ * first.
+ */
 export const OPEN_VOTES_MAX = 4096
 
-/** What a vote was to the decision: `late` is one for it that came afterwards. */
+/**
+ * How a replica's vote compares with the decision. `late` is a matching vote that arrived after the decision.
+ */
 export type Verdict = "match" | "dissent" | "late"
 
-/** The span of one call's vote: when it ended is known, and not yet all that it links to. */
+/**
+ * The vote span of one decided call. Its end time is fixed, but it stays open to collect links to the spans
+ * of replicas that respond later.
+ */
 export class OpenVote {
   readonly seq: number
   readonly #index: number
@@ -20,16 +28,16 @@ export class OpenVote {
   readonly #endTime: number
   readonly #isAnswered: boolean
   readonly #missing: Set<ReplicaId>
-  /** What was said by replicas that are not linked to. */
+  /** Verdicts of replicas that have voted, but whose span id is not known yet. */
   readonly #verdicts = new Map<ReplicaId, Verdict>()
-  /** Where replicas have told of the call that have not voted. */
+  /** Span ids from replicas whose notice reply arrived before their vote. */
   readonly #told = new Map<ReplicaId, VoteSpans>()
   #dissents: number
   #isEnded = false
 
   /**
-   * `index`: the call's place in what was voted on. `endTime`: milliseconds since 1970. `linksTo`: what votes name, or what replicas say when they are
-   * asked to tell of the call.
+   * `index` is the call's index in the batch. `endTime` is in Unix epoch milliseconds. Set `linksTo` if the
+   * span ids will arrive in replies to a dissent notice instead of in the votes.
    */
   constructor(of: {
     readonly span: Span
@@ -37,7 +45,7 @@ export class OpenVote {
     readonly index: number
     readonly decision: Decision
     readonly endTime: number
-    readonly linksTo?: "what is told afterwards"
+    readonly linksTo?: "notice replies"
   }) {
     const { match, dissent, missing, spans } = of.decision
     this.seq = of.seq
@@ -51,7 +59,7 @@ export class OpenVote {
     for (const replica of dissent) this.#said(replica, "dissent", spans.get(replica))
   }
 
-  /** There is nothing left to wait for. */
+  /** True once every replica has voted and no notice reply is outstanding. */
   get isComplete(): boolean {
     return this.#missing.size === 0 && (!this.#isAnswered || this.#verdicts.size === 0)
   }
@@ -62,7 +70,7 @@ export class OpenVote {
     this.#said(replica, isMatch ? "late" : "dissent", spans ?? this.#told.get(replica))
   }
 
-  /** A replica was asked where it tells of it. */
+  /** Links to the span that a replica created in response to a dissent notice. */
   told(replica: ReplicaId, spans: VoteSpans): void {
     const verdict = this.#verdicts.get(replica)
     if (verdict !== undefined) this.#said(replica, verdict, spans)
@@ -78,7 +86,7 @@ export class OpenVote {
     const spanId = spans?.get(this.#index)
     if (spanId === undefined || !SPAN_ID.test(spanId)) return void this.#verdicts.set(replica, verdict)
     this.#verdicts.delete(replica)
-    // below what was sent, and so in this trace
+    // The replica's span is a child of the send span, so it has the same trace id.
     const { traceId } = this.#span.spanContext()
     this.#span.addLink({
       context: { traceId, spanId, traceFlags: TraceFlags.SAMPLED, isRemote: true },
@@ -87,15 +95,17 @@ export class OpenVote {
   }
 }
 
-/** Spans of votes that replicas have still to say something to: each for a short while, and not too many. */
+/**
+ * Holds vote spans open until the remaining replicas have voted, subject to a time limit and a size limit.
+ */
 export class OpenVotes {
-  /** Those at one position are of one batch, and wait for the same replicas. */
+  /** Open spans by log position. Spans at one position belong to one batch and wait for the same replicas. */
   readonly #at = new FifoMap<Waiting>()
   #size = 0
   #timer: NodeJS.Timeout | undefined
   #isClosed = false
 
-  /** Ends it, now or later. */
+  /** Ends the span now if it is complete; otherwise holds it open. */
   add(vote: OpenVote): void {
     if (vote.isComplete || this.#isClosed) return vote.end()
     const waiting = this.#at.get(vote.seq)
@@ -103,7 +113,7 @@ export class OpenVotes {
     else waiting.votes.push(vote)
     this.#size++
     if (this.#size > OPEN_VOTES_MAX) this.#endOldest()
-    // whoever wants to see it keeps the process alive until then
+    // The timer does not keep the process alive. Closing the client ends the remaining spans.
     this.#timer ??= setTimeout(() => this.#tick(), WAIT_MS).unref()
   }
 
@@ -115,7 +125,7 @@ export class OpenVotes {
     this.#hear(seq, (vote) => vote.told(replica, spans))
   }
 
-  /** Nothing is heard any more. */
+  /** Ends all open spans. Spans added afterwards end immediately. */
   close(): void {
     this.#isClosed = true
     clearTimeout(this.#timer)
@@ -144,7 +154,7 @@ export class OpenVotes {
     this.#timer = this.#size === 0 ? undefined : setTimeout(() => this.#tick(), WAIT_MS).unref()
   }
 
-  /** Those that have waited for longest, whatever is missing of them. */
+  /** Ends the spans of the oldest position, even if votes are missing. */
   #endOldest(): void {
     const votes = this.#at.shift()?.votes ?? []
     for (const vote of votes) vote.end()
@@ -157,5 +167,5 @@ interface Waiting {
   votes: Array<OpenVote>
 }
 
-/** As W3C Trace Context has it; one of zeros only names nothing. */
+/** A valid W3C Trace Context span id: 16 hex digits, not all zero. */
 const SPAN_ID = /^(?!0{16})[0-9a-f]{16}$/

@@ -1,24 +1,30 @@
-/** Batches that are remembered, at most. */
+/** Number of recent batches that a replica retains for retroactive tracing. */
 export const EXECUTIONS_MAX = 2048
-/** Bytes of their outcomes, at most, of all of them. */
+/** Size of the ring buffer that holds the outcomes of recent batches. */
 export const OUTCOME_BYTES_MAX = 4 * 1024 * 1024
 
-/** One batch that was executed. Times are those of `performance.now()`. */
+/** Timing and outcomes of one executed batch. `startMs` and `endMs` use the `performance.now()` clock. */
 export interface RecentExecution {
   readonly count: number
-  /** When the log took it, milliseconds since 1970. */
+  /** The entry's log timestamp, in Unix epoch milliseconds. */
   readonly orderedMs: number
   readonly startMs: number
   readonly endMs: number
-  /** The bytes of all its outcomes, where they are still kept: a view, until another execution is added. */
+  /**
+   * The batch's encoded outcomes, or undefined if evicted. A view into the ring buffer, valid only until the
+   * next `add()`.
+   */
   readonly outcomes: Uint8Array | undefined
-  /** Commands of it that somebody has told of, by index. */
+  /** Indexes of the commands that have already been traced retroactively. */
   readonly told: Set<number>
 }
 
 type Executed = Omit<RecentExecution, "told"> & { readonly outcomes: Uint8Array }
 
-/** The last batches that a replica has executed: enough to tell of one of their commands afterwards. */
+/**
+ * A ring buffer of the batches that a replica executed most recently, with enough detail to trace their
+ * commands retroactively.
+ */
 export class RecentExecutions {
   readonly #seqs = new Float64Array(EXECUTIONS_MAX)
   readonly #counts = new Float64Array(EXECUTIONS_MAX)
@@ -26,11 +32,11 @@ export class RecentExecutions {
   readonly #startMs = new Float64Array(EXECUTIONS_MAX)
   readonly #endMs = new Float64Array(EXECUTIONS_MAX)
   /**
-   * Outcomes are copied into one buffer, which goes round. Keeping the buffers of the answers themselves cost a replica about a twentieth of its
-   * processor time: their memory was long in use by then, and not used again.
+   * Outcomes are copied into one ring buffer. Retaining the original reply buffers cost about 5% of a
+   * replica's CPU time, because their memory could not be reused promptly.
    */
   readonly #outcomes = Buffer.allocUnsafeSlow(OUTCOME_BYTES_MAX)
-  /** Where each one's outcomes begin, counted from the first byte that was ever written; −1 where they had no room. */
+  /** Offset of each batch's outcomes, counted from the first byte ever written; −1 if they did not fit. */
   readonly #starts = new Float64Array(EXECUTIONS_MAX)
   readonly #lengths = new Float64Array(EXECUTIONS_MAX)
   #written = 0
@@ -62,12 +68,12 @@ export class RecentExecutions {
     }
   }
 
-  /** Where they begin. */
+  /** Copies outcomes into the ring buffer. Returns their offset, or −1 if they do not fit. */
   #write(outcomes: Uint8Array): number {
     const { length } = outcomes
     if (length > OUTCOME_BYTES_MAX) return -1
     const left = OUTCOME_BYTES_MAX - (this.#written % OUTCOME_BYTES_MAX)
-    const start = this.#written + (length > left ? left : 0) // each in one piece
+    const start = this.#written + (length > left ? left : 0) // never wrap within one batch
     this.#outcomes.set(outcomes, start % OUTCOME_BYTES_MAX)
     this.#written = start + length
     return start

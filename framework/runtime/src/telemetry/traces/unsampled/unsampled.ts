@@ -19,14 +19,14 @@ import { Rate } from "../../rate.ts"
 import type { Heard } from "../../logs/records.ts"
 import { traceOf } from "../traceparent.ts"
 
-/** Calls that are remembered once they are over, at most. */
+/** Maximum number of completed calls that a client retains for retroactive tracing. */
 export const UNSAMPLED_MAX = 4096
-/** Calls of one batch that are told of because of dissents, at most. */
+/** Maximum number of calls per batch that are traced retroactively after a dissent. */
 export const KEPT_OF_BATCH_MAX = NOTICE_CALLS_MAX
-/** Calls that are told of in a second because of dissents, at most. */
+/** Maximum number of calls per second that are traced retroactively after dissents. */
 export const KEPT_PER_SECOND = 64
 
-/** Calls that were decided together, when each was made, and what those are made in that were not sampled. */
+/** Calls that were decided together, with their outcomes at the same indexes. */
 export interface SettledCalls<Waiting extends OverlookedCall = OverlookedCall> {
   readonly calls: ReadonlyArray<Waiting | undefined>
   readonly outcomes: ReadonlyArray<Outcome>
@@ -34,73 +34,82 @@ export interface SettledCalls<Waiting extends OverlookedCall = OverlookedCall> {
   readonly decision?: Decision
 }
 
-/** A call that ended without an answer, and those that it was sent with, where that is known. */
+/** A call that failed without a result. `calls` is the batch it was sent in, if known. */
 export interface FailedCall<Waiting extends OverlookedCall = OverlookedCall> {
   readonly call: Waiting
   readonly error: LockstepError
   readonly calls?: ReadonlyArray<Waiting | undefined>
 }
 
-/** Calls of one turn of the event loop, some of which were not sampled. */
+/**
+ * Trace data for the calls of one event loop turn, at least one of which was not sampled. The arrays are
+ * indexed by the call's position in the turn.
+ */
 export interface OverlookedCalls {
-  /** Of those: the span that each was made in, or that would have been its own. It is of the trace in any case. */
+  /**
+   * For each unsampled call, the context of its parent span or of its own non-recording span. Either one
+   * identifies the trace.
+   */
   readonly above: ReadonlyArray<SpanContext | undefined>
-  /** Of all. */
+  /** The method of each call, sampled or not. */
   readonly methods: ReadonlyArray<Method>
-  /** Of the actors of all, where spans name them; else none. */
+  /** The actor key of each call. Empty unless `traceKeys` is enabled. */
   readonly keys: ReadonlyArray<string>
 }
 
 export interface OverlookedCall {
   readonly turn: { readonly startMs: number; readonly overlooked: OverlookedCalls | undefined } | undefined
-  /** Among the calls of the turn. */
+  /** The call's index within its event loop turn. */
   readonly place: number
 }
 
-/** Calls of a batch that were made one after the other, in one turn: usually all of them. */
+/**
+ * Consecutive calls of a batch that were made in the same event loop turn. Usually covers the whole batch.
+ */
 interface Stretch extends OverlookedCalls {
-  /** Of the first of them in the batch. */
+  /** Index of the range's first call in the batch. */
   readonly index: number
   readonly startMs: number
 }
 
 /**
- * What was decided at one position about calls that were not sampled: what is needed to tell of them afterwards, by index. Nothing else of a call is
- * kept, nor an object for each: thousands of them are remembered, and hardly one is ever told of. Times are those of `performance.now()`.
+ * The data needed to trace the unsampled calls of one decided batch retroactively. Avoids per-call objects,
+ * because thousands of calls are retained and almost none is ever traced. Times use the `performance.now()`
+ * clock.
  */
 interface Batch {
   readonly size: number
   readonly stretches: ReadonlyArray<Stretch>
   readonly sentMs: number
   readonly settledMs: number
-  /** Of what was returned nothing is said. */
+  /** Errors and refusals, by call index. Successful outcomes are not stored. */
   readonly outcomes: ReadonlyMap<number, Outcome>
   readonly decision: Decision
   readonly late: Array<LateVote>
-  /** In what those were told of that were, by index. */
+  /** Contexts of the calls that have already been traced retroactively, by call index. */
   readonly kept: Map<number, Context>
 }
 
 /**
- * The last calls that were not sampled. Where a replica dissents about some of them, or too few equal votes come, they are told of after all, with their
- * true times and in the trace that they belong to, and the replicas are asked to do the same.
+ * Retains a client's recent unsampled calls. If a replica dissents or too few votes match, creates the calls'
+ * spans retroactively, with their original times and trace ids, and asks the replicas to do the same.
  */
 export class UnsampledCalls {
   readonly #client: ClientId
   readonly #notify: (notice: Uint8Array) => void
   readonly #spanningOf: (method: Method) => Spanning | undefined
-  /** When calls were sent that wait, by those who wait for them together. */
+  /** First send time of each in-flight batch, keyed by its array of calls. */
   readonly #sentMs = new WeakMap<object, number>()
   readonly #batches = new FifoMap<Batch>()
   readonly #rate = new Rate(KEPT_PER_SECOND)
-  /** Calls that have failed, by position: replicas are asked about all that ended together. */
+  /** Failed calls by log position, collected so that `flush()` sends one notice per batch. */
   readonly #undecided = new Map<number, Array<NoticedCall>>()
   #size = 0
 
   constructor(of: {
     readonly client: ClientId
     readonly notify: (notice: Uint8Array) => void
-    /** What spans are made with; undefined where nobody traces any more. */
+    /** Returns the span setup for a method, or undefined if no tracer is registered. */
     readonly spanningOf: (method: Method) => Spanning | undefined
   }) {
     this.#client = of.client
@@ -108,7 +117,7 @@ export class UnsampledCalls {
     this.#spanningOf = of.spanningOf
   }
 
-  /** These calls are handed to the log; perhaps once more. */
+  /** Records when calls were first sent to the log. Resends are ignored. */
   sent(calls: ReadonlyArray<OverlookedCall | undefined>, nowMs: number): void {
     if (!this.#sentMs.has(calls)) this.#sentMs.set(calls, nowMs)
   }
@@ -121,7 +130,7 @@ export class UnsampledCalls {
     for (let index = 0; index < outcomes.length; index++) {
       const outcome = outcomes[index]
       if (outcome === undefined || outcome._tag === "Returned") continue
-      // its code is told; its data may be large
+      // Spans need only the error code, and the data may be large.
       unusual.set(index, outcome._tag === "Threw" ? { ...outcome, data: null } : outcome)
     }
     this.#batches.set(seq, {
@@ -142,7 +151,10 @@ export class UnsampledCalls {
     this.#batches.get(vote.seq)?.late.push(vote)
   }
 
-  /** Tells of calls that the dissent is about, if there are any. Yields the context of one of them. */
+  /**
+   * Retroactively traces the unsampled calls affected by a dissent. Returns the context of one of them, if
+   * any.
+   */
   keep({ seq, differing }: Heard): Context | undefined {
     const batch = this.#batches.get(seq)
     if (batch === undefined) return undefined
@@ -164,7 +176,7 @@ export class UnsampledCalls {
     return known
   }
 
-  /** Tells of a call that too few equal votes came for. Yields its context. */
+  /** Retroactively traces a call that failed with too few matching votes. Returns its context. */
   failed({ call, error, calls = [] }: FailedCall, nowMs: number): Context | undefined {
     if (!(error instanceof NoQuorum || error instanceof Diverged)) return undefined
     const { startMs = nowMs, overlooked } = call.turn ?? {}
@@ -188,7 +200,7 @@ export class UnsampledCalls {
     return within
   }
 
-  /** All that ended together is known. */
+  /** Sends one dissent notice for each batch with failed calls. */
   tell(): void {
     if (this.#undecided.size === 0) return
     for (const [seq, calls] of this.#undecided)
@@ -196,13 +208,16 @@ export class UnsampledCalls {
     this.#undecided.clear()
   }
 
-  /** But for the last one, whose calls are still being settled. */
+  /** Evicts the oldest batches, but never the newest, whose calls are still being settled. */
   #forgetOldest(): void {
     while (this.#size > UNSAMPLED_MAX && this.#batches.size > 1)
       this.#size -= this.#batches.shift()?.size ?? 0
   }
 
-  /** The spans of a call that is over. Yields the trace of what was sent, as it would have travelled; undefined where nobody records it even now. */
+  /**
+   * Creates the spans of a completed call. Returns the encoded context of its send span, or undefined if the
+   * sampler still rejects it.
+   */
   #tellOf(
     { index, above, method, key, startMs }: Overlooked,
     { seq, batch }: { readonly seq: number; readonly batch: Batch },
@@ -226,7 +241,7 @@ export class UnsampledCalls {
       index,
       decision,
       endTime,
-      linksTo: "what is told afterwards",
+      linksTo: "notice replies",
     })
     for (const one of late) vote.late(one)
     votes.add(vote)
@@ -238,12 +253,15 @@ export class UnsampledCalls {
     return travels
   }
 
-  /** The spans of a call that is over, and of its sending, as they would have been begun. Undefined where nobody records them even now. */
+  /**
+   * Creates the backdated call span and send span of a completed call. Returns undefined if the sampler still
+   * rejects them.
+   */
   #begin({ above, method, key, startMs, sentMs }: Omit<Overlooked, "index"> & { readonly sentMs: number }) {
     const spanning = this.#spanningOf(method)
     if (spanning === undefined) return undefined
     const { tracer, sending } = spanning
-    // whoever samples by the parent follows it now
+    // Mark the parent as sampled, so that parent-based samplers record the span.
     const sampled = { ...above, traceFlags: above.traceFlags | TraceFlags.SAMPLED, isRemote: true }
     const parent = trace.setSpanContext(ROOT_CONTEXT, sampled)
     const startTime = wallMs(startMs)
@@ -258,7 +276,7 @@ export class UnsampledCalls {
   }
 }
 
-/** None where nothing is remembered of any call. */
+/** Groups a batch's calls into ranges by event loop turn, omitting turns with no unsampled calls. */
 function stretchesOf(calls: SettledCalls["calls"]): ReadonlyArray<Stretch> {
   const stretches: Array<Stretch> = []
   for (let index = 0; index < calls.length;) {
@@ -276,7 +294,10 @@ function stretchesOf(calls: SettledCalls["calls"]): ReadonlyArray<Stretch> {
   return stretches
 }
 
-/** Calls of a turn are in the order in which they were made: where all that are left belong together, the last one says so. */
+/**
+ * Counts the consecutive calls of the same turn, starting at `from`. Calls keep their order, so checking the
+ * last call detects the common case in which all the remaining ones belong together.
+ */
 function stretchLength(calls: SettledCalls["calls"], from: number, first: OverlookedCall): number {
   const isNext = (call: OverlookedCall | undefined, at: number): boolean =>
     call !== undefined && call.turn === first.turn && call.place - first.place === at - from
@@ -286,7 +307,7 @@ function stretchLength(calls: SettledCalls["calls"], from: number, first: Overlo
   return to - from
 }
 
-/** One of a batch. */
+/** One unsampled call of a batch. */
 interface Overlooked {
   readonly index: number
   readonly above: SpanContext
@@ -303,7 +324,7 @@ function* overlookedOf({ stretches }: Batch): Generator<Overlooked> {
     }
 }
 
-/** The decision, with the votes that have come since. */
+/** Returns the decision updated with the votes that arrived after it. */
 function withLate(decision: Decision, late: ReadonlyArray<LateVote>): Decision {
   const said = (isMatch: boolean) =>
     late.filter((vote) => vote.isMatch === isMatch).map(({ replica }) => replica)
