@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
-import { define } from "@lockstep/actor"
+import { defineActor } from "@lockstep/actor"
 import { connect, createGroup, host } from "lockstep"
 import { startServer } from "lockstep/develop"
 import { describe, expect, it } from "vitest"
@@ -60,7 +60,7 @@ describe("a log that is written by hand", () => {
     await createGroup({ servers, replicas: ["r0"], log, accept: ["single-copy-log", "sync-interval"] })
     const keys = ["a", "b", "c", "d"]
     await using scribe = await Scribe.open([servers], "main", {
-      type: define(Solo).type,
+      type: defineActor(Solo).type,
       member: "visit",
       keys,
     })

@@ -1,6 +1,6 @@
 import {
   bytesOf,
-  clientClosed,
+  clientClosedError,
   type ClientId,
   decode,
   decodeOutcomes,
@@ -21,7 +21,7 @@ import {
   type ReplicaProtocol,
   type ReplicaStatus,
   type ReplicationMode,
-  type Submission,
+  type SubmittedCall,
 } from "@lockstep/replication"
 
 /**
@@ -102,10 +102,13 @@ class SolitaryReplica implements ReplicaProtocol {
   }
 }
 
-class SolitaryClient<Call extends Submission> implements ClientProtocol<Call> {
+class SolitaryClient<Call extends SubmittedCall> implements ClientProtocol<Call> {
   readonly #client: ClientId
   readonly #replica: ReplicaId
-  readonly #waiting = new Map<number, ClientOutput<Call> & { readonly _tag: "Ask"; readonly call: Call }>()
+  readonly #waiting = new Map<
+    number,
+    ClientOutput<Call> & { readonly _tag: "SendToReplica"; readonly call: Call }
+  >()
   #last = 0
 
   constructor({ client, roster }: ClientOptions) {
@@ -131,10 +134,14 @@ class SolitaryClient<Call extends Submission> implements ClientProtocol<Call> {
         return input.calls.map((call) => this.#ask(++this.#last, call))
       case "Tick":
         return [...this.#waiting.values()] // the answer may be lost
-      case "Vote":
+      case "Reply":
         return this.#answered(decode(input.bytes) as unknown as Answer) // of the replica above
       case "Close":
-        return [...this.#waiting.values()].map(({ call }) => ({ _tag: "Fail", call, error: clientClosed() }))
+        return [...this.#waiting.values()].map(({ call }) => ({
+          _tag: "Fail",
+          call,
+          error: clientClosedError(),
+        }))
       default:
         return []
     }
@@ -144,7 +151,7 @@ class SolitaryClient<Call extends Submission> implements ClientProtocol<Call> {
     const { type, key, member, args, trace, reads } = call
     const kind = reads === undefined ? "command" : "query"
     const bytes = encode([this.#client, number, kind, type, key, member, bytesOf(args), trace])
-    const asked = { _tag: "Ask", replica: this.#replica, bytes, calls: [call], call } as const
+    const asked = { _tag: "SendToReplica", replica: this.#replica, bytes, calls: [call], call } as const
     this.#waiting.set(number, asked)
     return asked
   }

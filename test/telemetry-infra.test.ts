@@ -2,9 +2,17 @@ import * as core from "@lockstep/core"
 import { readFileSync } from "node:fs"
 import { describe, expect, it } from "vitest"
 import { parse } from "yaml"
-import { type Metric, METRICS, REPLICA_STATES } from "../framework/runtime/src/telemetry/metrics/metrics.ts"
+import {
+  type MetricDefinition,
+  METRICS,
+  REPLICA_STATES,
+} from "../framework/runtime/src/telemetry/metrics/metrics.ts"
 import { ATTRIBUTES } from "../framework/runtime/src/telemetry/names.ts"
-import { NO_EVENTS, NO_REJOINS, ROLES } from "../framework/runtime/src/telemetry/metrics/replica-metrics.ts"
+import {
+  ZERO_EVENT_COUNTS,
+  ZERO_REJOIN_COUNTS,
+  REPLICA_ROLES,
+} from "../framework/runtime/src/telemetry/metrics/replica-metrics.ts"
 
 const read = (file: string): string => readFileSync(new URL(`../infra/${file}`, import.meta.url), "utf8")
 
@@ -15,7 +23,7 @@ const underscored = (name: string): string => name.replaceAll(".", "_")
 const UNITS: Readonly<Record<string, string>> = { s: "_seconds", By: "_bytes" }
 
 /** The series of a metric, as OTLP is translated by default. */
-function seriesOf({ name, kind, unit }: Metric): ReadonlyArray<string> {
+function seriesOf({ name, kind, unit }: MetricDefinition): ReadonlyArray<string> {
   const base = underscored(name) + (UNITS[unit] ?? "")
   switch (kind) {
     case "histogram":
@@ -44,9 +52,9 @@ const everyLabel: ReadonlySet<string> = new Set([
 /** What a label may say, where that is known. */
 const said: Readonly<Record<string, ReadonlySet<string>>> = {
   [underscored(ATTRIBUTES.state)]: new Set(REPLICA_STATES),
-  [underscored(ATTRIBUTES.role)]: new Set(ROLES),
-  [underscored(ATTRIBUTES.event)]: new Set(Object.keys(NO_EVENTS)),
-  [underscored(ATTRIBUTES.reason)]: new Set(Object.keys(NO_REJOINS)),
+  [underscored(ATTRIBUTES.role)]: new Set(REPLICA_ROLES),
+  [underscored(ATTRIBUTES.event)]: new Set(Object.keys(ZERO_EVENT_COUNTS)),
+  [underscored(ATTRIBUTES.reason)]: new Set(Object.keys(ZERO_REJOIN_COUNTS)),
   [underscored(ATTRIBUTES.errorType)]: new Set(Object.keys(core)),
   [underscored(ATTRIBUTES.rpcSystem)]: new Set(["lockstep"]),
 }

@@ -1,5 +1,5 @@
 import { GroupName, Partition } from "@lockstep/core"
-import { openConnection, streamName, streamState } from "@lockstep/nats"
+import { openConnection, streamName, readStreamState } from "@lockstep/nats"
 import { ActorError, Command, connect, createGroup, host, type HostEvent, Query, Replicated } from "lockstep"
 import { startServer } from "lockstep/develop"
 import { describe, expect, it } from "vitest"
@@ -54,7 +54,7 @@ describe("a mode that nobody here knows", () => {
     expect(run.events).toEqual([{ event: "caught-up", partition: 0, seq: 0, executed: 0 }])
     expect(run.replica).toMatchObject({ live: true, caughtUp: true, status: [{ actors: 1, executed: 3 }] })
     const connection = await openConnection({ servers: run.server.url, name: "test" })
-    const { lastSeq } = await streamState(connection, streamName(GroupName("main"), Partition(0)))
+    const { lastSeq } = await readStreamState(connection, streamName(GroupName("main"), Partition(0)))
     await connection.close()
     expect(lastSeq).toBe(0)
   })

@@ -1,4 +1,4 @@
-import { type ActorClass, Actors, Command, defineAll, Executor, Replicated } from "@lockstep/actor"
+import { type ActorClass, ActorTable, Command, defineActors, Executor, Replicated } from "@lockstep/actor"
 import { ActorError, ByteReader, ByteWriter, decodeOutcomes, encode, invariant } from "@lockstep/core"
 import { z } from "zod"
 import { MODES } from "./counter.ts"
@@ -95,7 +95,7 @@ function classOf({ isValidated, onError }: Variant, notes: number): ActorClass {
 }
 
 function stateMachineOf(actorClass: ActorClass): Engine {
-  const actors = new Actors({ definitions: defineAll([actorClass]), determinism: "guarded" })
+  const actors = new ActorTable({ definitions: defineActors([actorClass]), determinism: "guarded" })
   const [target, writer] = [actors.find("Counter", "add"), new ByteWriter()]
   invariant(typeof target !== "string", "the counter is hosted")
   const position = { log: "log", seq: 1, index: 0, nowMs: 0, caller: "c", session: 1, number: 0 }
@@ -109,7 +109,7 @@ function stateMachineOf(actorClass: ActorClass): Engine {
 
 function primaryOf(actorClass: ActorClass): Engine {
   const world = { clock: () => 0, random: () => 0, uuid: () => "", onUncaught: () => undefined }
-  const executor = new Executor({ definitions: defineAll([actorClass]), ...world })
+  const executor = new Executor({ definitions: defineActors([actorClass]), ...world })
   let row: Uint8Array | undefined
   return (batch) => {
     const commands = batch.map((args) => ({ actor: 0, member: "add", args, trace: undefined }))

@@ -3,7 +3,7 @@ import { once } from "node:events"
 import { jetstreamManager } from "@nats-io/jetstream"
 import { CLIENT_LIMITS } from "@lockstep/replication"
 import { connect, createInbox, type NatsConnection } from "@nats-io/transport-node"
-import { endWithUs } from "lockstep/develop"
+import { killOnParentExit } from "lockstep/develop"
 import type { Contender } from "./contender.ts"
 
 const PROGRAM = new URL("floor-replica.ts", import.meta.url).pathname
@@ -111,7 +111,7 @@ async function startReplica(servers: string): Promise<ChildProcess> {
   const child = spawn(process.execPath, [...process.execArgv, PROGRAM, servers, FLOOR_STREAM], {
     stdio: ["ignore", "pipe", "inherit"],
   })
-  endWithUs(child)
+  killOnParentExit(child)
   await once(child.stdout, "data")
   return child
 }

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { define } from "@lockstep/actor"
+import { defineActor } from "@lockstep/actor"
 import { Audit } from "./audit.ts"
 import type { Bar, Chart } from "./chart.ts"
 import { processMemory } from "./disk.ts"
@@ -150,7 +150,7 @@ class LongLog implements AsyncDisposable {
       }),
     )
     const { caughtUpMs: startMs } = await group.restart(REPLICA, { store: "emptied" })
-    const script = { type: define(Solo).type, member: "visit", keys: KEYS }
+    const script = { type: defineActor(Solo).type, member: "visit", keys: KEYS }
     const scribe = await Scribe.open(log.urls, "main", script)
     stack.move()
     return new LongLog(kind, { log, group, scribe, startMs })

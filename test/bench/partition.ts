@@ -1,11 +1,11 @@
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { type ActorClass, define, defineAll } from "@lockstep/actor"
+import { type ActorClass, defineActor, defineActors } from "@lockstep/actor"
 import {
   BatchWriter,
   ClientId,
-  encodeOpening,
+  encodeSessionOpening,
   encodeShared,
   genesisRoster,
   GroupName,
@@ -41,18 +41,18 @@ export class LonePartition implements Disposable {
   constructor(actorClass: ActorClass, mode: ReplicationMode, actorBytesMax: number) {
     const of = { group: GroupName("bench"), replica: REPLICA, partition: Partition(0), logId: "log" }
     this.#store = new CheckpointStore(this.#directory, of, mode.storage === "shards" ? "large" : "small")
-    this.#type = define(actorClass).type
+    this.#type = defineActor(actorClass).type
     this.#replica = mode.replica({
       ...of,
       roster: genesisRoster([REPLICA, ReplicaId("r1"), ReplicaId("r2")]),
-      definitions: defineAll([actorClass]),
+      definitions: defineActors([actorClass]),
       determinism: "guarded",
       checkpointEveryBatches: 2,
       shelf: this.#store,
       actorBytesMax,
     })
     this.#replica.step({ _tag: "Attached", logId: "log", firstSeq: 1, lastSeq: 0 })
-    this.#entry(encodeOpening({ client: CLIENT, number: 0 }))
+    this.#entry(encodeSessionOpening({ client: CLIENT, number: 0 }))
   }
 
   /** Executes these calls, each on an actor of its own, and a call on one more actor. Yields what the checkpoint after that took. */

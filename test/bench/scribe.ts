@@ -1,17 +1,17 @@
 import {
   BatchWriter,
   ClientId,
-  encodeOpening,
+  encodeSessionOpening,
   encodeShared,
   GroupName,
   Partition,
   SessionId,
 } from "@lockstep/core"
 import {
-  type Appender,
+  type LogAppender,
   type AppendResult,
   type Connection,
-  openAppender,
+  openLogAppender,
   openConnection,
 } from "@lockstep/nats"
 
@@ -31,7 +31,7 @@ export interface Script {
  */
 export class Scribe implements AsyncDisposable {
   readonly #connection: Connection
-  readonly #appender: Appender
+  readonly #appender: LogAppender
   readonly #script: Script
   readonly #batch = new BatchWriter()
   readonly #args = encodeShared([])
@@ -45,7 +45,7 @@ export class Scribe implements AsyncDisposable {
   private constructor(connection: Connection, group: GroupName, script: Script) {
     this.#connection = connection
     this.#script = script
-    this.#appender = openAppender(
+    this.#appender = openLogAppender(
       connection,
       { group, partition: Partition(0), writer: { client: CLIENT } },
       (_, result) => this.#acknowledged(result),
@@ -55,7 +55,7 @@ export class Scribe implements AsyncDisposable {
   static async open(servers: ReadonlyArray<string>, group: string, script: Script): Promise<Scribe> {
     const connection = await openConnection({ servers, name: "lockstep-bench-scribe" })
     const scribe = new Scribe(connection, GroupName(group), script)
-    scribe.#append(encodeOpening({ client: CLIENT, number: 0 }))
+    scribe.#append(encodeSessionOpening({ client: CLIENT, number: 0 }))
     await scribe.#until(0)
     return scribe
   }

@@ -11,7 +11,7 @@ import {
   TraceIdRatioBasedSampler,
   TracerProvider,
 } from "@opentelemetry/sdk-trace"
-import { endWithUs, type Server, startServer } from "lockstep/develop"
+import { killOnParentExit, type Server, startServer } from "lockstep/develop"
 import { callAll, latencies } from "./callers.ts"
 import { MODE, Voted } from "./counter.ts"
 import { cpuMs } from "./cpu.ts"
@@ -275,7 +275,7 @@ async function startSink(): Promise<AsyncDisposable & { readonly url: string }> 
   const child = spawn(process.execPath, [...process.execArgv, new URL("sink.ts", import.meta.url).pathname], {
     stdio: ["ignore", "pipe", "inherit"],
   })
-  endWithUs(child)
+  killOnParentExit(child)
   const [url] = await once(child.stdout, "data")
   return {
     url: String(url).trim(),

@@ -1,6 +1,6 @@
-import { define } from "@lockstep/actor"
+import { defineActor } from "@lockstep/actor"
 import { ByteReader, ByteWriter, ReplicaId } from "@lockstep/core"
-import { convergingFields, Document, HybridClock, VersionVector, Writer } from "@lockstep/replication/crdt"
+import { crdtFields, CrdtDocument, HybridClock, VersionVector, WriterId } from "@lockstep/replication/crdt"
 import { Command, crdt, LWWRegister, multiMaster, ORMap, Query, Replicated } from "lockstep"
 import { LoroDoc } from "loro-crdt"
 import * as Yjs from "yjs"
@@ -75,17 +75,17 @@ class Registers {
   }
 }
 
-const definition = define(Registers)
+const definition = defineActor(Registers)
 
 /** What a replica of `multiMaster` does with an actor, but that it also tells the others who asked for it, and what that came to. */
 export class OurMap implements Merging {
-  readonly #document = Document.empty()
+  readonly #document = CrdtDocument.empty()
   readonly #seen = new VersionVector()
-  readonly #writer: Writer
+  readonly #writer: WriterId
   readonly #clock: HybridClock
 
   constructor(name: string) {
-    this.#writer = Writer(ReplicaId(name), "a")
+    this.#writer = WriterId(ReplicaId(name), "a")
     this.#clock = new HybridClock(this.#writer)
   }
 
@@ -99,12 +99,12 @@ export class OurMap implements Merging {
 
   hear(update: Uint8Array): void {
     const reader = new ByteReader(update)
-    const dot = { writer: reader.string() as Writer, seq: reader.varint() } // written below
+    const dot = { writer: reader.string() as WriterId, seq: reader.varint() } // written below
     const stamp = { writer: dot.writer, ms: reader.varint(), count: reader.varint() }
     const after = VersionVector.decode(reader)
     this.#document.apply(reader.raw(reader.remaining), { dot, stamp, after })
     this.#seen.advance(dot)
-    this.#clock.hear(stamp)
+    this.#clock.observe(stamp)
   }
 
   read(key: string): unknown {
@@ -116,13 +116,13 @@ export class OurMap implements Merging {
   }
 
   #wake(): Registers {
-    return convergingFields.wake(definition, this.#document.encode()) as Registers // of this class
+    return crdtFields.activate(definition, this.#document.encode()) as Registers // of this class
   }
 
   #run(command: (actor: Registers) => void): Uint8Array {
     const actor = this.#wake()
     command(actor)
-    const operations = convergingFields.changesOf(actor)
+    const operations = crdtFields.changesOf(actor)
     if (!(operations instanceof Uint8Array)) throw operations ?? new Error("nothing was changed")
     const { ms, count } = this.#clock.tick(Date.now())
     const writer = new ByteWriter(operations.length + 100)

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from "node:fs/promises"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { ClientId, GroupName, Partition } from "@lockstep/core"
-import { append, openConnection, openTail } from "@lockstep/nats"
+import { append, openConnection, openLogTail } from "@lockstep/nats"
 import { Random } from "@lockstep/testing"
 import { jetstreamManager } from "@nats-io/jetstream"
 import { createGroup } from "lockstep"
@@ -53,12 +53,12 @@ describe("a server that is cut off from the other servers only", () => {
     const log = { group: GroupName("main"), partition: Partition(0) }
     const replica = stack.use(await openConnection({ servers: network.urls("r0"), ...as("r0"), name: "r0" }))
     const seqs: Array<number> = []
-    const tail = openTail(
+    const tail = openLogTail(
       replica,
       { ...log, from: () => seqs.length + 1 },
       {
-        onFound: () => undefined,
-        onAway: () => undefined,
+        onLogInfo: () => undefined,
+        onUnavailable: () => undefined,
         onEntries: (entries) => seqs.push(...entries.map(({ seq }) => seq)),
       },
     )

@@ -1,4 +1,4 @@
-import { freePorts } from "@lockstep/nats"
+import { findFreePorts } from "@lockstep/nats"
 import type { Random } from "@lockstep/testing"
 import { type Direction, OPEN, type Passage, TcpProxy } from "./proxy.ts"
 
@@ -34,7 +34,7 @@ export class Network implements AsyncDisposable {
 
   /** For this many servers, and for replicas and clients of these names. */
   static async open(servers: number, parties: ReadonlyArray<string>, random: Random): Promise<Network> {
-    const free = await freePorts(2 * servers)
+    const free = await findFreePorts(2 * servers)
     const ports = Array.from({ length: servers }, (_, i) => ({
       client: free[2 * i] ?? 0,
       route: free[2 * i + 1] ?? 0,

@@ -59,7 +59,9 @@ export class Bank {
       this.group.names.map(async (unreachable) => {
         const mode = withClientFilter(this.mode, {
           output: (output) =>
-            output._tag === "Ask" && output.replica === unreachable && unreachable !== this.group.primary
+            output._tag === "SendToReplica" &&
+            output.replica === unreachable &&
+            unreachable !== this.group.primary
               ? { ...output, replica: ReplicaId("nobody") }
               : output,
         })

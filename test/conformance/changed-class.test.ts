@@ -1,6 +1,6 @@
-import { define, Executor } from "@lockstep/actor"
+import { defineActor, Executor } from "@lockstep/actor"
 import { decodeOutcomes, encode } from "@lockstep/core"
-import { checkShapes, shapeOf } from "@lockstep/runtime"
+import { checkClassShapes, classShapeOf } from "@lockstep/runtime"
 import { type ActorClass, Command, lastWriteWins, multiMaster, primaryBackup, Replicated } from "lockstep"
 import { describe, expect, it } from "vitest"
 import { accountIn } from "./changed-class.ts"
@@ -64,7 +64,7 @@ describe("a primary's row whose class is not on record", () => {
 })
 
 function after(history: ReadonlyArray<ActorClass>, next: ActorClass): () => void {
-  return () => checkShapes([define(next)], history.map(define).map(shapeOf))
+  return () => checkClassShapes([defineActor(next)], history.map(defineActor).map(classShapeOf))
 }
 
 interface Call {
@@ -75,7 +75,7 @@ interface Call {
 }
 
 function run(actorClass: ActorClass, { member, args = [], row, kind = "command" }: Call) {
-  const definitions = new Map([["Account", define(actorClass)]])
+  const definitions = new Map([["Account", defineActor(actorClass)]])
   const world = { clock: () => 0, random: () => 0, uuid: () => "", onUncaught: () => undefined }
   const actors = [{ type: "Account", key: "ada", id: "ada", row }]
   const commands = [{ actor: 0, member, args: encode(args), trace: undefined }]

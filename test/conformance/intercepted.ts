@@ -3,7 +3,7 @@ import type {
   ClientOutput,
   ReplicaInput,
   ReplicationMode,
-  Submission,
+  SubmittedCall,
 } from "@lockstep/replication"
 
 /** The mode, with a function per replica that replaces each input by any number of inputs. */
@@ -23,15 +23,15 @@ export function withReplicaInputs(
 }
 
 interface ClientFilter {
-  input?<Call extends Submission>(input: ClientInput<Call>): ClientInput<Call>
-  output?<Call extends Submission>(output: ClientOutput<Call>): ClientOutput<Call>
+  input?<Call extends SubmittedCall>(input: ClientInput<Call>): ClientInput<Call>
+  output?<Call extends SubmittedCall>(output: ClientOutput<Call>): ClientOutput<Call>
 }
 
 /** The mode, with its clients' inputs and outputs replaced. */
 export function withClientFilter(mode: ReplicationMode, filter: ClientFilter): ReplicationMode {
   return {
     ...mode,
-    client<Call extends Submission>(options: Parameters<ReplicationMode["client"]>[0]) {
+    client<Call extends SubmittedCall>(options: Parameters<ReplicationMode["client"]>[0]) {
       const client = mode.client<Call>(options)
       const step = client.step.bind(client)
       client.step = (input) =>

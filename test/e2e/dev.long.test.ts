@@ -3,7 +3,7 @@ import { once } from "node:events"
 import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { delimiter, join } from "node:path"
-import { findServer } from "@lockstep/nats"
+import { findServerBinary } from "@lockstep/nats"
 import axe from "axe-core"
 import { chromium } from "playwright-core"
 import { beforeAll, expect, it, vi } from "vitest"
@@ -12,7 +12,7 @@ import { root } from "../source.ts"
 // docs/guides/dev.md as a stranger follows it: in an empty folder, with the package alone.
 const folder = mkdtempSync(join(tmpdir(), "lockstep-dev-"))
 const guide = readFileSync(join(root, "docs/guides/dev.md"), "utf8")
-const env = { ...process.env, NATS_SERVER: findServer() }
+const env = { ...process.env, NATS_SERVER: findServerBinary() }
 const output = { stdout: "", stderr: "" }
 const PATIENTLY = { timeout: 60_000 }
 const BROWSER = (process.env["PATH"] ?? "")

@@ -3,7 +3,7 @@ import { existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync 
 import { createRequire } from "node:module"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
-import { findServer } from "@lockstep/nats"
+import { findServerBinary } from "@lockstep/nats"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { root } from "../source.ts"
 
@@ -20,7 +20,7 @@ interface Manifest {
 const manifest: Manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8"))
 
 function run(cwd: string, program: string, ...args: ReadonlyArray<string>): string {
-  const env = { ...process.env, NATS_SERVER: findServer() }
+  const env = { ...process.env, NATS_SERVER: findServerBinary() }
   return execFileSync(program, args, { cwd, env, encoding: "utf8", timeout: 120_000 })
 }
 

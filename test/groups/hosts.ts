@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
-import { define } from "@lockstep/actor"
+import { defineActor } from "@lockstep/actor"
 import {
   type ActorClass,
   type Client,
@@ -47,7 +47,7 @@ export class HostGroup implements AsyncDisposable {
     this.server = server
     this.#actors = actors
     this.#options = options
-    const count = Math.max(...actors.map((actor) => define(actor).mode.replicas))
+    const count = Math.max(...actors.map((actor) => defineActor(actor).mode.replicas))
     this.names = Array.from({ length: count }, (_, i) => `r${i}`)
   }
 

@@ -3,11 +3,11 @@ import {
   ClientId,
   decodeStatement,
   decodeVote,
-  encodeOpening,
+  encodeSessionOpening,
   encodeShared,
 } from "@lockstep/core"
 import { GroupName, Partition, type SessionId } from "@lockstep/core"
-import { type Connection, openAppender, openConnection } from "@lockstep/nats"
+import { type Connection, openLogAppender, openConnection } from "@lockstep/nats"
 import { jetstreamManager } from "@nats-io/jetstream"
 import { describe, expect, it } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
@@ -23,7 +23,7 @@ describe("a batch that is sent again under its number", () => {
     const votes = votesOf(connection)
     const append = appenderOf(connection)
 
-    append(encodeOpening({ client, number: 0 }))
+    append(encodeSessionOpening({ client, number: 0 }))
     await expect.poll(() => votes.length, { timeout: 60_000 }).toBe(3)
     const [session] = votes.splice(0).map((vote) => vote.session)
     if (session === undefined) throw new Error("the opening was answered")
@@ -59,7 +59,7 @@ function votesOf(connection: Connection): Array<ReturnType<typeof decodeStatemen
 
 function appenderOf(connection: Connection): (payload: Uint8Array) => void {
   const log = { group: GroupName("main"), partition: Partition(0), writer: { client } }
-  const appender = openAppender(connection, log, () => undefined)
+  const appender = openLogAppender(connection, log, () => undefined)
   let token = 0
   return (payload) => appender.append(payload, token++)
 }

@@ -1,4 +1,4 @@
-import { openAsker, openConnection } from "@lockstep/nats"
+import { openRequestSender, openConnection } from "@lockstep/nats"
 import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, expect, it, vi } from "vitest"
 import { HostGroup } from "../groups/hosts.ts"
@@ -20,7 +20,7 @@ it("drops a message that exceeds max_payload, reports it once, and sends the nex
   await using connection = await openConnection(options, (detail) => reported.push(detail))
   connection.subscribe("topic", (_, bytes) => received.push(bytes.length))
   connection.publish("topic", Buffer.alloc(PAYLOAD_BYTES + 1))
-  openAsker(connection, () => undefined).ask("topic", Buffer.alloc(PAYLOAD_BYTES + 1), 1)
+  openRequestSender(connection, () => undefined).send("topic", Buffer.alloc(PAYLOAD_BYTES + 1), 1)
   connection.publish("topic", Buffer.alloc(PAYLOAD_BYTES))
   await vi.waitFor(() => expect(received).toEqual([PAYLOAD_BYTES]))
   expect(reported).toEqual([expect.stringMatching(/8193 bytes on topic was dropped.*max_payload/)])

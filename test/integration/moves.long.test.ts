@@ -1,8 +1,8 @@
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
-import { openConnection, startServer, stateRoster } from "@lockstep/nats"
+import { openConnection, startServer, appendRoster } from "@lockstep/nats"
 import { changeMembership, crdt, leaderless, MoveRefused, Query, Replicated } from "lockstep"
 import { describe, expect, it } from "vitest"
-import { KnownGroup } from "../../framework/runtime/src/group/known-group.ts"
+import { CachedGroup } from "../../framework/runtime/src/group/cached-group.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { Turnstile } from "./turnstile.ts"
 
@@ -42,7 +42,7 @@ describe("a roster with which actors move", { timeout: 120_000 }, () => {
 
     // each remembers the roster, and begins with it while the log is away
     const rostersOf = (name: string) =>
-      new KnownGroup(group.dataDir(name), { group: GroupName("main"), replica: ReplicaId(name) }).read()
+      new CachedGroup(group.dataDir(name), { group: GroupName("main"), replica: ReplicaId(name) }).read()
         ?.rosters
     for (const name of roster.voters)
       await expect.poll(() => rostersOf(name), { timeout: 60_000 }).toEqual([roster, roster])
@@ -94,7 +94,7 @@ describe("a roster with which actors move", { timeout: 120_000 }, () => {
     await Promise.all([group.stop("r0"), group.stop("r1")])
     const operator = await openConnection({ servers: group.server.url, name: "operator" })
     const roster = { epoch: Epoch(2), voters: ["a", "b", "c"].map(ReplicaId), standbys: [] }
-    await stateRoster(operator, { group: GroupName("main"), partition: Partition(0) }, roster)
+    await appendRoster(operator, { group: GroupName("main"), partition: Partition(0) }, roster)
     await operator.close()
     await expect(change(group, "a b c r2")).rejects.toThrow(
       /left as it was.*a is fetching its actors of epoch 2/,

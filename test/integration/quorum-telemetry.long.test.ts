@@ -1,7 +1,7 @@
 import { SpanStatusCode } from "@opentelemetry/api"
 import { NoQuorum } from "lockstep"
 import { expect, it } from "vitest"
-import { type Metric, METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
+import { type MetricDefinition, METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
 import { Line } from "../../samples/06-sessions/src/line.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { inMemory, isBelow } from "../telemetry/in-memory.ts"
@@ -12,7 +12,7 @@ import { Turnstile } from "./turnstile.ts"
 const soon = { timeout: 60_000 }
 const { exporter, named } = inMemory()
 
-async function total(meters: Meters, metric: Metric, of = ""): Promise<number> {
+async function total(meters: Meters, metric: MetricDefinition, of = ""): Promise<number> {
   const points = Object.entries(await values(meters, metric)).filter(([name]) => name.endsWith(of))
   return points.map(([, value]) => value).reduce((sum, value) => sum + value)
 }

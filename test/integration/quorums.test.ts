@@ -2,7 +2,7 @@ import { Command, Query, Replicated } from "@lockstep/actor"
 import { NoQuorum } from "@lockstep/core"
 import { crdt, lastWriteWins, leaderless, multiMaster, PNCounter } from "@lockstep/replication"
 import { afterEach, expect, it, vi } from "vitest"
-import { connect, develop, inMemory } from "@lockstep/runtime"
+import { connect, develop, createInMemoryClient } from "@lockstep/runtime"
 
 @Replicated({ name: "Visits", version: 1 })
 class Visits {
@@ -59,14 +59,16 @@ it("a query asks as many replicas as its caller says, or else its class", async 
 }, 30_000)
 
 it("what a mode cannot give is refused, with the reason", async () => {
-  const client = inMemory([Visits])
+  const client = createInMemoryClient([Visits])
   expect(() => client.actor(Visits, "a", { r: 4 })).toThrow(/r is 4, .* lives on 3 replicas/)
   expect(() => client.actor(Visits, "a", { r: 1, reads: "linearizable" })).toThrow(/at least the 2/)
   await expect(client.converged()).rejects.toThrow(/cannot be answered for Visits.*\{ r: 3 \}/)
   // @ts-expect-error its quorums do not overlap
-  expect(() => inMemory([Loose]).actor(Loose, "a", { reads: "linearizable" })).toThrow(/needs r \+ w > n/)
+  expect(() => createInMemoryClient([Loose]).actor(Loose, "a", { reads: "linearizable" })).toThrow(
+    /needs r \+ w > n/,
+  )
   // @ts-expect-error it reads no quorums
-  expect(() => inMemory([Everywhere]).actor(Everywhere, "a", { r: 1 })).toThrow(/no read quorum/)
+  expect(() => createInMemoryClient([Everywhere]).actor(Everywhere, "a", { r: 1 })).toThrow(/no read quorum/)
 })
 
 it("a developer is warned once, and told of mistakes whichever replica coordinates", async () => {
@@ -80,15 +82,15 @@ it("a developer is warned once, and told of mistakes whichever replica coordinat
 }, 30_000)
 
 it("a group in memory keeps fields that merge", async () => {
-  const visits = inMemory([Visits]).actor(Visits, "a", { r: 1 })
+  const visits = createInMemoryClient([Visits]).actor(Visits, "a", { r: 1 })
   await Promise.all([visits.add(), visits.add()])
   expect(await visits.read()).toBe(2)
-  const loose = inMemory([Loose], { clock: () => 0 }).actor(Loose, "a")
+  const loose = createInMemoryClient([Loose], { clock: () => 0 }).actor(Loose, "a")
   expect([await loose.append("z"), await loose.append("a"), await loose.append("b")]).toEqual([
     "z",
     "za",
     "zab",
   ])
-  const everywhere = inMemory([Everywhere]).actor(Everywhere, "a")
+  const everywhere = createInMemoryClient([Everywhere]).actor(Everywhere, "a")
   expect([await everywhere.add(), await everywhere.add()]).toEqual([1, 2])
 })

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { startSites } from "@lockstep/nats"
+import { startSiteCluster } from "@lockstep/nats"
 import { type Client, LockstepError, OutcomeUnknown } from "lockstep"
 import { expect, it, vi } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
@@ -91,7 +91,7 @@ class Guest {
 
 it("takes writes at every site for a minute in which none reaches another and replicas die, and loses nothing", async () => {
   await using stack = new AsyncDisposableStack()
-  const sites = stack.use(await startSites())
+  const sites = stack.use(await startSiteCluster())
   const serversOf = (replica: string): string => sites.urls[Number(replica.slice(1))] ?? ""
   const group = stack.use(
     await ProcessGroup.start({

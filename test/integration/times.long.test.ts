@@ -2,7 +2,10 @@ import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { handOver, primaryBackup, stateMachine } from "lockstep"
 import { describe, expect, it } from "vitest"
 import { METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
-import { MEASURED_MAX, ReplicaTimes } from "../../framework/runtime/src/telemetry/metrics/replica-times.ts"
+import {
+  TIMED_COMMANDS_PER_SECOND_MAX,
+  ReplicaTimings,
+} from "../../framework/runtime/src/telemetry/metrics/replica-timings.ts"
 import { walletIn } from "../conformance/wallet.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { Meters } from "../telemetry/meters.ts"
@@ -58,15 +61,15 @@ describe("the duration of a call on its servers", () => {
   it("is said of so many commands in a second, and of no more", async () => {
     await using _ = new Meters()
     const place = { group: GroupName("g"), partition: Partition(0), replica: ReplicaId("r0") }
-    const times = ReplicaTimes.of(place)
-    times?.turn(0)
+    const times = ReplicaTimings.of(place)
+    times?.refillBudget(0)
     const measured = () =>
-      Array.from({ length: 2 * MEASURED_MAX }, () => times?.start()).filter(Boolean).length
-    expect(measured()).toBe(MEASURED_MAX)
-    times?.turn(999)
+      Array.from({ length: 2 * TIMED_COMMANDS_PER_SECOND_MAX }, () => times?.start()).filter(Boolean).length
+    expect(measured()).toBe(TIMED_COMMANDS_PER_SECOND_MAX)
+    times?.refillBudget(999)
     expect(measured()).toBe(0)
-    times?.turn(1000)
-    expect(measured()).toBe(MEASURED_MAX)
+    times?.refillBudget(1000)
+    expect(measured()).toBe(TIMED_COMMANDS_PER_SECOND_MAX)
   })
 })
 

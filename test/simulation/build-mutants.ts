@@ -1,7 +1,7 @@
 import type { Mutant } from "./mutant-list.ts"
 
-const STATED = "replication/src/modes/state-machine/stated-build.ts"
-const TURN = "replication/src/modes/state-machine/turn.ts"
+const STATED = "replication/src/modes/state-machine/active-build-tracker.ts"
+const TURN = "replication/src/modes/state-machine/build-cutover.ts"
 
 /** Deliberate bugs of rolling restarts: whose turn it is to execute. */
 export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
@@ -9,8 +9,8 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
     name: "tail-executed-by-the-new-build",
     bug: "a replica that is started with new code executes what follows its checkpoint with that",
     file: TURN,
-    find: "this.#follows = this.#takesOverAt === undefined && !this.#isOwnTurn",
-    replace: "this.#follows = false",
+    find: "this.#isFollowing = this.#takesOverAt === undefined && !this.#isOwnBuildActive",
+    replace: "this.#isFollowing = false",
     seed: 0,
     seedsMax: 1500,
   },
@@ -27,7 +27,7 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
     name: "old-build-keeps-the-turn",
     bug: "a replica goes on executing after the log has stated another build",
     file: TURN,
-    find: "this.#follows || news.since > 0 || !this.#isOwnTurn",
+    find: "this.#isFollowing || change.since > 0 || !this.#isOwnBuildActive",
     replace: "false",
     seed: 0,
     seedsMax: 1500,

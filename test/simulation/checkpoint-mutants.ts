@@ -1,16 +1,16 @@
 import type { Mutant } from "./mutant-list.ts"
 
-const ACTORS = "actor/src/actors.ts"
-const CHANGES = "actor/src/changes.ts"
+const ACTORS = "actor/src/actor-table.ts"
+const CHANGES = "actor/src/change-tracker.ts"
 const SHARDS = "replication/src/modes/state-machine/shards.ts"
 const VOTER = "replication/src/modes/state-machine/voter.ts"
-const RESIDENTS = "actor/src/residents.ts"
+const RESIDENTS = "actor/src/eviction-queue.ts"
 const CHECKPOINT = "replication/src/modes/state-machine/checkpoint.ts"
-const CHECKPOINTS = "replication/src/modes/state-machine/checkpoints.ts"
-const PAST = "replication/src/replica/past.ts"
+const CHECKPOINTS = "replication/src/modes/state-machine/checkpoint-tracker.ts"
+const PAST = "replication/src/replica/log-cursor.ts"
 const REPLICA = "replication/src/modes/state-machine/replica.ts"
-const TRANSFER = "replication/src/modes/state-machine/transfer.ts"
-const STABILITY = "replication/src/modes/state-machine/stability.ts"
+const TRANSFER = "replication/src/modes/state-machine/state-transfer.ts"
+const STABILITY = "replication/src/modes/state-machine/attestation-tally.ts"
 
 /** Deliberate bugs of checkpoints, and of what replicas say of them. */
 export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
@@ -27,8 +27,8 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "checkpoint-off-by-one",
     bug: "a checkpoint says that it was taken one entry earlier",
     file: CHECKPOINT,
-    find: "encodeHeader({ ...position, root",
-    replace: "encodeHeader({ ...position, seq: position.seq - 1, root",
+    find: "encodeCheckpointHeader({ ...position, root",
+    replace: "encodeCheckpointHeader({ ...position, seq: position.seq - 1, root",
     seed: 1,
     seedsMax: 500,
   },
@@ -135,7 +135,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "leaves-before-it-is-kept",
     bug: "an actor leaves memory before its checkpoint is on the disk",
     file: RESIDENTS,
-    find: " || resident.keptSeq > seq) return",
+    find: " || resident.checkpointSeq > seq) return",
     replace: ") return",
     seed: 24,
     seedsMax: 500,
@@ -171,8 +171,8 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
     name: "no-other-server",
     bug: "a replica that halted at a broken log stays halted although the others go on",
     file: REPLICA,
-    find: "if (this.#peers.goOn(from, bytes, this.#past.seq)) this.#rejoin",
-    replace: "if (this.#peers.goOn(from, bytes, 1e9)) this.#rejoin",
+    find: "if (this.#peers.handleReportAfterHalt(from, bytes, this.#cursor.seq))\n      this.#rejoin",
+    replace: "if (this.#peers.handleReportAfterHalt(from, bytes, 1e9)) this.#rejoin",
     seed: 117,
     seedsMax: 1500,
   },

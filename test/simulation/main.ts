@@ -4,12 +4,12 @@ import { readFileSync, writeFileSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { Worker } from "node:worker_threads"
 import {
-  drawScenario,
-  type Run,
+  generateScenario,
+  type SimulationResult,
   runScenario,
   type Scenario,
-  type ScenarioLimits,
-  shrink,
+  type ScenarioConstraints,
+  shrinkScenario,
   SIMULATED_MODES,
   Totals,
   writeHistory,
@@ -57,16 +57,16 @@ const { values: options } = commandLine(USAGE, {
 const CHUNK = 25
 const { mode } = options
 if (!kinds.includes(mode)) misuse(`there is no mode ${mode} to simulate; there are ${kinds.join(", ")}`)
-const limits: ScenarioLimits = {
+const limits: ScenarioConstraints = {
   mode,
   ...(options.purpose !== undefined && {
-    purpose: options.purpose as NonNullable<ScenarioLimits["purpose"]>,
+    purpose: options.purpose as NonNullable<ScenarioConstraints["purpose"]>,
   }),
   ...(options.workload !== undefined && { workload: options.workload }),
 }
 
 if (options.scenario !== undefined) replay(JSON.parse(readFileSync(options.scenario, "utf8")) as Scenario)
-else if (options.seed !== undefined) replay(drawScenario(wholeNumber(options.seed), limits))
+else if (options.seed !== undefined) replay(generateScenario(wholeNumber(options.seed), limits))
 else await runMany(wholeNumber(options.first), wholeNumber(options.seeds))
 
 /** One run, told in full; a failing one is shrunk. */
@@ -78,10 +78,10 @@ function replay(scenario: Scenario): void {
   process.exitCode = 1
   if (options["no-shrink"]) return
   process.stderr.write("\nshrinking …\n")
-  print(shrink(run))
+  print(shrinkScenario(run))
 }
 
-function print(run: Run): void {
+function print(run: SimulationResult): void {
   const { answered, failed, indeterminate } = run.judgement
   const lines = [
     JSON.stringify(run.scenario, undefined, 2),

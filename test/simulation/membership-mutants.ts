@@ -1,12 +1,12 @@
 import type { Mutant } from "./mutant-list.ts"
 
 const ROSTER = "core/src/roster.ts"
-const INBOX = "replication/src/modes/state-machine/inbox.ts"
-const PENDING = "replication/src/modes/state-machine/pending.ts"
+const INBOX = "replication/src/modes/state-machine/vote-inbox.ts"
+const PENDING = "replication/src/modes/state-machine/pending-batch.ts"
 const REPLICA = "replication/src/modes/state-machine/replica.ts"
-const ROSTER_NEWS = "replication/src/client/roster-news.ts"
-const STABILITY = "replication/src/modes/state-machine/stability.ts"
-const CERTIFICATES = "replication/src/modes/state-machine/certificates.ts"
+const ROSTER_NEWS = "replication/src/client/roster-refresh-backoff.ts"
+const STABILITY = "replication/src/modes/state-machine/attestation-tally.ts"
+const CERTIFICATES = "replication/src/modes/state-machine/certificate-reader.ts"
 
 /** Deliberate bugs of membership: who votes, and whose votes count. */
 export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
@@ -22,7 +22,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "one-contract-believed",
     bug: "one replica that states a smaller quorum lowers a client's",
-    file: "replication/src/protocol/stated-contracts.ts",
+    file: "replication/src/protocol/replica-contracts.ts",
     find: "smaller >= Math.min(votes, majorityOf(voters))",
     replace: "smaller >= 1",
     seed: 58,
@@ -86,8 +86,8 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "tally-kept-over-epochs",
     bug: "a client goes on with the votes of the old epoch when it learns of a new one",
     file: PENDING,
-    find: "this.ballot = this.#newBallot()\n    this.asks",
-    replace: "this.asks",
+    find: "this.ballot = this.#newBallot()\n    this.requests",
+    replace: "this.requests",
     seed: 20,
     seedsMax: 500,
   },

@@ -1,14 +1,14 @@
 import type { Mutant } from "./mutant-list.ts"
 
-const EXECUTIONS = "replication/src/modes/multi-master/executions.ts"
-const PARTS = "replication/src/crdt/parts.ts"
+const EXECUTIONS = "replication/src/modes/multi-master/request-executor.ts"
+const PARTS = "replication/src/crdt/leaf-node.ts"
 
 /** Deliberate bugs of the multi-master mode. */
 export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "applied-before-its-cause",
     bug: "a replica applies a record before what its commands had seen",
-    file: "replication/src/modes/multi-master/early.ts",
+    file: "replication/src/modes/multi-master/causal-buffer.ts",
     find: "applied.last(dot.writer) + 1 && applied.covers(after)",
     replace: "applied.last(dot.writer) + 1",
     seed: 0,
@@ -29,8 +29,8 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     name: "retries-executed",
     bug: "a command that is sent again is executed again while the first one is on its way to the disk",
     file: EXECUTIONS,
-    find: "if (this.#underway.has(keyOf(batch))) return true",
-    replace: "if (this.#underway.has(keyOf(batch)) && batch.number < 0) return true",
+    find: "if (this.#inFlight.has(batchKeyOf(batch))) return true",
+    replace: "if (this.#inFlight.has(batchKeyOf(batch)) && batch.number < 0) return true",
     seed: 0,
     seedsMax: 300,
     mode: "multi-master",
@@ -48,7 +48,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "folded-too-early",
     bug: "what tells concurrent changes apart is dropped before all replicas have it",
-    file: "replication/src/modes/multi-master/peers.ts",
+    file: "replication/src/modes/multi-master/peer-tracker.ts",
     find: "stable.meet(peer.known)",
     replace: "stable.copy()",
     seed: 173,
@@ -58,7 +58,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "clock-persisted-after-use",
     bug: "the clock outlives a crash only as of the last checkpoint, although later stamps were given out",
-    file: "replication/src/modes/multi-master/ledger.ts",
+    file: "replication/src/modes/multi-master/store.ts",
     find: "this.durable.merge(this.applied)",
     replace: "this.durable.merge(this.applied); this.#ms = snapshot?.ms ?? 0",
     seed: 321,
@@ -68,8 +68,8 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "dots-reused",
     bug: "after a crash a replica goes on counting under its name, although its disk may have lost records",
-    file: "replication/src/modes/multi-master/identity.ts",
-    find: " && this.#mayGoOn(this.#former, applied)",
+    file: "replication/src/modes/multi-master/writer-identity.ts",
+    find: " && this.#canReuse(this.#previousWriter, applied)",
     replace: "",
     seed: 114,
     seedsMax: 1000,
@@ -79,8 +79,8 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     name: "empty-site-ready",
     bug: "a replica that lost its disk stops waiting for silent peers after a timeout",
     file: "replication/src/modes/multi-master/readiness.ts",
-    find: "this.#options.acceptsDataLoss === true && waitedMs >= PRESENT_MS",
-    replace: "waitedMs >= ALONE_MS",
+    find: "this.#options.acceptsDataLoss === true && waitedMs >= PEER_TIMEOUT_MS",
+    replace: "waitedMs >= SILENT_PEERS_WAIT_MS",
     seed: 14,
     seedsMax: 300,
     mode: "multi-master",
@@ -88,7 +88,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "full-buffer-blocks",
     bug: "a full causal buffer drops the record that would drain it",
-    file: "replication/src/modes/multi-master/early.ts",
+    file: "replication/src/modes/multi-master/causal-buffer.ts",
     find: "seq <= applied.last(writer) + this.#window",
     replace: "this.#size < this.#window",
     seed: 1,
@@ -122,7 +122,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     file: EXECUTIONS,
     find: "if (this.#isFull)",
     replace:
-      "if (this.#isFull || (!isRead && nowMs > 3000 && !this.#state.peers.voters.some((peer) => this.#state.peers.isPresent(peer, nowMs))))",
+      "if (this.#isFull || (!isRead && nowMs > 3000 && !this.#state.peers.voters.some((peer) => this.#state.peers.isReachable(peer, nowMs))))",
     seed: 0,
     seedsMax: 300,
     mode: "multi-master",
@@ -131,9 +131,9 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
     name: "unavailable-when-alone",
     bug: "a replica sends its callers away after 3 s without a peer",
     file: "replication/src/modes/multi-master/readiness.ts",
-    find: "const waitedMs = nowMs - (this.#beganAtMs ??= nowMs)",
+    find: "const waitedMs = nowMs - (this.#startedAtMs ??= nowMs)",
     replace:
-      'const waitedMs = nowMs - (this.#beganAtMs ??= nowMs); if ((this.journalError ?? "alone") === "alone") this.journalError = waitedMs < 3000 || this.#peers.voters.some((peer) => this.#peers.isPresent(peer, nowMs)) ? undefined : "alone"',
+      'const waitedMs = nowMs - (this.#startedAtMs ??= nowMs); if ((this.journalError ?? "alone") === "alone") this.journalError = waitedMs < 3000 || this.#peers.voters.some((peer) => this.#peers.isReachable(peer, nowMs)) ? undefined : "alone"',
     seed: 53,
     seedsMax: 300,
     mode: "multi-master",

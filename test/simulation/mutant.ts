@@ -1,10 +1,10 @@
 import { parentPort, workerData } from "node:worker_threads"
-import type { ScenarioLimits } from "@lockstep/testing"
+import type { ScenarioConstraints } from "@lockstep/testing"
 import { attempt } from "./worker.ts"
 
 /** The worlds that a mutant is tried in. */
 export interface Trial {
-  readonly limits: ScenarioLimits
+  readonly limits: ScenarioConstraints
   readonly firstSeed: number
   readonly seedsMax: number
 }

@@ -9,18 +9,18 @@ import { UPGRADE_MUTANTS } from "./upgrade-mutants.ts"
 
 const CLIENT = "replication/src/modes/state-machine/client.ts"
 const CLIENT_SESSION = "replication/src/client/client-session.ts"
-const INBOX = "replication/src/modes/state-machine/inbox.ts"
-const OVERLAP = "replication/src/replica/overlap.ts"
+const INBOX = "replication/src/modes/state-machine/vote-inbox.ts"
+const OVERLAP = "replication/src/replica/log-tail-check.ts"
 const REPLICA = "replication/src/modes/state-machine/replica.ts"
-const PAST = "replication/src/replica/past.ts"
+const PAST = "replication/src/replica/log-cursor.ts"
 const VOTER = "replication/src/modes/state-machine/voter.ts"
-const EXECUTION = "replication/src/modes/state-machine/execution.ts"
+const EXECUTION = "replication/src/modes/state-machine/batch-executor.ts"
 const MODE = "replication/src/modes/state-machine/mode.ts"
 const BALLOT = "replication/src/modes/state-machine/ballot.ts"
 const FORK = "replication/src/modes/state-machine/fork.ts"
 const SESSION = "core/src/session.ts"
 const TALLY = "core/src/tally.ts"
-const ACTORS = "actor/src/actors.ts"
+const ACTORS = "actor/src/actor-table.ts"
 const CONTEXT = "actor/src/context.ts"
 
 /** The mutation gate of the state machine mode: the simulator is worth what it finds. */
@@ -56,7 +56,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     file: TALLY,
     find: 'if (earlier === statement) return "repeated"',
     replace:
-      'if (earlier === statement) { this.#votes.set(`${replica}/${this.#votes.size}` as ReplicaId, statement); this.#standing = this.#judge(statement); return "counted" }',
+      'if (earlier === statement) { this.#votes.set(`${replica}/${this.#votes.size}` as ReplicaId, statement); this.#status = this.#evaluate(statement); return "counted" }',
     seed: 20,
     seedsMax: 300,
   },
@@ -73,9 +73,9 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "session-table-forgotten",
     bug: "a batch that comes twice is executed twice",
     file: EXECUTION,
-    find: "const admission = this.#sessions.admit(batch, this.#past.seq)",
+    find: "const admission = this.#sessions.admit(batch, this.#cursor.seq)",
     replace:
-      'const admission = this.#sessions.admit(batch, this.#past.seq)._tag === "Expired" ? this.#sessions.admit(batch, this.#past.seq) : ({ _tag: "Fresh" } as ReturnType<SessionTable["admit"]>)',
+      'const admission = this.#sessions.admit(batch, this.#cursor.seq)._tag === "Expired" ? this.#sessions.admit(batch, this.#cursor.seq) : ({ _tag: "Fresh" } as ReturnType<SessionTable["admit"]>)',
     seed: 5,
     seedsMax: 50,
   },
@@ -120,7 +120,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     bug: "a repeated batch is answered with the position of its repetition",
     file: EXECUTION,
     find: "return admission.answer",
-    replace: "return { ...admission.answer, seq: this.#past.seq, chain: this.#past.chain }",
+    replace: "return { ...admission.answer, seq: this.#cursor.seq, chain: this.#cursor.chain }",
     seed: 28,
     seedsMax: 100,
   },
@@ -137,8 +137,8 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "gaps-skipped",
     bug: "a replica goes on after a position that is missing",
     file: PAST,
-    find: "if (entry.seq !== this.#seq + 1 || this.#overlap.isAwaited) {",
-    replace: "if (entry.seq <= this.#seq || this.#overlap.isAwaited) {",
+    find: "if (entry.seq !== this.#seq + 1 || this.#tail.isAwaited) {",
+    replace: "if (entry.seq <= this.#seq || this.#tail.isAwaited) {",
     seed: 48,
     seedsMax: 300,
   },
@@ -146,7 +146,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "overlap-unchecked",
     bug: "a replica does not compare its last entry with the log after it attached again",
     file: PAST,
-    find: "if (extend(this.#chainBefore, entry) !== this.#chain)",
+    find: "if (extendChain(this.#chainBefore, entry) !== this.#chain)",
     replace: "if (entry.seq < 0)",
     seed: 16,
     seedsMax: 500,
@@ -273,7 +273,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "session-kept-after-expiry",
     bug: "a client goes on in a session that the replicas have forgotten",
     file: CLIENT_SESSION,
-    find: "    this.#leave(batch.session)\n    if (isOnlyCopy",
+    find: "    this.#dropSession(batch.session)\n    if (isOnlyCopy",
     replace: "    if (isOnlyCopy",
     seed: 578, // the first one, 24, takes a minute
     seedsMax: 500,
@@ -300,8 +300,8 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "rollback-skipped-by-primary",
     bug: "a primary ships the changes of a command that it reports as rolled back",
     file: "actor/src/executor.ts",
-    find: "cast.actor = restore()",
-    replace: "cast.isWritten = true",
+    find: "loaded.actor = restore()",
+    replace: "loaded.isWritten = true",
     seed: 1,
     seedsMax: 100,
     mode: "primary-backup",
@@ -310,7 +310,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
     name: "key-forgotten-after-change",
     bug: "a command that changed its actor and then failed runs again under the same idempotency key",
     file: ACTORS,
-    find: "isRemembered(outcome))",
+    find: "isIdempotencyCacheable(outcome))",
     replace: "isReturnedAt(writer, start))",
     seed: 5,
     seedsMax: 100,

@@ -1,12 +1,12 @@
 import type { Mutant } from "./mutant-list.ts"
 
 const BACKUP = "replication/src/modes/primary-backup/backup.ts"
-const IN_SYNC = "replication/src/modes/primary-backup/in-sync.ts"
-const LEDGER = "replication/src/modes/primary-backup/ledger.ts"
-const PENDING = "replication/src/modes/primary-backup/pending.ts"
+const IN_SYNC = "replication/src/modes/primary-backup/in-sync-tracker.ts"
+const LEDGER = "replication/src/modes/primary-backup/store.ts"
+const PENDING = "replication/src/modes/primary-backup/in-flight-batch.ts"
 const PRIMARY = "replication/src/modes/primary-backup/primary.ts"
-const TERMS = "replication/src/modes/primary-backup/terms.ts"
-const ROWS = "replication/src/storage/rows.ts"
+const TERMS = "replication/src/modes/primary-backup/term-tracker.ts"
+const ROWS = "replication/src/storage/dirty-rows.ts"
 const LEASE = "replication/src/modes/primary-backup/lease.ts"
 
 /** Deliberate bugs of the primary-backup mode. */
@@ -65,7 +65,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "earlier-life-believed",
     bug: "the candidacy of a replica that was restarted counts like that of the one that was in sync",
     file: TERMS,
-    find: "isWhole ? candidacies : candidacies.filter(({ candidate }) => this.isInSync(candidate))",
+    find: "allAreCandidates\n      ? candidacies\n      : candidacies.filter(({ candidate }) => this.isInSync(candidate))",
     replace: "candidacies",
     seed: 3,
     seedsMax: 1000,
@@ -115,7 +115,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "handed-over-too-early",
     bug: "a primary steps down although its successor lacks records",
     file: LEASE,
-    find: "|| heldBy(this.#followers.get(life)) < last || ledger.committed < last",
+    find: "||\n      durablePositionOf(this.#followers.get(identity)) < last ||\n      ledger.committed < last",
     replace: "",
     seed: 6,
     seedsMax: 300,
@@ -125,7 +125,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "executed-while-executing",
     bug: "a batch that comes again while it is executed is executed again",
     file: PRIMARY,
-    find: "if (this.#underway.has(key)) return // the reply",
+    find: "if (this.#inFlight.has(key)) return // the reply",
     replace: "// the reply",
     seed: 0,
     seedsMax: 300,
@@ -236,7 +236,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "removed-primary-stays",
     bug: "a primary that an operator has removed hands over to nobody",
     file: LEASE,
-    find: "if (isRemoved && !this.isEnding && this.#furthest !== undefined) this.handOver()",
+    find: "if (isRemoved && !this.isEnding && this.#mostUpToDateBackup !== undefined) this.handOver()",
     replace: "",
     seed: 119,
     seedsMax: 500,
@@ -246,8 +246,8 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "in-sync-without-a-vote",
     bug: "a primary calls a standby in sync",
     file: IN_SYNC,
-    find: "      terms.roster.voters.includes(life.replica) &&\n      !terms.isInSync(life) &&",
-    replace: "      !terms.isInSync(life) &&",
+    find: "      terms.roster.voters.includes(identity.replica) &&\n      !terms.isInSync(identity) &&",
+    replace: "      !terms.isInSync(identity) &&",
     seed: 26,
     seedsMax: 500,
     mode: "primary-backup",
@@ -256,7 +256,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
     name: "silent-left-out",
     bug: "an election leaves out whoever was not heard of, although one more disk may be lost then",
     file: TERMS,
-    find: "areAll || areAsMany ? current.inSync.filter(({ incarnation }) => incarnation !== ANY) : []",
+    find: "areAll || areAsMany ? current.inSync.filter(({ incarnation }) => incarnation !== ANY_INCARNATION) : []",
     replace: "[]",
     seed: 326,
     seedsMax: 1500,

@@ -1,8 +1,12 @@
-import { defineAll } from "@lockstep/actor"
-import { drawScenario, Random, type Scenario, Simulation, workloadNamed } from "@lockstep/testing"
+import { defineActors } from "@lockstep/actor"
+import { generateScenario, Random, type Scenario, Simulation, workloadNamed } from "@lockstep/testing"
 import { expect, it } from "vitest"
 import { SimulatedExecutor } from "../../framework/testing/src/cluster/executor.ts"
-import { countCalls, finalCalls, Findings } from "../../framework/testing/src/checkers/findings.ts"
+import {
+  countCalls,
+  countCallsAfterHealing,
+  Findings,
+} from "../../framework/testing/src/checkers/findings.ts"
 import type { ModeRun, SimulatedMode } from "../../framework/testing/src/simulator/mode.ts"
 import { checkTail } from "../../framework/testing/src/checkers/tail.ts"
 import type { World } from "../../framework/testing/src/simulator/world.ts"
@@ -11,51 +15,55 @@ import { solitary } from "../solitary.ts"
 /** A replica that is alone, and loses nothing but messages. */
 const simulated: SimulatedMode<Scenario, ModeRun & { readonly world: World }> = {
   kind: "solitary",
-  draw: (seed, limits) => ({
-    ...drawScenario(seed, { ...limits, mode: "state-machine", purpose: "survive" }),
+  generate: (seed, limits) => ({
+    ...generateScenario(seed, { ...limits, mode: "state-machine", purpose: "survive" }),
     mode: "solitary",
     events: [{ kind: "isolate", atMs: 1000, durationMs: 2000, target: 0, amount: 0 }],
     changes: [],
     spares: 0,
     checkpointEveryBatches: 0,
   }),
-  smaller: () => [],
+  shrinkCandidates: () => [],
   replication: solitary,
-  join: (world, random) => ({
+  createRun: (world, random) => ({
     world,
     logSkewMs: 0,
-    drawClockRate: () => 1,
-    attend: (replica) => {
+    generateClockRate: () => 1,
+    hooksFor: (replica) => {
       const { schedule, workload } = world
-      const definitions = defineAll([workload.actorClass])
+      const definitions = defineActors([workload.actorClass])
       const own = random.fork("executor")
       const executor = new SimulatedExecutor({ schedule, replica, random: own, timeRate: 1, lingering: 0 })
       return {
-        begin: () => {
-          executor.begin(definitions)
+        onStart: () => {
+          executor.startIncarnation(definitions)
           return { definitions }
         },
         step: (protocol, input, now) => protocol.step(input, now),
         execute: (execution, done) => executor.run(execution, done),
       }
     },
-    strike: (fault, happen) => happen(fault),
-    admits: () => true,
+    inject: (fault, happen) => happen(fault),
+    allowsFault: () => true,
   }),
-  judge: ({ world }) => {
+  check: ({ world }) => {
     const findings = new Findings()
-    findings.found("everybody is served after the last fault", checkTail(finalCalls(world)))
+    findings.report("everybody is served after the last fault", checkTail(countCallsAfterHealing(world)))
     const checked = { order: 0, linearizability: 0, convergence: 0, tail: world.callers.length }
     const { failures } = findings
     return { failures, ...countCalls(world.records), checked, primaries: {}, outOfSteps: 0 }
   },
-  story: () => [],
+  explainFailure: () => [],
 }
 
 it("simulates a mode that it does not know, without a log for its data", () => {
-  const world = new Simulation(simulated.draw(new Random(1).bits(), {}), workloadNamed("counter"), simulated)
+  const world = new Simulation(
+    simulated.generate(new Random(1).bits(), {}),
+    workloadNamed("counter"),
+    simulated,
+  )
   world.run()
-  const { failures, answered } = simulated.judge(world.part)
+  const { failures, answered } = simulated.check(world.modeRun)
   expect(failures).toEqual([])
   expect(answered).toBeGreaterThan(50)
   expect(world.faults).toEqual({ isolate: 1 })

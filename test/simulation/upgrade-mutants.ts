@@ -1,7 +1,7 @@
 import type { Mutant } from "./mutant-list.ts"
 
-const BUILD = "replication/src/modes/state-machine/build.ts"
-const CHECKPOINTS = "replication/src/modes/state-machine/checkpoints.ts"
+const BUILD = "replication/src/modes/state-machine/schema-tracker.ts"
+const CHECKPOINTS = "replication/src/modes/state-machine/checkpoint-tracker.ts"
 const REPLICA = "replication/src/modes/state-machine/replica.ts"
 const SCHEMA = "core/src/schema.ts"
 
@@ -56,8 +56,8 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
     name: "upgrade-kept-once",
     bug: "the checkpoint at an upgrade is lost where the disk was full just then",
     file: CHECKPOINTS,
-    find: "=== ATTEST_AGAIN_TICKS - 1\n",
-    replace: "=== ATTEST_AGAIN_TICKS\n",
+    find: "=== ATTEST_RETRY_TICKS - 1\n",
+    replace: "=== ATTEST_RETRY_TICKS\n",
     seed: 1496,
     seedsMax: 5000,
   },

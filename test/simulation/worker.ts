@@ -1,11 +1,17 @@
 import { parentPort } from "node:worker_threads"
-import { type Failure, type Run, runSeed, type ScenarioLimits, Totals } from "@lockstep/testing"
+import {
+  type RuleFailure,
+  type SimulationResult,
+  runSeed,
+  type ScenarioConstraints,
+  Totals,
+} from "@lockstep/testing"
 
 /** Seeds to run, in one message. */
 export interface Job {
   readonly from: number
   readonly count: number
-  readonly limits: ScenarioLimits
+  readonly limits: ScenarioConstraints
 }
 
 export interface Done {
@@ -43,7 +49,7 @@ export function runJob({ from, count, limits }: Job): Done {
 }
 
 /** A run that has ended; or what is broken where it ends in an error, which is a failure like others. */
-export function attempt(seed: number, limits: ScenarioLimits): Run | Failure {
+export function attempt(seed: number, limits: ScenarioConstraints): SimulationResult | RuleFailure {
   try {
     return runSeed(seed, limits)
   } catch (cause) {

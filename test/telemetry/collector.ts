@@ -1,8 +1,8 @@
 import { type ChildProcess, spawn, spawnSync } from "node:child_process"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
-import { freePorts } from "@lockstep/nats"
-import { endWithUs } from "lockstep/develop"
+import { findFreePorts } from "@lockstep/nats"
+import { killOnParentExit } from "lockstep/develop"
 import { root } from "../source.ts"
 
 /** Where a collector is that can be started, or why there is none. Nothing is built for it. */
@@ -23,14 +23,14 @@ export class Collector implements AsyncDisposable {
     this.#child = child
     this.url = url
     child.stderr?.on("data", (text: Buffer) => (this.#log += text.toString()))
-    endWithUs(child)
+    killOnParentExit(child)
   }
 
   static async start(
     file: string,
     { to, keptPercent }: { readonly to: string; readonly keptPercent: number },
   ): Promise<Collector> {
-    const [http, grpc] = await freePorts(2)
+    const [http, grpc] = await findFreePorts(2)
     const over = [
       `receivers::otlp::protocols::http::endpoint: 127.0.0.1:${http}`,
       `receivers::otlp::protocols::grpc::endpoint: 127.0.0.1:${grpc}`,

@@ -1,5 +1,5 @@
 import { callerOf } from "@lockstep/core"
-import type { Member } from "./actor-class.ts"
+import type { ActorMethod } from "./actor-class.ts"
 
 /**
  * Whether a replica can identify callers.
@@ -8,18 +8,18 @@ import type { Member } from "./actor-class.ts"
  * - `"anonymous"`: client ids prove nothing.
  * - `"unrestricted"`: like `"anonymous"`, but `allow` lists are ignored. For simulations.
  */
-export type Callers = "anonymous" | "named" | "unrestricted"
+export type CallerIdentityMode = "anonymous" | "named" | "unrestricted"
 
 /** Returns the caller's name, or undefined if callers are not authenticated. */
-export function callerNameOf(client: string, callers: Callers | undefined): string | undefined {
+export function callerNameOf(client: string, callers: CallerIdentityMode | undefined): string | undefined {
   return callers === "named" ? callerOf(client) : undefined
 }
 
 /** Returns the reason why this client may not call the method, or undefined if it may. */
-export function accessProblem(
-  { allow }: Member,
+export function accessDenialReason(
+  { allow }: ActorMethod,
   client: string,
-  callers: Callers | undefined,
+  callers: CallerIdentityMode | undefined,
 ): string | undefined {
   if (allow === undefined || callers === "unrestricted") return undefined
   if (callers !== "named") return "the method has an `allow` list, and only a signed group knows its callers"

@@ -21,13 +21,13 @@ export interface ActorDefinition {
   readonly mayBeLegacy: boolean
   /** Migrations by source version, ascending and without gaps from the oldest readable version. */
   readonly migrations: ReadonlyMap<number, Migration>
-  readonly members: ReadonlyMap<string, Member>
+  readonly members: ReadonlyMap<string, ActorMethod>
   /** Names of undecorated methods. Commands and queries may call them; clients may not. */
   readonly helpers: ReadonlySet<string>
 }
 
 /** A method decorated with `@Command()` or `@Query()`. */
-export interface Member {
+export interface ActorMethod {
   readonly name: string
   /** `<actor type>/<method name>`, for error messages. */
   readonly target: string

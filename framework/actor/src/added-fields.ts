@@ -1,23 +1,23 @@
 import { Unsupported } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
-import { guard } from "./guard.ts"
+import { determinismGuard } from "./guard.ts"
 import { WrongBuild } from "./migration.ts"
-import { Asleep, type Awake, Frozen, rowOf } from "./row.ts"
+import { EncodedActor, type ActivatedActor, FrozenActor, encodeActorRow } from "./row.ts"
 
 /**
  * Activates an actor on a primary. The row may predate fields that were added without a version bump, if no
  * record of the old class existed to reject the build. Such fields get their initial values, also in the
  * returned `row`. Throws WrongBuild if a field appears to have been renamed.
  */
-export function wakeWithAddedFields(
+export function activateWithAddedFields(
   definition: ActorDefinition,
   row: Uint8Array,
-): Awake & { readonly row: Uint8Array } {
+): ActivatedActor & { readonly row: Uint8Array } {
   const { type, version, actorClass } = definition
-  const { actor, answers } = new Asleep(row).wake(definition, { runs: 1 })
+  const { actor, answers } = new EncodedActor(row).activate(definition, { runs: 1 })
   const missing = requiredFields(definition).filter((name) => !Object.hasOwn(actor, name))
-  if (missing.length === 0 || actor instanceof Frozen) return { actor, answers, row }
-  const fresh = guard.silently(() => new actorClass())
+  if (missing.length === 0 || actor instanceof FrozenActor) return { actor, answers, row }
+  const fresh = determinismGuard.silently(() => new actorClass())
   const undeclared = Object.keys(actor).find((name) => !Object.hasOwn(fresh, name))
   if (undeclared !== undefined)
     throw new WrongBuild(
@@ -26,7 +26,7 @@ export function wakeWithAddedFields(
       `give the class version ${version + 1}, and a migration from ${version} that makes the fields of the new one`,
     )
   for (const name of missing) Reflect.set(actor, name, Reflect.get(fresh, name))
-  const completed = rowOf(version, { actor, answers })
+  const completed = encodeActorRow(version, { actor, answers })
   return { actor, answers, row: completed instanceof Unsupported ? row : completed }
 }
 
@@ -46,7 +46,7 @@ function requiredFields(definition: ActorDefinition): ReadonlyArray<string> {
   for (let at: unknown = definition.actorClass; typeof at === "function"; at = Object.getPrototypeOf(at))
     source += Function.prototype.toString.call(at)
   const deleted = new Set([...source.matchAll(DELETES_FIELD)].map(([, name]) => name))
-  const fresh = DELETES_ANY.test(source) ? {} : guard.silently(() => new definition.actorClass())
+  const fresh = DELETES_ANY.test(source) ? {} : determinismGuard.silently(() => new definition.actorClass())
   const required = Object.entries(fresh).flatMap(([name, value]) =>
     value === undefined || deleted.has(name) ? [] : name,
   )

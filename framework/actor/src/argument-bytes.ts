@@ -1,14 +1,17 @@
-import { type ByteReader, type Canonical, decodeFrom, Malformed } from "@lockstep/core"
-import type { Member } from "./actor-class.ts"
-import { type KeyedCall, readKeyedCall } from "./idempotency.ts"
-import { isToRemake } from "./remade.ts"
+import { type ByteReader, type CanonicalValue, decodeFrom, Malformed } from "@lockstep/core"
+import type { ActorMethod } from "./actor-class.ts"
+import { type IdempotentCall, readIdempotentCall } from "./idempotency.ts"
+import { hasRehydrationList } from "./rehydrate.ts"
 
 /**
  * Decodes a call's arguments, and a command's idempotency key if it has one. Returns an error text for
  * invalid bytes, since a forged envelope may contain anything.
  */
-export function readArguments(member: Member, reader: ByteReader): Array<unknown> | KeyedCall | string {
-  let sent: Canonical
+export function readArguments(
+  member: ActorMethod,
+  reader: ByteReader,
+): Array<unknown> | IdempotentCall | string {
+  let sent: CanonicalValue
   try {
     sent = decodeFrom(reader)
     reader.end()
@@ -16,7 +19,7 @@ export function readArguments(member: Member, reader: ByteReader): Array<unknown
     if (cause instanceof Malformed) return `the arguments are malformed: ${cause.message}`
     throw cause
   }
-  const keyed = Array.isArray(sent) ? undefined : readKeyedCall(member, sent)
+  const keyed = Array.isArray(sent) ? undefined : readIdempotentCall(member, sent)
   const args = keyed?.args ?? sent
   if (!Array.isArray(args)) return "the arguments are not a list"
   // queries change nothing, so they are not deduplicated
@@ -25,15 +28,18 @@ export function readArguments(member: Member, reader: ByteReader): Array<unknown
 }
 
 /** Returns an error text if the method does not accept this number of arguments. */
-export function countProblem(member: Member, args: ReadonlyArray<unknown>): string | undefined {
+export function argumentCountProblem(member: ActorMethod, args: ReadonlyArray<unknown>): string | undefined {
   const min = member.argumentsMin
   const max = member.args?.length ?? member.parameters
-  if (args.length < min || (args.length > max && !(args.length === max + 1 && isToRemake(member.args, args))))
+  if (
+    args.length < min ||
+    (args.length > max && !(args.length === max + 1 && hasRehydrationList(member.args, args)))
+  )
     return `${args.length} arguments were given, and ${min === max ? max : `${min} or ${max}`} are taken`
   return undefined
 }
 
 /** Whether the context must be appended to these validated arguments. */
-export function takesContext(member: Member, args: ReadonlyArray<unknown>): boolean {
+export function takesContext(member: ActorMethod, args: ReadonlyArray<unknown>): boolean {
   return member.args === undefined ? args.length < member.parameters : member.lastParameter !== "argument"
 }

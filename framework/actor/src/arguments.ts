@@ -1,14 +1,23 @@
-import { type Canonical, encodeShared, InvalidArgument, type Slice, Unsupported } from "@lockstep/core"
+import {
+  type CanonicalValue,
+  encodeShared,
+  InvalidArgument,
+  type ByteSlice,
+  Unsupported,
+} from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
-import type { Member } from "./actor-class.ts"
-import { toRemake } from "./remade.ts"
+import type { ActorMethod } from "./actor-class.ts"
+import { dehydrateArguments } from "./rehydrate.ts"
 
 /**
  * Validates a call's arguments against their schemas and returns their canonical encoding. Returns a promise
  * only if a schema is asynchronous. Throws or rejects with {@link InvalidArgument}, in which case nothing was
  * sent.
  */
-export function encodeArguments(member: Member, args: ReadonlyArray<unknown>): Slice | Promise<Slice> {
+export function encodeArguments(
+  member: ActorMethod,
+  args: ReadonlyArray<unknown>,
+): ByteSlice | Promise<ByteSlice> {
   const { target } = member
   if (member.args === undefined) {
     checkHints(target, member, args)
@@ -26,13 +35,13 @@ export function encodeArguments(member: Member, args: ReadonlyArray<unknown>): S
 }
 
 /** Applies the method's `returns` schema to a result. Throws TypeError if the schema rejects it. */
-export function decodeResult(member: Member, value: Canonical): unknown {
+export function decodeResult(member: ActorMethod, value: CanonicalValue): unknown {
   if (member.returns === undefined) return value
   const { target } = member
   const check = (result: Validated): unknown => {
     if (result.issues === undefined) return result.value
     throw new TypeError(
-      `${target} was executed, but its result does not match the method's \`returns\` schema: ${complaint(result.issues)}`,
+      `${target} was executed, but its result does not match the method's \`returns\` schema: ${formatSchemaIssues(result.issues)}`,
     )
   }
   const result = member.returns["~standard"].validate(value)
@@ -44,12 +53,12 @@ type Validated = StandardSchemaV1.Result<unknown>
 function values(target: string, results: ReadonlyArray<Validated>): ReadonlyArray<unknown> {
   return results.map((result, i) => {
     if (result.issues === undefined) return result.value
-    throw new InvalidArgument(target, `argument ${i + 1}: ${complaint(result.issues)}`)
+    throw new InvalidArgument(target, `argument ${i + 1}: ${formatSchemaIssues(result.issues)}`)
   })
 }
 
 /** Formats a schema's validation issues as one line. */
-export function complaint(issues: ReadonlyArray<StandardSchemaV1.Issue>): string {
+export function formatSchemaIssues(issues: ReadonlyArray<StandardSchemaV1.Issue>): string {
   return issues
     .map((issue) => {
       const path = (issue.path ?? [])
@@ -64,12 +73,12 @@ function encodeChecked(
   target: string,
   args: ReadonlyArray<unknown>,
   schemas: ReadonlyArray<StandardSchemaV1> = [],
-): Slice {
+): ByteSlice {
   try {
     return encodeShared(args, "arguments")
   } catch (cause) {
     if (!(cause instanceof Unsupported)) throw cause
-    const data = toRemake(schemas, args)
+    const data = dehydrateArguments(schemas, args)
     if (data === undefined) throw new InvalidArgument(target, cause.message)
     return encodeShared(data, "arguments")
   }
@@ -79,7 +88,7 @@ function encodeChecked(
  * Checks argument count and primitive types on the client, using compiler metadata, for a method without
  * schemas.
  */
-function checkHints(target: string, member: Member, args: ReadonlyArray<unknown>): void {
+function checkHints(target: string, member: ActorMethod, args: ReadonlyArray<unknown>): void {
   if (args.length > member.parameters)
     throw new InvalidArgument(target, `expected at most ${member.parameters} arguments, got ${args.length}`)
   if (args.length < member.argumentsMin)
@@ -87,14 +96,17 @@ function checkHints(target: string, member: Member, args: ReadonlyArray<unknown>
       target,
       `expected at least ${member.argumentsMin} arguments, got ${args.length}`,
     )
-  const problem = hintProblem(member, args)
+  const problem = argumentTypeProblem(member, args)
   if (problem !== undefined) throw new InvalidArgument(target, problem)
 }
 
 /**
  * Returns an error text for the first argument that does not match its parameter's primitive type, if any.
  */
-export function hintProblem({ hints }: Member, args: ReadonlyArray<unknown>): string | undefined {
+export function argumentTypeProblem(
+  { hints }: ActorMethod,
+  args: ReadonlyArray<unknown>,
+): string | undefined {
   for (let i = 0; i < args.length; i++) {
     const wanted = hints[i]
     const value = args[i]

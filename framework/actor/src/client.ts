@@ -1,7 +1,7 @@
-import { InvalidArgument, KEY_LENGTH_MAX, type Slice } from "@lockstep/core"
+import { InvalidArgument, ACTOR_KEY_LENGTH_MAX, type ByteSlice } from "@lockstep/core"
 import { encodeArguments } from "./arguments.ts"
-import type { ActorDefinition, Member } from "./actor-class.ts"
-import { checkKey, withKey } from "./idempotency.ts"
+import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
+import { checkIdempotencyKey, withIdempotencyKey } from "./idempotency.ts"
 import type { Overloads, WithoutContext } from "./signature.ts"
 
 /**
@@ -9,7 +9,7 @@ import type { Overloads, WithoutContext } from "./signature.ts"
  * context parameter and returns a promise.
  */
 export type ActorClient<Instance> = {
-  readonly [Name in MethodNames<Instance>]: Called<Instance[Name]>
+  readonly [Name in MethodNames<Instance>]: ClientMethod<Instance[Name]>
 }
 
 /**
@@ -17,9 +17,9 @@ export type ActorClient<Instance> = {
  * its type parameters; otherwise they are replaced by their constraints. The last overload is added
  * explicitly, so that generic code also sees a function type.
  */
-type Called<Method> = Method extends (...args: infer Args) => infer Result
+type ClientMethod<Method> = Method extends (...args: infer Args) => infer Result
   ? false extends IsAsDeclared<Overloads<Method>[number]>
-    ? Each<Overloads<Method>> & Sent<Args, Result>
+    ? EachOverload<Overloads<Method>> & RemoteSignature<Args, Result>
     : Method
   : never
 
@@ -33,13 +33,13 @@ type IsAsDeclared<Signature> = Signature extends [infer Args extends ReadonlyArr
         : false
   : false
 
-type Each<Signatures> = Signatures extends [
+type EachOverload<Signatures> = Signatures extends [
   [infer Args extends ReadonlyArray<unknown>, infer Result],
   ...infer Rest,
 ]
-  ? Sent<Args, Result> & Each<Rest>
+  ? RemoteSignature<Args, Result> & EachOverload<Rest>
   : unknown
-type Sent<Args extends ReadonlyArray<unknown>, Result> = (
+type RemoteSignature<Args extends ReadonlyArray<unknown>, Result> = (
   ...args: WithoutContext<Args>
 ) => Promise<Awaited<Result>>
 
@@ -51,12 +51,12 @@ export type MethodNames<Instance> = {
  * Sends one call. `args` is the canonical encoding of the argument array, or of `{ args, key }` for a call
  * with an idempotency key.
  */
-export type Invoke<Result> = (callee: Callee, args: Slice) => Promise<Result>
+export type SendCall<Result> = (callee: Callee, args: ByteSlice) => Promise<Result>
 
 /** The target of a call: one method of one actor. All calls to that method share this object. */
 export interface Callee {
   readonly definition: ActorDefinition
-  readonly member: Member
+  readonly member: ActorMethod
   readonly key: string
 }
 
@@ -64,27 +64,27 @@ export interface Callee {
  * Creates the client-side methods of one actor. Each encodes its arguments and calls `invoke`, and reports
  * errors by rejecting. Throws {@link InvalidArgument} if `key` or `idempotencyKey` is invalid.
  */
-export function actorMethods<Result>(
+export function createClientMethods<Result>(
   definition: ActorDefinition,
   key: string,
-  invoke: Invoke<Result>,
+  invoke: SendCall<Result>,
   idempotencyKey?: string,
 ): Readonly<Record<string, (...args: Array<unknown>) => Promise<Result>>> {
-  if (typeof key !== "string" || key.length === 0 || key.length > KEY_LENGTH_MAX || !key.isWellFormed())
+  if (typeof key !== "string" || key.length === 0 || key.length > ACTOR_KEY_LENGTH_MAX || !key.isWellFormed())
     throw new InvalidArgument(
       definition.type,
-      `the actor key must be a well-formed string of 1 to ${KEY_LENGTH_MAX} characters, got ${describe(key)}`,
+      `the actor key must be a well-formed string of 1 to ${ACTOR_KEY_LENGTH_MAX} characters, got ${describe(key)}`,
     )
-  if (idempotencyKey !== undefined) checkKey(definition.type, idempotencyKey)
+  if (idempotencyKey !== undefined) checkIdempotencyKey(definition.type, idempotencyKey)
   const methods: Record<string, (...args: Array<unknown>) => Promise<Result>> = {}
   for (const member of definition.members.values()) {
     const callee: Callee = { definition, member, key }
-    const send = (args: Slice): Promise<Result> =>
+    const send = (args: ByteSlice): Promise<Result> =>
       invoke(
         callee,
         idempotencyKey === undefined || member.kind === "query"
           ? args
-          : withKey(member, args, idempotencyKey),
+          : withIdempotencyKey(member, args, idempotencyKey),
       )
     methods[member.name] = (...given) => {
       try {
@@ -95,7 +95,8 @@ export function actorMethods<Result>(
       }
     }
   }
-  for (const name of definition.helpers) if (!IMPLICIT.has(name)) refuse(methods, name, definition)
+  for (const name of definition.helpers)
+    if (!IMPLICITLY_CALLED.has(name)) addRejectingStub(methods, name, definition)
   return Object.freeze(methods)
 }
 
@@ -103,7 +104,7 @@ export function actorMethods<Result>(
  * Methods that JavaScript calls implicitly. A rejecting stub under these names would break `await`, JSON and
  * the like.
  */
-const IMPLICIT: ReadonlySet<string> = new Set([
+const IMPLICITLY_CALLED: ReadonlySet<string> = new Set([
   "then",
   "toJSON",
   ...Object.getOwnPropertyNames(Object.prototype),
@@ -113,7 +114,7 @@ const IMPLICIT: ReadonlySet<string> = new Set([
  * Adds a non-enumerable method that rejects. Types cannot see decorators, so calls to undecorated methods
  * compile.
  */
-function refuse(methods: object, name: string, { type }: ActorDefinition): void {
+function addRejectingStub(methods: object, name: string, { type }: ActorDefinition): void {
   const value = (): Promise<never> =>
     Promise.reject(
       new InvalidArgument(

@@ -13,7 +13,7 @@ export type ParameterRole = "context" | "either" | "unknown" | "argument"
  * Infers the role of the parameter at `index` from the method's source, following calls to the class's helper
  * methods.
  */
-export function roleOf(method: unknown, index: number, prototype: object, depth = 0): ParameterRole {
+export function parameterRoleOf(method: unknown, index: number, prototype: object, depth = 0): ParameterRole {
   if (typeof method !== "function" || depth > HELPER_DEPTH_MAX) return "unknown"
   const tokens = tokensOf(Function.prototype.toString.call(method))
   const { items, end } = listAt(tokens, tokens.indexOf("("))
@@ -39,7 +39,7 @@ export function roleOf(method: unknown, index: number, prototype: object, depth 
   const roles = uses.map(({ call }) =>
     call?.helper === undefined
       ? "unknown"
-      : roleOf(Reflect.get(prototype, call.helper), call.index, prototype, depth + 1),
+      : parameterRoleOf(Reflect.get(prototype, call.helper), call.index, prototype, depth + 1),
   )
   if (roles.includes("argument")) return "argument"
   return roles.every((role) => role === "unknown") ? "unknown" : "either"

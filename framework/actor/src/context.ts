@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto"
-import { callerNameOf, type Callers } from "./access.ts"
+import { callerNameOf, type CallerIdentityMode } from "./access.ts"
 
 /**
  * Gives a command the time, randomness and its caller's identity. In a state machine all values derive from
@@ -37,7 +37,7 @@ export interface ActorContext {
 }
 
 /** Locates a command in the log (entry and index in the batch) and in its client's session. */
-export interface Position {
+export interface CommandPosition {
   /** The log's unique id. Two logs with the same name still have different ids. */
   readonly log: string
   readonly seq: number
@@ -54,17 +54,17 @@ export interface Position {
  * it costs no allocation. Throws if it is used after the command has ended.
  */
 export class CommandContext implements ActorContext {
-  #position: Position | undefined
+  #position: CommandPosition | undefined
   #actor: { readonly key: string } | undefined
   #isLive = false
   #stream: RandomStream | undefined
-  readonly #callers: Callers | undefined
+  readonly #callers: CallerIdentityMode | undefined
 
-  constructor(callers?: Callers) {
+  constructor(callers?: CallerIdentityMode) {
     this.#callers = callers
   }
 
-  begin(position: Position, actor: { readonly key: string }): void {
+  begin(position: CommandPosition, actor: { readonly key: string }): void {
     // A batch's commands share one position object. Skip the store, whose GC write barrier costs a call into
     // V8.
     if (this.#position !== position) this.#position = position
@@ -129,7 +129,7 @@ export class CommandContext implements ActorContext {
     return (this.#stream ??= new RandomStream(`${log}/${seq}/${index}`))
   }
 
-  #live(): Position {
+  #live(): CommandPosition {
     if (this.#isLive && this.#position !== undefined) return this.#position
     throw new Error(
       "an actor's context was used after its command had ended: read what you need during the command",

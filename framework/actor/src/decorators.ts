@@ -2,9 +2,9 @@ import "reflect-metadata"
 import type { Mode } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { Migrations } from "./migration.ts"
-import type { Merged, WithoutContext } from "./signature.ts"
+import type { MergedParameters, WithoutContext } from "./signature.ts"
 
-export interface ReplicatedOptions<Way extends Mode = Mode> {
+export interface ReplicatedOptions<ClassMode extends Mode = Mode> {
   /**
    * The actor type's name in logs and messages, such as `"bank/Account"`. Do not change it when you rename
    * the class.
@@ -13,7 +13,7 @@ export interface ReplicatedOptions<Way extends Mode = Mode> {
   /** The version of the state's shape, starting at 1. */
   readonly version: number
   /** The replication mode, which determines the failures that the actor survives. */
-  readonly mode: Way
+  readonly mode: ClassMode
   /**
    * Functions that upgrade stored state, keyed by source version: `1` converts version 1 to version 2. A
    * stored actor is migrated only when a command needs it, so keep a migration as long as any checkpoint may
@@ -75,13 +75,13 @@ export interface MethodOptions<
 export function Replicated(
   options: Omit<ReplicatedOptions, "mode"> & { readonly mode?: undefined },
 ): <Class extends (new () => object) & { readonly mode: Mode }>(
-  actorClass: Class & Executable<Class["mode"], InstanceType<Class>>,
+  actorClass: Class & CheckedClass<Class["mode"], InstanceType<Class>>,
 ) => void
-export function Replicated<Way extends Mode>(
-  options: ReplicatedOptions<Way>,
-): <Class extends new () => object>(actorClass: Class & Executable<Way, InstanceType<Class>>) => void
-export function Replicated(options: RecordedClass): (actorClass: new () => object) => void {
-  return (actorClass) => Reflect.defineMetadata(REPLICATED, options, actorClass)
+export function Replicated<ClassMode extends Mode>(
+  options: ReplicatedOptions<ClassMode>,
+): <Class extends new () => object>(actorClass: Class & CheckedClass<ClassMode, InstanceType<Class>>) => void
+export function Replicated(options: ClassMetadata): (actorClass: new () => object) => void {
+  return (actorClass) => Reflect.defineMetadata(CLASS_METADATA_KEY, options, actorClass)
 }
 
 /**
@@ -108,8 +108,8 @@ export function Replicated(options: RecordedClass): (actorClass: new () => objec
 export function Command<
   const Args extends ReadonlyArray<StandardSchemaV1> | undefined = undefined,
   Returns extends StandardSchemaV1 | undefined = undefined,
->(options?: Given<Args, Returns>): MethodDecorator<Args, Returns> {
-  return record("command", options)
+>(options?: DecoratorOptions<Args, Returns>): MethodDecorator<Args, Returns> {
+  return methodDecorator("command", options)
 }
 
 /**
@@ -134,22 +134,22 @@ export function Command<
 export function Query<
   const Args extends ReadonlyArray<StandardSchemaV1> | undefined = undefined,
   Returns extends StandardSchemaV1 | undefined = undefined,
->(options?: Given<Args, Returns>): MethodDecorator<Args, Returns> {
-  return record("query", options)
+>(options?: DecoratorOptions<Args, Returns>): MethodDecorator<Args, Returns> {
+  return methodDecorator("query", options)
 }
 
 /** The options that `@Replicated` stores on a class for `defineActor` to read. */
-export type RecordedClass = Omit<ReplicatedOptions, "mode"> & { readonly mode?: Mode | undefined }
+export type ClassMetadata = Omit<ReplicatedOptions, "mode"> & { readonly mode?: Mode | undefined }
 
-export interface RecordedMethod {
+export interface MethodMetadata {
   readonly kind: "command" | "query"
   readonly options: MethodOptions
 }
 
-export const REPLICATED = "lockstep:replicated"
-export const METHOD = "lockstep:method"
+export const CLASS_METADATA_KEY = "lockstep:replicated"
+export const METHOD_METADATA_KEY = "lockstep:method"
 
-interface Given<Args, Returns> extends Pick<MethodOptions, "allow"> {
+interface DecoratorOptions<Args, Returns> extends Pick<MethodOptions, "allow"> {
   readonly args?: Args
   readonly returns?: Returns
 }
@@ -157,18 +157,18 @@ interface Given<Args, Returns> extends Pick<MethodOptions, "allow"> {
 type MethodDecorator<Args, Returns> = <Method extends (...args: Array<never>) => unknown>(
   target: object,
   member: string,
-  descriptor: TypedPropertyDescriptor<Method> & Sound<Method, Args, Returns>,
+  descriptor: TypedPropertyDescriptor<Method> & CheckedMethod<Method, Args, Returns>,
 ) => void
 
-function record(kind: RecordedMethod["kind"], options: MethodOptions | undefined) {
+function methodDecorator(kind: MethodMetadata["kind"], options: MethodOptions | undefined) {
   return (target: object, member: string | { readonly name?: unknown }): void => {
     // A standard (TC39) decorator receives only the function, not its class.
     if (typeof member !== "string")
       throw new TypeError(
         `The decorator on ${String(member.name)} was compiled as a standard decorator, but Lockstep needs TypeScript's experimental decorators. Set "experimentalDecorators" and "emitDecoratorMetadata" to true in the tsconfig.json that covers this file.`,
       )
-    const recorded: RecordedMethod = { kind, options: options ?? {} }
-    Reflect.defineMetadata(METHOD, recorded, target, member)
+    const recorded: MethodMetadata = { kind, options: options ?? {} }
+    Reflect.defineMetadata(METHOD_METADATA_KEY, recorded, target, member)
   }
 }
 
@@ -177,19 +177,24 @@ function record(kind: RecordedMethod["kind"], options: MethodOptions | undefined
  * whose key is the error message. An overloaded method matches if its last overload does, or the union of all
  * overloads does.
  */
-type Sound<Method extends (...args: Array<never>) => unknown, Args, Returns> =
-  Certain<Complaint<Parameters<Method>, ReturnType<Method>, Args, Returns>, Method> extends never
+type CheckedMethod<Method extends (...args: Array<never>) => unknown, Args, Returns> =
+  DefiniteProblem<
+    SignatureProblem<Parameters<Method>, ReturnType<Method>, Args, Returns>,
+    Method
+  > extends never
     ? unknown
-    : Verdict<Certain<Complaint<Merged<Method>, ReturnType<Method>, Args, Returns>, Method>>
+    : CompileError<
+        DefiniteProblem<SignatureProblem<MergedParameters<Method>, ReturnType<Method>, Args, Returns>, Method>
+      >
 
-type Verdict<Found extends string> = [Found] extends [never] ? unknown : { [Text in Found]: never }
+type CompileError<Found extends string> = [Found] extends [never] ? unknown : { [Text in Found]: never }
 
 /** Keeps the problem `Found` only if it is certain. A problem that depends on a type parameter is dropped. */
-type Certain<Found, Method> = {
-  [Text in Complaints]: IsNever<Found extends Text ? never : true, Found, NameOf<Method>> extends true
+type DefiniteProblem<Found, Method> = {
+  [Text in SignatureProblems]: IsNever<Found extends Text ? never : true, Found, NameOf<Method>> extends true
     ? Text
     : never
-}[Complaints]
+}[SignatureProblems]
 type NameOf<Method> = Method extends (...args: never) => unknown ? "method" : never
 
 /**
@@ -207,7 +212,7 @@ type IsNever<Value, Source, Key extends string> = {
   ? true
   : false
 
-type Complaints =
+type SignatureProblems =
   | "a command or query cannot have rest parameters: take an array instead"
   | "the schemas in `args` do not accept the method's parameter types, or a schema transforms its input"
   | "the output of the schemas in `args` does not match the method's parameter types"
@@ -216,19 +221,24 @@ type Complaints =
   | "the schema in `returns` does not accept the method's return type"
 
 /** The first of the `SignatureProblems` that applies, or `"none"`. */
-type Complaint<Taken extends ReadonlyArray<unknown>, Result, Args, Returns> = number extends Taken["length"]
+type SignatureProblem<
+  Taken extends ReadonlyArray<unknown>,
+  Result,
+  Args,
+  Returns,
+> = number extends Taken["length"]
   ? "a command or query cannot have rest parameters: take an array instead"
   : Args extends ReadonlyArray<StandardSchemaV1>
     ? Outputs<Args> extends WithoutContext<Taken>
       ? Filled<WithoutContext<Taken>> extends Inputs<Args>
-        ? ComplaintOfResult<Result, Returns>
+        ? ResultProblem<Result, Returns>
         : "the schemas in `args` do not accept the method's parameter types, or a schema transforms its input"
       : "the output of the schemas in `args` does not match the method's parameter types"
     : WithoutContext<Taken> extends Required<WithoutContext<Taken>>
-      ? ComplaintOfResult<Result, Returns>
+      ? ResultProblem<Result, Returns>
       : "a method with optional parameters needs schemas in `args`"
 
-type ComplaintOfResult<Result, Returns> = Returns extends StandardSchemaV1
+type ResultProblem<Result, Returns> = Returns extends StandardSchemaV1
   ? Awaited<Result> extends Readable<StandardSchemaV1.InferInput<Returns>>
     ? StandardSchemaV1.InferOutput<Returns> extends Awaited<Result>
       ? "none"
@@ -240,12 +250,14 @@ type ComplaintOfResult<Result, Returns> = Returns extends StandardSchemaV1
  * Resolves to `unknown` if the mode can execute the class, and otherwise to an unsatisfiable type whose key
  * is the error message.
  */
-type Executable<Way extends Mode, Instance> = Way["traits"]["executes"] extends "primary" | "any"
+type CheckedClass<ClassMode extends Mode, Instance> = ClassMode["traits"]["executes"] extends
+  | "primary"
+  | "any"
   ? unknown
   : IsNever<
         [AsynchronousMethods<Instance>] extends [never] ? true : never,
         Instance,
-        keyof Way & string
+        keyof ClassMode & string
       > extends true
     ? {
         [

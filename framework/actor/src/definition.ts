@@ -1,20 +1,20 @@
 import "reflect-metadata"
 import { encodeState, type Mode, Unsupported } from "@lockstep/core"
-import type { ActorClass, ActorDefinition, Member } from "./actor-class.ts"
+import type { ActorClass, ActorDefinition, ActorMethod } from "./actor-class.ts"
 import {
-  METHOD,
-  type RecordedClass,
-  type RecordedMethod,
-  REPLICATED,
+  METHOD_METADATA_KEY,
+  type ClassMetadata,
+  type MethodMetadata,
+  CLASS_METADATA_KEY,
   type ReplicatedOptions,
 } from "./decorators.ts"
-import { roleOf } from "./context-parameter.ts"
-import { convergingStateOf } from "./converging-state.ts"
-import { guard } from "./guard.ts"
+import { parameterRoleOf } from "./context-parameter.ts"
+import { crdtAdapterOf } from "./crdt-adapter.ts"
+import { determinismGuard } from "./guard.ts"
 import { readMigrations } from "./migration.ts"
 import { findPrivateField } from "./private-field.ts"
-import { unsendable } from "./remade.ts"
-import { stateOf } from "./row.ts"
+import { unsendableTypeOf } from "./rehydrate.ts"
+import { encodedStateOf } from "./row.ts"
 
 /** A class is not a valid actor class. The message names the class and member, the problem, and the fix. */
 export class DefinitionError extends Error {
@@ -40,7 +40,7 @@ export class DefinitionError extends Error {
 }
 
 /** Reads, validates and caches the definition of a decorated class. Throws {@link DefinitionError}. */
-export function define(actorClass: ActorClass): ActorDefinition {
+export function defineActor(actorClass: ActorClass): ActorDefinition {
   const known = definitions.get(actorClass)
   if (known !== undefined) return known
   if (typeof actorClass !== "function")
@@ -67,7 +67,7 @@ export function define(actorClass: ActorClass): ActorDefinition {
     members,
     helpers,
   })
-  const state = convergingStateOf(options.mode)
+  const state = crdtAdapterOf(options.mode)
   if (state === undefined) checkPlainFields(actorClass)
   else state.checkFields(definition)
   definitions.set(actorClass, definition)
@@ -78,10 +78,10 @@ export function define(actorClass: ActorClass): ActorDefinition {
  * Returns the definitions of a group's classes, by actor type. Throws {@link DefinitionError} for an invalid
  * class or a duplicate name.
  */
-export function defineAll(actorClasses: ReadonlyArray<ActorClass>): ReadonlyMap<string, ActorDefinition> {
+export function defineActors(actorClasses: ReadonlyArray<ActorClass>): ReadonlyMap<string, ActorDefinition> {
   const all = new Map<string, ActorDefinition>()
   for (const actorClass of actorClasses) {
-    const definition = define(actorClass)
+    const definition = defineActor(actorClass)
     const other = all.get(definition.type)
     if (other !== undefined && other.actorClass !== actorClass)
       throw new DefinitionError({
@@ -102,7 +102,7 @@ const CHOICES = [
 ] as const
 
 function readOptions(actorClass: ActorClass): ReplicatedOptions {
-  const options: RecordedClass | undefined = Reflect.getOwnMetadata(REPLICATED, actorClass)
+  const options: ClassMetadata | undefined = Reflect.getOwnMetadata(CLASS_METADATA_KEY, actorClass)
   const fail = (problem: string, remedy: string): never => {
     throw new DefinitionError({ actorClass: actorClass.name, problem, remedy })
   }
@@ -155,24 +155,24 @@ function readMethods(
   actorClass: ActorClass,
   { name: type, mode }: ReplicatedOptions,
 ): Pick<ActorDefinition, "members" | "helpers"> {
-  const members = new Map<string, Member>()
+  const members = new Map<string, ActorMethod>()
   const helpers = new Set<string>()
   const seen = new Set<string>(["constructor"])
   for (let at: unknown = actorClass.prototype; isPrototype(at); at = Object.getPrototypeOf(at)) {
     for (const [name, descriptor] of Object.entries(Object.getOwnPropertyDescriptors(at))) {
       if (seen.has(name)) continue
       seen.add(name)
-      const isDecorated = Reflect.hasOwnMetadata(METHOD, at, name)
+      const isDecorated = Reflect.hasOwnMetadata(METHOD_METADATA_KEY, at, name)
       if (typeof descriptor.value !== "function") {
         if (isDecorated) failMember(actorClass, name, ...NO_METHOD)
       } else if (isDecorated)
         members.set(name, readMember(actorClass, at, name, { implementation: descriptor.value, type, mode }))
-      else if (Reflect.hasMetadata(METHOD, at, name)) failMember(actorClass, name, ...OVERRIDE)
+      else if (Reflect.hasMetadata(METHOD_METADATA_KEY, at, name)) failMember(actorClass, name, ...OVERRIDE)
       else helpers.add(name)
     }
   }
   for (const name of Object.getOwnPropertyNames(actorClass))
-    if (Reflect.hasOwnMetadata(METHOD, actorClass, name)) failMember(actorClass, name, ...STATIC)
+    if (Reflect.hasOwnMetadata(METHOD_METADATA_KEY, actorClass, name)) failMember(actorClass, name, ...STATIC)
   if (members.size === 0)
     throw new DefinitionError({
       actorClass: actorClass.name,
@@ -208,11 +208,11 @@ function readMember(
   actorClass: ActorClass,
   at: object,
   name: string,
-  how: { readonly implementation: Member["implementation"]; readonly type: string; readonly mode: Mode },
-): Member {
+  how: { readonly implementation: ActorMethod["implementation"]; readonly type: string; readonly mode: Mode },
+): ActorMethod {
   const { implementation, type, mode } = how
   const fail = (problem: string, remedy: string): never => failMember(actorClass, name, problem, remedy)
-  const recorded: RecordedMethod = Reflect.getOwnMetadata(METHOD, at, name)
+  const recorded: MethodMetadata = Reflect.getOwnMetadata(METHOD_METADATA_KEY, at, name)
   const returned: unknown = Reflect.getOwnMetadata("design:returntype", at, name)
   const kind = implementation.constructor.name
   const isAsynchronous = returned === Promise || kind === "AsyncFunction"
@@ -238,7 +238,7 @@ function readMember(
         "For an Effect schema, wrap it in Schema.toStandardSchemaV1(…)",
       )
   for (const [i, schema] of (args ?? []).entries()) {
-    const wanted = unsendable(schema)
+    const wanted = unsendableTypeOf(schema)
     if (wanted !== undefined)
       fail(
         `the schema of argument ${i + 1} expects an instance of ${wanted}, which cannot be serialised`,
@@ -257,7 +257,7 @@ function readMember(
     returns,
     implementation,
     allow: allow && new Set(allow),
-    lastParameter: isPrimitive ? "argument" : roleOf(implementation, last, actorClass.prototype),
+    lastParameter: isPrimitive ? "argument" : parameterRoleOf(implementation, last, actorClass.prototype),
     ...signature,
   })
 }
@@ -268,7 +268,7 @@ function readParameters(
   length: number,
   schemas: number | undefined,
   fail: (problem: string, remedy: string) => never,
-): Pick<Member, "parameters" | "argumentsMin" | "hints"> {
+): Pick<ActorMethod, "parameters" | "argumentsMin" | "hints"> {
   const types: unknown = Reflect.getOwnMetadata("design:paramtypes", at, name)
   const parameterTypes = Array.isArray(types) ? (types as ReadonlyArray<unknown>) : undefined // checked to be an array
   const hints = parameterTypes?.map((type) => PRIMITIVES.get(type)) ?? []
@@ -312,15 +312,15 @@ export function checkPlainFields(actorClass: ActorClass): void {
   }
   const instance = newActor(actorClass)
   try {
-    const met = new Set<object>()
-    const state = encodeState(instance, "state", met)
+    const visited = new Set<object>()
+    const state = encodeState(instance, "state", visited)
     const second = newActor(actorClass)
     if (!state.equals(encodeState(second, "state")))
       fail(
         "two new instances of the class have different state",
         "Use constant initial values, and set the others in a command",
       )
-    const shared = stateOf(second, met)
+    const shared = encodedStateOf(second, visited)
     if (shared instanceof Unsupported)
       fail(
         `all instances share the object at ${shared.path}, so one actor could change the others`,
@@ -344,7 +344,7 @@ export function checkPlainFields(actorClass: ActorClass): void {
 /** Constructs an instance of the class. Throws {@link DefinitionError} if the constructor throws. */
 export function newActor(actorClass: ActorClass): object {
   try {
-    return guard.silently(() => new actorClass())
+    return determinismGuard.silently(() => new actorClass())
   } catch (cause) {
     throw new DefinitionError({
       actorClass: actorClass.name,

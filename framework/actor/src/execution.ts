@@ -1,12 +1,12 @@
-import type { Callers } from "./access.ts"
+import type { CallerIdentityMode } from "./access.ts"
 import type { ActorDefinition } from "./actor-class.ts"
-import type { ConvergingState } from "./converging-state.ts"
+import type { CrdtAdapter } from "./crdt-adapter.ts"
 import type { UncaughtError } from "./invoker.ts"
-import type { Observer } from "./observer.ts"
+import type { CommandObserver } from "./observer.ts"
 import type { Stopwatch } from "./stopwatch.ts"
 
 /** A batch of commands for the `Executor` to run once, in order, against the given actor states. */
-export interface Execution {
+export interface ExecutionRequest {
   /** Identifies this request. Echoed in the `ExecutionResult`. */
   readonly token: number
   readonly client: string
@@ -14,8 +14,8 @@ export interface Execution {
   /** The sequence number of the first command within its session. */
   readonly number: number
   /** The actors that the commands run on, without duplicates. */
-  readonly actors: ReadonlyArray<ExecutedActor>
-  readonly commands: ReadonlyArray<ExecutedCommand>
+  readonly actors: ReadonlyArray<ActorToExecute>
+  readonly commands: ReadonlyArray<CommandToExecute>
   /**
    * Limit on the total size of outcomes, in bytes. Once it is reached, the remaining commands are postponed.
    */
@@ -29,7 +29,7 @@ export interface Execution {
   readonly writer?: string | undefined
 }
 
-export interface ExecutedActor {
+export interface ActorToExecute {
   readonly type: string
   readonly key: string
   /** A unique id for the actor across all types. */
@@ -43,7 +43,7 @@ export interface ExecutedActor {
   readonly decoded?: object
 }
 
-export interface ExecutedCommand {
+export interface CommandToExecute {
   /** Index into `actors`. */
   readonly actor: number
   readonly member: string
@@ -54,7 +54,7 @@ export interface ExecutedCommand {
 }
 
 /** The outcomes and state changes that an `ExecutionRequest` produced. */
-export interface Executed {
+export interface ExecutionResult {
   readonly token: number
   /** The encoded outcomes, concatenated in command order. */
   readonly outcomes: Buffer
@@ -74,9 +74,9 @@ export interface ExecutorOptions {
   readonly uuid: () => string
   readonly onUncaught: (uncaught: UncaughtError) => void
   /** Default: `"anonymous"`. */
-  readonly callers?: Callers | undefined
-  readonly observer?: Observer
+  readonly callers?: CallerIdentityMode | undefined
+  readonly observer?: CommandObserver
   readonly stopwatch?: Stopwatch
   /** Set in modes that store actors as CRDTs rather than as plain fields. */
-  readonly state?: ConvergingState
+  readonly state?: CrdtAdapter
 }

@@ -21,7 +21,7 @@ export class Nondeterminism extends Error {
  * and check one module variable, which costs other code about 10 ns per call. (AsyncLocalStorage costs 215
  * ns; a vm context makes Math 100× slower.)
  */
-export const guard = {
+export const determinismGuard = {
   /** Patches the globals. Idempotent. */
   install(): void {
     if (installed) return
@@ -29,7 +29,7 @@ export const guard = {
     patchGlobals()
   },
 
-  enter(where: Where): void {
+  enter(where: DescribeCommand): void {
     running = where
     violation = undefined
   },
@@ -91,13 +91,13 @@ export const guard = {
    * results must not influence the command. `instead` replaces each method during a command or `silently`;
    * elsewhere the original runs. Idempotent.
    */
-  admit(owner: object, members: ReadonlyArray<string>, instead: Admitted): void {
+  admit(owner: object, members: ReadonlyArray<string>, instead: ExemptCallHandler): void {
     for (const member of members) {
       const [holder, descriptor] = find(owner, member)
       const original: unknown = descriptor?.value
       if (holder === undefined || descriptor?.configurable !== true || typeof original !== "function")
         continue
-      if (admitted.has(original)) continue
+      if (exempted.has(original)) continue
       const wrapped = replace(
         holder,
         member,
@@ -112,7 +112,7 @@ export const guard = {
             })
           },
       )
-      if (wrapped !== undefined) admitted.add(wrapped)
+      if (wrapped !== undefined) exempted.add(wrapped)
     }
   },
 }
@@ -136,11 +136,11 @@ export const guard = {
  * ```
  */
 export function guardProcess(): void {
-  guard.install()
+  determinismGuard.install()
 }
 
 /** Handles a command's call to a method that was exempted from the determinism guard. */
-export type Admitted = (call: {
+export type ExemptCallHandler = (call: {
   readonly self: unknown
   readonly args: ReadonlyArray<unknown>
   /** True if the call must emit nothing, for example during a rerun. */
@@ -149,7 +149,7 @@ export type Admitted = (call: {
   readonly original: (args?: ReadonlyArray<unknown>) => unknown
 }) => unknown
 
-const admitted = new WeakSet<object>()
+const exempted = new WeakSet<object>()
 let isSilent = false
 let isMuted = false
 
@@ -165,10 +165,10 @@ function unguarded<Result>(run: () => Result): Result {
 }
 
 /** Returns a description of the running command. Lazy, because it is needed only for error messages. */
-export type Where = () => string
+export type DescribeCommand = () => string
 
 let installed = false
-let running: Where | undefined
+let running: DescribeCommand | undefined
 let violation: Nondeterminism | undefined
 
 function refuse(call: string, remedy: string): never {
@@ -177,39 +177,39 @@ function refuse(call: string, remedy: string): never {
   throw error
 }
 
-const CLOCK = "use context.now"
-const CHANCE = "use context.random() or context.uuid()"
-const LATER = "a command is synchronous and has no timers"
-const OUTSIDE = "a command cannot reach the outside world"
-const MACHINE = "pass it as an argument"
-const GARBAGE = "nobody knows when garbage is collected"
-const LOCALE = "name the locale"
-const ZONE = "use the UTC methods of Date, or name the time zone"
+const CLOCK_HINT = "use context.now"
+const RANDOM_HINT = "use context.random() or context.uuid()"
+const TIMER_HINT = "a command is synchronous and has no timers"
+const IO_HINT = "a command cannot reach the outside world"
+const MACHINE_HINT = "pass it as an argument"
+const GC_HINT = "nobody knows when garbage is collected"
+const LOCALE_HINT = "name the locale"
+const ZONE_HINT = "use the UTC methods of Date, or name the time zone"
 
 function patchGlobals(): void {
   patchDate()
-  forbid(performance, "performance", ["now", "mark", "measure", "toJSON", "eventLoopUtilization"], CLOCK)
-  forbidReading(performance, "performance", ["timeOrigin"], CLOCK)
+  forbid(performance, "performance", ["now", "mark", "measure", "toJSON", "eventLoopUtilization"], CLOCK_HINT)
+  forbidReading(performance, "performance", ["timeOrigin"], CLOCK_HINT)
   const { Temporal } = globalThis as { Temporal?: { Now: object } } // behind a flag in Node 24, and untyped
   if (Temporal !== undefined)
-    forbid(Temporal.Now, "Temporal.Now", Object.getOwnPropertyNames(Temporal.Now), CLOCK)
-  forbid(process, "process", ["hrtime", "uptime"], CLOCK)
-  forbid(process, "process", USAGE, MACHINE)
-  forbidReading(process, "process", ["pid", "ppid"], MACHINE)
-  forbid(os, "os", OS, MACHINE)
-  forbid(process, "process", ["nextTick"], LATER)
-  forbid(Math, "Math", ["random"], CHANCE)
-  forbid(globalThis, "", ["setTimeout", "setInterval", "setImmediate", "queueMicrotask"], LATER)
-  forbid(timers, "timers", ["setTimeout", "setInterval", "setImmediate"], LATER)
-  forbid(AbortSignal, "AbortSignal", ["timeout"], LATER)
-  forbid(Atomics, "Atomics", ["wait", "waitAsync"], LATER)
-  forbid(globalThis, "", ["fetch"], OUTSIDE)
-  forbid(globalThis.crypto, "crypto", ["getRandomValues", "randomUUID"], CHANCE)
+    forbid(Temporal.Now, "Temporal.Now", Object.getOwnPropertyNames(Temporal.Now), CLOCK_HINT)
+  forbid(process, "process", ["hrtime", "uptime"], CLOCK_HINT)
+  forbid(process, "process", USAGE, MACHINE_HINT)
+  forbidReading(process, "process", ["pid", "ppid"], MACHINE_HINT)
+  forbid(os, "os", OS, MACHINE_HINT)
+  forbid(process, "process", ["nextTick"], TIMER_HINT)
+  forbid(Math, "Math", ["random"], RANDOM_HINT)
+  forbid(globalThis, "", ["setTimeout", "setInterval", "setImmediate", "queueMicrotask"], TIMER_HINT)
+  forbid(timers, "timers", ["setTimeout", "setInterval", "setImmediate"], TIMER_HINT)
+  forbid(AbortSignal, "AbortSignal", ["timeout"], TIMER_HINT)
+  forbid(Atomics, "Atomics", ["wait", "waitAsync"], TIMER_HINT)
+  forbid(globalThis, "", ["fetch"], IO_HINT)
+  forbid(globalThis.crypto, "crypto", ["getRandomValues", "randomUUID"], RANDOM_HINT)
   forbidReading(globalThis.crypto, "crypto", ["subtle"], "a command is synchronous: use node:crypto's hash")
-  forbid(nodeCrypto, "crypto", CRYPTO, CHANCE)
-  forbidReading(nodeCrypto, "crypto", ["pseudoRandomBytes", "prng", "rng"], CHANCE)
-  forbid(WeakRef.prototype, "WeakRef", ["deref"], GARBAGE)
-  forbid(FinalizationRegistry.prototype, "FinalizationRegistry", ["register"], GARBAGE)
+  forbid(nodeCrypto, "crypto", CRYPTO, RANDOM_HINT)
+  forbidReading(nodeCrypto, "crypto", ["pseudoRandomBytes", "prng", "rng"], RANDOM_HINT)
+  forbid(WeakRef.prototype, "WeakRef", ["deref"], GC_HINT)
+  forbid(FinalizationRegistry.prototype, "FinalizationRegistry", ["register"], GC_HINT)
   forbidLocal()
   allow(console, CONSOLE)
   allow(process, ["emitWarning"])
@@ -218,31 +218,37 @@ function patchGlobals(): void {
 
 /** Guards the APIs that depend on the machine's time zone or locale. */
 function forbidLocal(): void {
-  forbid(Date.prototype, "Date", LOCAL_TIME, ZONE)
+  forbid(Date.prototype, "Date", LOCAL_TIME, ZONE_HINT)
   forbidUnless(
     Date.prototype,
     "Date",
     ["toLocaleString", "toLocaleDateString", "toLocaleTimeString"],
-    ZONE,
-    namesZone,
+    ZONE_HINT,
+    hasExplicitZone,
   )
-  const numbers = namesLocale(Intl.NumberFormat, 0)
-  forbidUnless(Number.prototype, "Number", ["toLocaleString"], LOCALE, numbers)
-  forbidUnless(BigInt.prototype, "BigInt", ["toLocaleString"], LOCALE, numbers)
-  forbidUnless(Array.prototype, "Array", ["toLocaleString"], LOCALE, numbers)
-  forbidUnless(String.prototype, "String", ["toLocaleUpperCase", "toLocaleLowerCase"], LOCALE, numbers)
-  forbidUnless(String.prototype, "String", ["localeCompare"], LOCALE, namesLocale(Intl.Collator, 1))
+  const numbers = explicitLocaleCheck(Intl.NumberFormat, 0)
+  forbidUnless(Number.prototype, "Number", ["toLocaleString"], LOCALE_HINT, numbers)
+  forbidUnless(BigInt.prototype, "BigInt", ["toLocaleString"], LOCALE_HINT, numbers)
+  forbidUnless(Array.prototype, "Array", ["toLocaleString"], LOCALE_HINT, numbers)
+  forbidUnless(String.prototype, "String", ["toLocaleUpperCase", "toLocaleLowerCase"], LOCALE_HINT, numbers)
+  forbidUnless(
+    String.prototype,
+    "String",
+    ["localeCompare"],
+    LOCALE_HINT,
+    explicitLocaleCheck(Intl.Collator, 1),
+  )
   for (const [name, service] of Object.entries(Object.getOwnPropertyDescriptors(Intl))) {
     if (!hasLocales(service.value)) continue
     const isDates = name === "DateTimeFormat"
-    const isExplicit = isDates ? namesZone : namesLocale(service.value, 0)
-    const remedy = isDates ? ZONE : LOCALE
-    forbidUnless(Intl, "Intl", [name], remedy, isExplicit, (made) => unnamed.set(made, remedy))
+    const isExplicit = isDates ? hasExplicitZone : explicitLocaleCheck(service.value, 0)
+    const remedy = isDates ? ZONE_HINT : LOCALE_HINT
+    forbidUnless(Intl, "Intl", [name], remedy, isExplicit, (made) => hostDependent.set(made, remedy))
     const made = Object.getOwnPropertyDescriptors(service.value.prototype)
     for (const [member, descriptor] of Object.entries<PropertyDescriptor>(made)) {
       const isCalled = "get" in descriptor || typeof descriptor.value === "function"
       if (isCalled && !["constructor", "resolvedOptions"].includes(member))
-        forbidUnnamed(service.value.prototype, `Intl.${name}`, member, isDates)
+        forbidHostDependent(service.value.prototype, `Intl.${name}`, member, isDates)
     }
   }
 }
@@ -251,18 +257,18 @@ function forbidLocal(): void {
  * Intl objects created outside a command with the machine's locale or time zone, each with the hint to show
  * if a command uses it.
  */
-const unnamed = new WeakMap<object, string>()
+const hostDependent = new WeakMap<object, string>()
 
 /**
  * Guards a method of an Intl object. A command may not call it if the object uses the machine's locale or
  * time zone, or to format the current time by omitting the date.
  */
-function forbidUnnamed(owner: object, name: string, member: string, isDates: boolean): void {
+function forbidHostDependent(owner: object, name: string, member: string, isDates: boolean): void {
   const check = (self: unknown, args: ReadonlyArray<unknown>): void => {
     if (running === undefined || !isObject(self)) return
-    const remedy = unnamed.get(self)
+    const remedy = hostDependent.get(self)
     if (remedy !== undefined) refuse(`${name}.${member}`, remedy)
-    if (isDates && args[0] === undefined) refuse(`${name}.${member} without a date`, CLOCK)
+    if (isDates && args[0] === undefined) refuse(`${name}.${member} without a date`, CLOCK_HINT)
   }
   const descriptor = Object.getOwnPropertyDescriptor(owner, member) ?? {}
   if (!("get" in descriptor)) {
@@ -322,10 +328,10 @@ function words({ raw }: TemplateStringsArray): ReadonlyArray<string> {
  */
 const ZONED = /^(\d{4}|[+-]\d{6})(-\d\d){0,2}$|(\d|[\s)])(Z|UTC|GMT)$|:\d\d[^+-]*[+-]\d\d:?\d\d$/i
 
-function namesZone(args: ReadonlyArray<unknown>): boolean {
+function hasExplicitZone(args: ReadonlyArray<unknown>): boolean {
   const options = args[1]
   return (
-    namesDateLocale(args) &&
+    hasExplicitDateLocale(args) &&
     typeof options === "object" &&
     options !== null &&
     "timeZone" in options &&
@@ -347,7 +353,7 @@ function hasLocales(value: unknown): value is HasLocales {
  * Returns a check that argument `index` is a supported locale. Intl falls back to the machine's locale for a
  * missing (`undefined`, `[]`) or unknown one.
  */
-function namesLocale(service: HasLocales, index: number): (args: ReadonlyArray<unknown>) => boolean {
+function explicitLocaleCheck(service: HasLocales, index: number): (args: ReadonlyArray<unknown>) => boolean {
   let known: string | undefined // the last valid locale; a sort repeats it
   return (args) => {
     const locales = args[index]
@@ -358,7 +364,7 @@ function namesLocale(service: HasLocales, index: number): (args: ReadonlyArray<u
   }
 }
 
-const namesDateLocale = namesLocale(Intl.DateTimeFormat, 0)
+const hasExplicitDateLocale = explicitLocaleCheck(Intl.DateTimeFormat, 0)
 
 type Callable = (this: unknown, ...args: ReadonlyArray<unknown>) => unknown
 
@@ -423,7 +429,7 @@ function forbidUnless(
   members: ReadonlyArray<string>,
   remedy: string,
   isExplicit: (args: ReadonlyArray<unknown>) => boolean,
-  onUnnamed: (made: object) => void = () => undefined,
+  onHostDependent: (made: object) => void = () => undefined,
 ): void {
   for (const member of members)
     replace(
@@ -436,7 +442,7 @@ function forbidUnless(
             new.target === undefined
               ? Reflect.apply(original, this, args)
               : Reflect.construct(original, args, new.target)
-          if (isObject(made) && !isExplicit(args)) onUnnamed(made)
+          if (isObject(made) && !isExplicit(args)) onHostDependent(made)
           return made
         },
     )
@@ -479,9 +485,9 @@ function patchDate(): void {
   function GuardedDate(...args: ReadonlyArray<unknown>): unknown {
     if (running !== undefined) {
       if (new.target === undefined || args.length === 0)
-        refuse(new.target === undefined ? "Date()" : "new Date()", CLOCK)
+        refuse(new.target === undefined ? "Date()" : "new Date()", CLOCK_HINT)
       if (args.length > 1 || (typeof args[0] === "string" && !ZONED.test(args[0])))
-        refuse("new Date(local time)", ZONE)
+        refuse("new Date(local time)", ZONE_HINT)
     }
     if (new.target === undefined) return Original()
     // Preserve new.target for subclasses.
@@ -497,6 +503,6 @@ function patchDate(): void {
     configurable: true,
   })
   Object.defineProperty(globalThis, "Date", { value: GuardedDate, writable: true, configurable: true })
-  forbid(GuardedDate, "Date", ["now"], CLOCK)
-  forbidUnless(GuardedDate, "Date", ["parse"], ZONE, ([text]) => ZONED.test(String(text)))
+  forbid(GuardedDate, "Date", ["now"], CLOCK_HINT)
+  forbidUnless(GuardedDate, "Date", ["parse"], ZONE_HINT, ([text]) => ZONED.test(String(text)))
 }

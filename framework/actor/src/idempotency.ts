@@ -2,18 +2,18 @@ import {
   ByteReader,
   ByteWriter,
   bytesOf,
-  type Canonical,
+  type CanonicalValue,
   decode,
   digest,
   encode,
   InvalidArgument,
-  ownText,
-  type Slice,
+  copyString,
+  type ByteSlice,
   sliceOf,
   Unsupported,
   writeRefused,
 } from "@lockstep/core"
-import type { ActorDefinition, Member } from "./actor-class.ts"
+import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 
 // A call with an idempotency key sends { args, key } instead of its argument array. The actor's row stores
 // the outcome in a field that is hidden from the class and changes atomically with the command. Sessions and
@@ -21,7 +21,7 @@ import type { ActorDefinition, Member } from "./actor-class.ts"
 
 /** Maximum length of an idempotency key, in characters. */
 const KEY_LENGTH_MAX = 255
-const REMEMBERED_MS = 24 * 3_600_000
+const RETENTION_MS = 24 * 3_600_000
 /** Maximum number of idempotency keys retained per actor. */
 const KEYS_MAX = 1000
 /** Maximum total size of the keys and outcomes retained per actor. */
@@ -32,7 +32,7 @@ const ANSWER_BYTES_MAX = 64 * 1024
 const FIELD = "lockstep/answers"
 
 /** A command that carries an idempotency key, so that its caller can safely repeat it. */
-export interface KeyedCall {
+export interface IdempotentCall {
   readonly args: Array<unknown>
   readonly key: string
   /**
@@ -48,7 +48,7 @@ export interface KeyedCall {
  * Returns the caller that owns a call's idempotency key, or undefined if the class shares keys between
  * callers.
  */
-export function keyOwnerOf(
+export function idempotencyKeyOwnerOf(
   { idempotencyKeys }: ActorDefinition,
   callerName: string | undefined,
 ): string | undefined {
@@ -56,7 +56,7 @@ export function keyOwnerOf(
 }
 
 /** Throws {@link InvalidArgument} unless `key` is a valid idempotency key. */
-export function checkKey(target: string, key: unknown): void {
+export function checkIdempotencyKey(target: string, key: unknown): void {
   if (!isKey(key))
     throw new InvalidArgument(
       target,
@@ -65,7 +65,7 @@ export function checkKey(target: string, key: unknown): void {
 }
 
 /** Re-encodes the arguments as `{ args, key }`. Throws {@link InvalidArgument}. */
-export function withKey({ target }: Member, args: Slice, key: string): Slice {
+export function withIdempotencyKey({ target }: ActorMethod, args: ByteSlice, key: string): ByteSlice {
   try {
     return sliceOf(encode({ args: decode(bytesOf(args)), key }, "call"))
   } catch (cause) {
@@ -76,23 +76,23 @@ export function withKey({ target }: Member, args: Slice, key: string): Slice {
 }
 
 /** Parses `{ args, key }`. Returns undefined for any other value. */
-export function readKeyedCall({ name }: Member, sent: Canonical): KeyedCall | undefined {
+export function readIdempotentCall({ name }: ActorMethod, sent: CanonicalValue): IdempotentCall | undefined {
   if (typeof sent !== "object" || sent === null || !("args" in sent) || !("key" in sent)) return undefined
   const { args, key } = sent
   if (!Array.isArray(args) || !isKey(key) || Object.keys(sent).length !== 2) return undefined
   return { args, key, digest: digest(encode([name, args])).slice(0, 16) }
 }
 
-export function argumentsOf(call: Array<unknown> | KeyedCall): Array<unknown> {
+export function argumentsOf(call: Array<unknown> | IdempotentCall): Array<unknown> {
   return Array.isArray(call) ? call : call.args
 }
 
 /** The outcomes of one actor's recent commands, by idempotency key. */
-export class Answers {
+export class IdempotencyCache {
   /** The cache as encoded in the row. Undefined if it has changed since it was last encoded. */
   #row: Uint8Array | undefined
   /** The decoded outcomes by key, oldest first. Undefined until first use. */
-  #answers: Map<string, Answer> | undefined
+  #answers: Map<string, CachedOutcome> | undefined
   #bytes = 0
 
   constructor(row?: Uint8Array) {
@@ -103,11 +103,11 @@ export class Answers {
    * Removes the cache from a row's fields and returns it. Returns undefined if the actor has no cached
    * outcomes.
    */
-  static takeFrom(fields: { readonly [field: string]: Canonical }): Answers | undefined {
+  static takeFrom(fields: { readonly [field: string]: CanonicalValue }): IdempotencyCache | undefined {
     const row = fields[FIELD]
     if (!(row instanceof Uint8Array)) return undefined
     Reflect.deleteProperty(fields, FIELD)
-    return new Answers(row)
+    return new IdempotencyCache(row)
   }
 
   /**
@@ -124,16 +124,16 @@ export class Answers {
    * Writes the cached outcome of a repeated call, or a refusal if the key belongs to another caller or call.
    * Returns false if the key is unknown or expired, so the call must be executed.
    */
-  write(writer: ByteWriter, { key, digest: asked, owner }: KeyedCall, nowMs: number): boolean {
+  write(writer: ByteWriter, { key, digest: requestedDigest, owner }: IdempotentCall, nowMs: number): boolean {
     const answer = this.#all.get(key)
-    if (answer === undefined || isOver(answer, nowMs)) return false
+    if (answer === undefined || isExpired(answer, nowMs)) return false
     if (owner !== undefined && answer.owner !== undefined && answer.owner !== owner)
       writeRefused(
         writer,
         "InvalidArgument",
         `the idempotency key ${JSON.stringify(key)} belongs to another caller: use another key, or give the class idempotencyKeys: "shared"`,
       )
-    else if (answer.called === asked) writer.raw(answer.outcome)
+    else if (answer.callDigest === requestedDigest) writer.raw(answer.outcome)
     else
       writeRefused(
         writer,
@@ -144,21 +144,22 @@ export class Answers {
   }
 
   /** Caches the outcome of a call that was just executed, and evicts expired or excess entries. */
-  add({ key, digest: called, owner }: KeyedCall, came: Uint8Array, nowMs: number): void {
+  add({ key, digest: callDigest, owner }: IdempotentCall, outcomeBytes: Uint8Array, nowMs: number): void {
     const all = this.#all
     this.#row = undefined
     this.#delete(key)
-    const outcome = came.length > ANSWER_BYTES_MAX ? tooLarge(came.length) : new Uint8Array(came)
-    all.set(ownText(key), { called, outcome, atMs: Math.floor(nowMs), owner })
+    const outcome =
+      outcomeBytes.length > ANSWER_BYTES_MAX ? tooLarge(outcomeBytes.length) : new Uint8Array(outcomeBytes)
+    all.set(copyString(key), { callDigest, outcome, atMs: Math.floor(nowMs), owner })
     this.#bytes += key.length + outcome.length
     for (const [oldest, answer] of all) {
       const isFull = all.size > KEYS_MAX || this.#bytes > ANSWERS_BYTES_MAX
-      if (!isFull && !isOver(answer, nowMs)) return
+      if (!isFull && !isExpired(answer, nowMs)) return
       this.#delete(oldest)
     }
   }
 
-  get #all(): Map<string, Answer> {
+  get #all(): Map<string, CachedOutcome> {
     if (this.#answers !== undefined) return this.#answers
     this.#answers = readAnswers(this.#row ?? new Uint8Array())
     for (const [key, { outcome }] of this.#answers) this.#bytes += key.length + outcome.length
@@ -173,9 +174,9 @@ export class Answers {
   }
 }
 
-interface Answer {
+interface CachedOutcome {
   /** The digest of the call's method name and arguments. */
-  readonly called: string
+  readonly callDigest: string
   readonly outcome: Uint8Array
   readonly atMs: number
   readonly owner?: string | undefined
@@ -187,7 +188,7 @@ interface Answer {
  */
 const OWNERS = ""
 
-function writeAnswers(answers: ReadonlyMap<string, Answer>): Uint8Array {
+function writeAnswers(answers: ReadonlyMap<string, CachedOutcome>): Uint8Array {
   const [writer, owners] = [new ByteWriter(), new ByteWriter()]
   let latestMs = 0
   for (const [key, answer] of answers) {
@@ -198,22 +199,27 @@ function writeAnswers(answers: ReadonlyMap<string, Answer>): Uint8Array {
     owners.string(answer.owner)
     latestMs = answer.atMs
   }
-  if (owners.length > 0) writeAnswer(writer, OWNERS, { called: "", outcome: owners.view(), atMs: latestMs })
+  if (owners.length > 0)
+    writeAnswer(writer, OWNERS, { callDigest: "", outcome: owners.view(), atMs: latestMs })
   return new Uint8Array(writer.view())
 }
 
-function writeAnswer(writer: ByteWriter, key: string, { called, outcome, atMs }: Answer): void {
+function writeAnswer(writer: ByteWriter, key: string, { callDigest, outcome, atMs }: CachedOutcome): void {
   writer.string(key)
-  writer.string(called)
+  writer.string(callDigest)
   writer.bytes(outcome)
   writer.varint(atMs)
 }
 
-function readAnswers(row: Uint8Array): Map<string, Answer> {
-  const answers = new Map<string, Answer>()
+function readAnswers(row: Uint8Array): Map<string, CachedOutcome> {
+  const answers = new Map<string, CachedOutcome>()
   const reader = new ByteReader(row)
   while (reader.remaining > 0)
-    answers.set(reader.string(), { called: reader.string(), outcome: reader.bytes(), atMs: reader.varint() })
+    answers.set(reader.string(), {
+      callDigest: reader.string(),
+      outcome: reader.bytes(),
+      atMs: reader.varint(),
+    })
   const owners = new ByteReader(answers.get(OWNERS)?.outcome ?? new Uint8Array())
   answers.delete(OWNERS)
   while (owners.remaining > 0) {
@@ -224,8 +230,8 @@ function readAnswers(row: Uint8Array): Map<string, Answer> {
   return answers
 }
 
-function isOver({ atMs }: Answer, nowMs: number): boolean {
-  return nowMs - atMs >= REMEMBERED_MS
+function isExpired({ atMs }: CachedOutcome, nowMs: number): boolean {
+  return nowMs - atMs >= RETENTION_MS
 }
 
 function isKey(key: unknown): key is string {

@@ -1,22 +1,22 @@
 import { type ByteWriter, Unsupported, writeRefused } from "@lockstep/core"
-import type { Callers } from "./access.ts"
-import type { ActorDefinition, Member } from "./actor-class.ts"
+import type { CallerIdentityMode } from "./access.ts"
+import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 import { readArguments, takesContext } from "./argument-bytes.ts"
-import type { Issued } from "./call.ts"
-import { CommandContext, type Position } from "./context.ts"
-import { guard } from "./guard.ts"
+import type { IssuedCommand } from "./call.ts"
+import { CommandContext, type CommandPosition } from "./context.ts"
+import { determinismGuard } from "./guard.ts"
 import { argumentsOf } from "./idempotency.ts"
 import { RESULT_BYTES_MAX, writeOutcome, writeThrown, writeTooLarge } from "./outcome.ts"
-import { ignore, isThenable } from "./promise.ts"
-import { callMethod } from "./remade.ts"
-import type { Resident } from "./resident.ts"
-import { revive, stateOf } from "./row.ts"
+import { ignoreRejection, isThenable } from "./promise.ts"
+import { callMethod } from "./rehydrate.ts"
+import type { ResidentActor } from "./resident-actor.ts"
+import { actorFromState, encodedStateOf } from "./row.ts"
 import { enforceArguments } from "./validation/enforcement.ts"
 
 /** A method to call, and the version of the execution rules that applies. */
-export interface Method {
+export interface InvokedMethod {
   readonly definition: ActorDefinition
-  readonly member: Member
+  readonly member: ActorMethod
   /** True if the entry is executed under `LEGACY_SEMANTICS_VERSION`. */
   readonly isLegacy: boolean
 }
@@ -31,38 +31,38 @@ export interface UncaughtError {
 /** Calls methods under the determinism guard, and writes their outcomes. */
 export class Invoker {
   readonly #context: CommandContext
-  #running: Method | undefined
+  #running: InvokedMethod | undefined
   /** Describes the running command. One closure is shared by all commands. */
   readonly #where = (): string => {
-    const { definition, member } = this.#running as Method // only called during a command
+    const { definition, member } = this.#running as InvokedMethod // only called during a command
     const { key, seq } = this.#context
     return `${definition.type}(${JSON.stringify(key)}).${member.name} at ${seq}`
   }
   #uncaught: Array<UncaughtError> = []
 
-  constructor(callers: Callers | undefined) {
+  constructor(callers: CallerIdentityMode | undefined) {
     this.#context = new CommandContext(callers)
   }
 
   /**
    * Validates the arguments and fills in defaults in place. Returns the reason to refuse the call, if any.
    */
-  validate({ member, isLegacy }: Method, args: Array<unknown>): string | undefined {
+  validate({ member, isLegacy }: InvokedMethod, args: Array<unknown>): string | undefined {
     if (isLegacy) return undefined
     if (member.args === undefined) return enforceArguments(member, args)
-    guard.enter(inSchema)
+    determinismGuard.enter(inSchema)
     const problem = enforceArguments(member, args)
-    guard.leave()
+    determinismGuard.leave()
     return problem
   }
 
   /** Runs the method with validated arguments. */
   run(
     writer: ByteWriter,
-    method: Method,
-    resident: Resident,
+    method: InvokedMethod,
+    resident: ResidentActor,
     args: Array<unknown>,
-    position: Position,
+    position: CommandPosition,
   ): void {
     const start = writer.length
     this.#call(writer, method, resident, args, position)
@@ -73,12 +73,12 @@ export class Invoker {
   }
 
   /** Reruns a call that has run before, without reporting its spans and errors again. */
-  runAgain(
+  rerun(
     writer: ByteWriter,
-    method: Method,
-    resident: Resident,
-    command: Issued,
-    position: Position,
+    method: InvokedMethod,
+    resident: ResidentActor,
+    command: IssuedCommand,
+    position: CommandPosition,
   ): void {
     const sent = readArguments(method.member, command.readArgs())
     if (typeof sent === "string") return writeRefused(writer, "InvalidArgument", sent)
@@ -86,11 +86,11 @@ export class Invoker {
     const problem = this.validate(method, args)
     if (problem !== undefined) return writeRefused(writer, "InvalidArgument", problem)
     const reported = this.#uncaught.length
-    guard.silently(() => this.run(writer, method, resident, args, position))
+    determinismGuard.silently(() => this.run(writer, method, resident, args, position))
     this.#uncaught.length = reported
   }
 
-  writeError(writer: ByteWriter, { member }: Method, { seq }: Position, error: unknown): void {
+  writeError(writer: ByteWriter, { member }: InvokedMethod, { seq }: CommandPosition, error: unknown): void {
     if (writeThrown(writer, error) === "uncaught") this.report({ target: member.target, seq, error })
   }
 
@@ -107,10 +107,10 @@ export class Invoker {
 
   #call(
     writer: ByteWriter,
-    method: Method,
-    resident: Resident,
+    method: InvokedMethod,
+    resident: ResidentActor,
     args: Array<unknown>,
-    position: Position,
+    position: CommandPosition,
   ): void {
     const { member } = method
     const start = writer.length
@@ -119,19 +119,19 @@ export class Invoker {
     this.#context.begin(position, resident)
     if (this.#running !== method) this.#running = method
     if (takesContext(member, args) || (method.isLegacy && member.args !== undefined)) args.push(this.#context)
-    guard.enter(this.#where)
+    determinismGuard.enter(this.#where)
     try {
       outcome = callMethod(member, resident.actor, args)
     } catch (error) {
       thrown = { error }
     }
-    const violation = guard.leave()
+    const violation = determinismGuard.leave()
     this.#context.end()
     if (violation !== undefined) return writeRefused(writer, "Nondeterminism", violation.message)
     if (thrown !== undefined) return this.writeError(writer, method, position, thrown.error)
     try {
       if (isThenable(outcome)) {
-        ignore(outcome)
+        ignoreRejection(outcome)
         detach(method, resident)
         return writeRefused(
           writer,
@@ -154,7 +154,7 @@ function inSchema(): string {
 }
 
 /** Replaces the instance, so that the rest of an asynchronous command cannot change the actor later. */
-function detach({ definition }: Method, resident: Resident): void {
-  const state = stateOf(resident.actor)
-  if (!(state instanceof Unsupported)) resident.actor = revive(definition, state)
+function detach({ definition }: InvokedMethod, resident: ResidentActor): void {
+  const state = encodedStateOf(resident.actor)
+  if (!(state instanceof Unsupported)) resident.actor = actorFromState(definition, state)
 }

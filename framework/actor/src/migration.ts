@@ -1,8 +1,8 @@
-import { type Canonical, decodeState, encodeState, Unsupported } from "@lockstep/core"
-import { guard } from "./guard.ts"
+import { type CanonicalValue, decodeState, encodeState, Unsupported } from "@lockstep/core"
+import { determinismGuard } from "./guard.ts"
 
 /** An actor's state as a plain object of canonical values, by field name. */
-export type Fields = { readonly [field: string]: Canonical }
+export type ActorFields = { readonly [field: string]: CanonicalValue }
 
 /**
  * Converts an actor's fields from one version to the next. Must be a pure function of the fields: it runs
@@ -16,7 +16,7 @@ export type Migration = Bivariant["migrate"]
 export type Migrations = { readonly [version: number]: Migration }
 
 /** The current version of an actor class and its migrations. */
-export interface Versions {
+export interface ClassVersions {
   readonly type: string
   readonly version: number
   readonly actorClass: new () => object
@@ -55,7 +55,7 @@ export class MigrationFailed {
 }
 
 /** Throws {@link WrongBuild} if this build cannot read an actor stored with version `found`. */
-export function checkVersion({ type, version, migrations }: Versions, found: number): void {
+export function checkVersion({ type, version, migrations }: ClassVersions, found: number): void {
   if (found > version)
     throw new WrongBuild(
       type,
@@ -77,7 +77,7 @@ export function checkVersion({ type, version, migrations }: Versions, found: num
  * read.
  */
 export function migrate(
-  versions: Versions,
+  versions: ClassVersions,
   from: { readonly version: number; readonly state: Uint8Array },
   options: { readonly runs: 1 | 2 },
 ): Buffer | MigrationFailed {
@@ -91,18 +91,18 @@ export function migrate(
         `${versions.type}: ${step} ${problem}. The actor stays as it was, of version ${from.version}, and executes nothing: correct the migration, give the class its next version, and upgrade the group to that`,
         error,
       )
-    const next = run(migration, state, `${versions.type}: ${step}`, fail)
+    const next = runMigration(migration, state, `${versions.type}: ${step}`, fail)
     if (next instanceof MigrationFailed) return next
     if (options.runs === 2) {
-      const again = run(migration, state, `${versions.type}: ${step}`, fail)
+      const again = runMigration(migration, state, `${versions.type}: ${step}`, fail)
       if (again instanceof MigrationFailed || !again.equals(next))
         return fail("ran twice on equal fields and gave different ones: it depends on something else")
     }
     const isLast = version + 1 === versions.version
     const complete = isLast
-      ? completed(
+      ? checkAndOrderFields(
           next,
-          guard.silently(() => new versions.actorClass()),
+          determinismGuard.silently(() => new versions.actorClass()),
           fail,
         )
       : next
@@ -155,7 +155,7 @@ interface Bivariant {
   // Method syntax lets users declare a narrower parameter type. An interface matches an index signature only
   // if its values are `any`.
   // oxlint-disable-next-line typescript/no-explicit-any
-  migrate(state: { readonly [field: string]: any }): { readonly [field: string]: Canonical | Structure }
+  migrate(state: { readonly [field: string]: any }): { readonly [field: string]: CanonicalValue | Structure }
 }
 
 /** Any object other than a function or a promise. Admits values typed by an interface. */
@@ -167,24 +167,29 @@ type Fail = (problem: string, error?: unknown) => MigrationFailed
  * Runs one migration under the determinism guard. The result is encoded immediately, so no reference that the
  * migration retains is part of the state.
  */
-function run(migration: Migration, state: Uint8Array, where: string, fail: Fail): Buffer | MigrationFailed {
+function runMigration(
+  migration: Migration,
+  state: Uint8Array,
+  where: string,
+  fail: Fail,
+): Buffer | MigrationFailed {
   const fields = decodeState(state)
   let made: unknown
   let thrown: { readonly error: unknown } | undefined
-  guard.enter(() => where)
+  determinismGuard.enter(() => where)
   try {
-    made = guard.silently(() => migration(fields))
+    made = determinismGuard.silently(() => migration(fields))
   } catch (error) {
     thrown = { error }
   }
-  const violation = guard.leave()
+  const violation = determinismGuard.leave()
   if (violation !== undefined)
     return fail(`called ${violation.call}, which differs from replica to replica`, violation)
   if (thrown !== undefined) return fail(`threw ${nameOf(thrown.error)}`, thrown.error)
-  return encoded(made, fail)
+  return encodeMigrated(made, fail)
 }
 
-function encoded(made: unknown, fail: Fail): Buffer | MigrationFailed {
+function encodeMigrated(made: unknown, fail: Fail): Buffer | MigrationFailed {
   try {
     if (made instanceof Promise) {
       void made.catch(() => undefined) // an unhandled rejection would crash
@@ -203,7 +208,7 @@ function encoded(made: unknown, fail: Fail): Buffer | MigrationFailed {
  * Checks that the migrated state has every field of a new actor; commands would otherwise read undefined.
  * Orders the fields as in a new actor, so that both have the same object shape.
  */
-function completed(state: Buffer, fresh: object, fail: Fail): Buffer | MigrationFailed {
+function checkAndOrderFields(state: Buffer, fresh: object, fail: Fail): Buffer | MigrationFailed {
   const [fields, names] = [decodeState(state), Object.keys(fresh)]
   const missing = names.find((name) => !Object.hasOwn(fields, name))
   if (missing !== undefined) return fail(`left out the field ${missing}, which each new actor has`)

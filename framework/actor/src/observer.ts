@@ -19,8 +19,8 @@ export interface TracedCommand {
 }
 
 /** Hooks for tracing commands while they run. An observer never affects outcomes. */
-export interface Observer {
-  begin(command: TracedCommand): Observation
+export interface CommandObserver {
+  begin(command: TracedCommand): CommandObservation
   /**
    * Called before the batch at log position `seq` executes, whether or not it is traced. For `orderedMs`, see
    * `TracedCommand`.
@@ -34,11 +34,11 @@ export interface Observer {
    * Runs a command that is neither traced nor under the determinism guard. Must call `command` once,
    * synchronously.
    */
-  unseen<Result>(command: () => Result): Result
+  runUntraced<Result>(command: () => Result): Result
 }
 
 /** The tracing state of one running command. */
-export interface Observation {
+export interface CommandObservation {
   /** The id of the command's span, unique across replicas. Undefined if no span is recorded. */
   readonly span: string | undefined
   /** Calls `command` once, synchronously, inside the command's trace context. */

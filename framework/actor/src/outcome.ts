@@ -32,12 +32,12 @@ export function writeTooLarge(writer: ByteWriter, size: number | "more"): void {
  */
 export function writeOutcome(writer: ByteWriter, value: unknown): void {
   const start = writer.length
-  writer.bound(WRITTEN_BYTES_MAX)
+  writer.setLimit(WRITTEN_BYTES_MAX)
   try {
     writeReturned(writer, value)
-    writer.bound()
+    writer.setLimit()
   } catch (cause) {
-    writer.bound()
+    writer.setLimit()
     writer.truncate(start)
     if (cause instanceof TooLong) return writeTooLarge(writer, "more")
     if (!(cause instanceof Unsupported)) throw cause
@@ -51,15 +51,15 @@ export function writeOutcome(writer: ByteWriter, value: unknown): void {
  */
 export function writeThrown(writer: ByteWriter, error: unknown): "refusal" | "uncaught" {
   const start = writer.length
-  writer.bound(WRITTEN_BYTES_MAX)
+  writer.setLimit(WRITTEN_BYTES_MAX)
   try {
     const isMeant = isActorError(error)
     if (isMeant) writeThrew(writer, String(error.code), error.data)
     else writeThrew(writer, error instanceof Error ? String(error.name) : "NonError", null)
-    writer.bound()
+    writer.setLimit()
     return isMeant ? "refusal" : "uncaught"
   } catch (cause) {
-    writer.bound()
+    writer.setLimit()
     writer.truncate(start)
     if (cause instanceof TooLong) {
       writeTooLarge(writer, "more")

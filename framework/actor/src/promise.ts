@@ -11,6 +11,6 @@ export function isThenable(value: unknown): value is PromiseLike<unknown> {
 /**
  * Marks a promise that will never be awaited as handled, so that its rejection does not crash the process.
  */
-export function ignore(promise: PromiseLike<unknown>): void {
+export function ignoreRejection(promise: PromiseLike<unknown>): void {
   if (promise instanceof Promise) void promise.catch(() => undefined)
 }

@@ -1,15 +1,15 @@
 import {
   ByteReader,
   ByteWriter,
-  type Canonical,
+  type CanonicalValue,
   decodeState,
   encodeState,
   encodeStateInto,
   Unsupported,
 } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
-import { guard } from "./guard.ts"
-import { Answers } from "./idempotency.ts"
+import { determinismGuard } from "./guard.ts"
+import { IdempotencyCache } from "./idempotency.ts"
 import { checkVersion, migrate, MigrationFailed } from "./migration.ts"
 
 /** The state of one actor as stored in a checkpoint. */
@@ -21,7 +21,7 @@ export interface ActorRow {
 }
 
 /** Reads actor rows from the last checkpoint, so that the actors need not stay in memory. */
-export interface ActorShelf {
+export interface ActorRowSource {
   /**
    * Returns the actor's row, or undefined if the checkpoint has none. Throws Malformed if the row is damaged.
    */
@@ -30,35 +30,36 @@ export interface ActorShelf {
 }
 
 /** An actor decoded from its row, with its idempotency cache. */
-export interface Awake {
+export interface ActivatedActor {
   /**
    * The instance, migrated to the class's current version, or a `FrozenActor` whose reason is the same on
    * every replica.
    */
   readonly actor: object
-  readonly answers: Answers | undefined
+  readonly answers: IdempotencyCache | undefined
 }
 
 /** An actor that is held as its encoded row until a command needs it. */
-export class Asleep {
+export class EncodedActor {
   readonly bytes: Uint8Array
 
   constructor(bytes: Uint8Array) {
     this.bytes = bytes
   }
 
-  wake(definition: ActorDefinition, options: { readonly runs: 1 | 2 }): Awake {
+  activate(definition: ActorDefinition, options: { readonly runs: 1 | 2 }): ActivatedActor {
     const reader = new ByteReader(this.bytes)
     const version = reader.varint()
     if (reader.byte() === FROZEN)
-      return { actor: new Frozen(reader.string(), { row: this.bytes }), answers: undefined }
+      return { actor: new FrozenActor(reader.string(), { row: this.bytes }), answers: undefined }
     const fields = decodeState(reader.raw(reader.remaining))
-    const answers = Answers.takeFrom(fields)
-    if (version === definition.version) return { actor: withFields(definition, fields), answers }
+    const answers = IdempotencyCache.takeFrom(fields)
+    if (version === definition.version) return { actor: actorFromFields(definition, fields), answers }
     const migrated = migrate(definition, { version, state: encodeState(fields) }, options)
-    if (!(migrated instanceof MigrationFailed)) return { actor: revive(definition, migrated), answers }
+    if (!(migrated instanceof MigrationFailed))
+      return { actor: actorFromState(definition, migrated), answers }
     const { reason, error } = migrated
-    return { actor: new Frozen(reason, { row: this.bytes, error }), answers: undefined }
+    return { actor: new FrozenActor(reason, { row: this.bytes, error }), answers: undefined }
   }
 }
 
@@ -69,7 +70,7 @@ export class Asleep {
 const REASON_LENGTH_MAX = 1000
 
 /** Stands in for an actor whose state could not be checkpointed or migrated. Every call to it is refused. */
-export class Frozen {
+export class FrozenActor {
   readonly reason: string
   /**
    * The actor's original row, kept unchanged so that a build with a corrected migration can still read it.
@@ -86,7 +87,7 @@ export class Frozen {
 }
 
 /** Throws WrongBuild if this build cannot read the row's class version. */
-export function checkRow(definition: ActorDefinition, bytes: Uint8Array): void {
+export function checkRowVersion(definition: ActorDefinition, bytes: Uint8Array): void {
   const reader = new ByteReader(bytes)
   const version = reader.varint()
   // A frozen row has no state, so it needs no migration.
@@ -94,9 +95,9 @@ export function checkRow(definition: ActorDefinition, bytes: Uint8Array): void {
 }
 
 /** Returns the canonical encoding of an actor's state, or `Unsupported` if it cannot be encoded. */
-export function stateOf(instance: object, met?: Set<object>): Buffer | Unsupported {
+export function encodedStateOf(instance: object, visited?: Set<object>): Buffer | Unsupported {
   try {
-    return encodeState(instance, "state", met)
+    return encodeState(instance, "state", visited)
   } catch (cause) {
     if (cause instanceof Unsupported) return cause
     throw cause
@@ -108,8 +109,11 @@ const FROZEN = 1
 const row = new ByteWriter(1024)
 
 /** Encodes an actor as a row. Returns `Unsupported` if its state cannot be encoded. */
-export function rowOf(version: number, { actor, answers }: Awake): Uint8Array | Unsupported {
-  if (actor instanceof Frozen) return frozenRow(version, actor)
+export function encodeActorRow(
+  version: number,
+  { actor, answers }: ActivatedActor,
+): Uint8Array | Unsupported {
+  if (actor instanceof FrozenActor) return encodeFrozenRow(version, actor)
   row.reset()
   row.varint(version)
   row.byte(LIVE)
@@ -126,7 +130,7 @@ export function rowOf(version: number, { actor, answers }: Awake): Uint8Array | 
  * Returns the row of a frozen actor: its original row if it has one, otherwise a row that holds only the
  * reason.
  */
-export function frozenRow(version: number, frozen: Frozen): Uint8Array {
+export function encodeFrozenRow(version: number, frozen: FrozenActor): Uint8Array {
   if (frozen.row !== undefined) return frozen.row
   row.reset()
   row.varint(version)
@@ -136,19 +140,19 @@ export function frozenRow(version: number, frozen: Frozen): Uint8Array {
 }
 
 /** Creates an actor instance from its encoded state. */
-export function revive(definition: ActorDefinition, state: Buffer): object {
-  return withFields(definition, decodeState(state))
+export function actorFromState(definition: ActorDefinition, state: Buffer): object {
+  return actorFromFields(definition, decodeState(state))
 }
 
 /**
  * Creates an actor instance with these fields. Runs the constructor first, because #private methods require
  * it, then replaces the fields.
  */
-export function withFields(
+export function actorFromFields(
   definition: ActorDefinition,
-  fields: { readonly [field: string]: Canonical },
+  fields: { readonly [field: string]: CanonicalValue },
 ): object {
-  const instance = guard.silently(() => new definition.actorClass())
+  const instance = determinismGuard.silently(() => new definition.actorClass())
   const [own, names] = [Object.keys(instance), Object.keys(fields)]
   if (own.length === names.length && own.every((name, i) => name === names[i]))
     return Object.assign(instance, fields)

@@ -1,11 +1,11 @@
-import { type Canonical, DEPTH_MAX, Unsupported } from "@lockstep/core"
+import { type CanonicalValue, NESTING_DEPTH_MAX, Unsupported } from "@lockstep/core"
 import type { ActorDefinition } from "./actor-class.ts"
-import type { ConvergingState } from "./converging-state.ts"
-import { guard } from "./guard.ts"
-import { Asleep, stateOf, withFields } from "./row.ts"
+import type { CrdtAdapter } from "./crdt-adapter.ts"
+import { determinismGuard } from "./guard.ts"
+import { EncodedActor, encodedStateOf, actorFromFields } from "./row.ts"
 
 /** Returns a new instance of an actor with the state from before a command. */
-export type Restore = () => object
+export type RestoreActor = () => object
 
 /**
  * Savepoints for one batch in modes where a single replica executes, so a rollback cannot replay commands.
@@ -13,11 +13,11 @@ export type Restore = () => object
  * earlier command of the batch ran on the same actor.
  */
 export class Savepoints {
-  readonly #state: ConvergingState | undefined
+  readonly #state: CrdtAdapter | undefined
   readonly #writer: string | undefined
   #copiedValues = 0
 
-  constructor(state: ConvergingState | undefined, writer: string | undefined) {
+  constructor(state: CrdtAdapter | undefined, writer: string | undefined) {
     this.#state = state
     this.#writer = writer
   }
@@ -34,28 +34,28 @@ export class Savepoints {
    * Sets a savepoint and returns a function that restores it. Pass `row` if no call has run on the actor
    * since it was loaded.
    */
-  take(definition: ActorDefinition, actor: object, row: Uint8Array | undefined): Restore | Unsupported {
+  take(definition: ActorDefinition, actor: object, row: Uint8Array | undefined): RestoreActor | Unsupported {
     const state = this.#state
     if (state !== undefined) {
       const undo = state.savepoint(actor)
       if (undo instanceof Unsupported) return undo
-      return () => guard.silently(() => state.wake(definition, undo(), this.#writer))
+      return () => determinismGuard.silently(() => state.activate(definition, undo(), this.#writer))
     }
-    if (row !== undefined) return () => new Asleep(row).wake(definition, { runs: 1 }).actor
+    if (row !== undefined) return () => new EncodedActor(row).activate(definition, { runs: 1 }).actor
     try {
       const fields = this.#copyFields(actor, new Set(), 0)
-      return () => withFields(definition, fields)
+      return () => actorFromFields(definition, fields)
     } catch (cause) {
-      const problem = stateOf(actor) // the encoder's error includes the path
+      const problem = encodedStateOf(actor) // the encoder's error includes the path
       return problem instanceof Unsupported
         ? problem
         : new Unsupported("state", "cannot be copied", { cause })
     }
   }
 
-  #copyFields(object: object, met: Set<object>, depth: number): Record<string, Canonical> {
-    const fields: Record<string, Canonical> = { ...object }
-    for (const name of Object.keys(fields)) fields[name] = this.#copy(fields[name], met, depth + 1)
+  #copyFields(object: object, visited: Set<object>, depth: number): Record<string, CanonicalValue> {
+    const fields: Record<string, CanonicalValue> = { ...object }
+    for (const name of Object.keys(fields)) fields[name] = this.#copy(fields[name], visited, depth + 1)
     return fields
   }
 
@@ -63,21 +63,21 @@ export class Savepoints {
    * Copies containers and shares strings, which is far cheaper than encoding. Throws unless the value is a
    * tree of plain data.
    */
-  #copy(value: Canonical, met: Set<object>, depth: number): Canonical {
+  #copy(value: CanonicalValue, visited: Set<object>, depth: number): CanonicalValue {
     this.#copiedValues++
-    return typeof value === "object" && value !== null ? this.#copyContainer(value, met, depth) : value
+    return typeof value === "object" && value !== null ? this.#copyContainer(value, visited, depth) : value
   }
 
-  #copyContainer(value: object, met: Set<object>, depth: number): Canonical {
-    if (depth > DEPTH_MAX || met.has(value) || !CONTAINERS.has(Object.getPrototypeOf(value)))
+  #copyContainer(value: object, visited: Set<object>, depth: number): CanonicalValue {
+    if (depth > NESTING_DEPTH_MAX || visited.has(value) || !CONTAINERS.has(Object.getPrototypeOf(value)))
       throw new TypeError("not a tree of data")
-    met.add(value)
-    const copy = (item: Canonical): Canonical => this.#copy(item, met, depth + 1)
+    visited.add(value)
+    const copy = (item: CanonicalValue): CanonicalValue => this.#copy(item, visited, depth + 1)
     if (Array.isArray(value)) return value.map(copy)
     if (value instanceof Map) return new Map([...value].map(([key, item]) => [copy(key), copy(item)]))
     if (value instanceof Set) return new Set([...value].map(copy))
     if (value instanceof Date) return new Date(value)
-    if (!(value instanceof Uint8Array)) return this.#copyFields(value, met, depth)
+    if (!(value instanceof Uint8Array)) return this.#copyFields(value, visited, depth)
     this.#copiedValues += value.length / BYTES_PER_VALUE
     return value.slice()
   }

@@ -54,14 +54,14 @@ type IsContext<Value> = 0 extends 1 & Value // `any` is an ordinary argument
  * Merges the parameters of all overloads into one list. Each position is the union of the overloads' types,
  * with `undefined` if an overload is shorter.
  */
-export type Merged<Method> =
-  Overloads<Method> extends [...infer Rest, infer Last] ? MergedWith<Rest, Given<Last>> : never
+export type MergedParameters<Method> =
+  Overloads<Method> extends [...infer Rest, infer Last] ? MergedWith<Rest, CallerParameters<Last>> : never
 
 type MergedWith<Others, Whole> = Others extends [infer First, ...infer Rest]
-  ? MergedWith<Rest, Either<Given<First>, Whole>>
+  ? MergedWith<Rest, Either<CallerParameters<First>, Whole>>
   : Whole
 
-type Given<Overload> = Overload extends [infer Parameters extends ReadonlyArray<unknown>, unknown]
+type CallerParameters<Overload> = Overload extends [infer Parameters extends ReadonlyArray<unknown>, unknown]
   ? WithoutContext<Parameters>
   : never
 

@@ -1,25 +1,25 @@
 import { type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
-import { ActorError, type Canonical } from "@lockstep/core"
+import { ActorError, type CanonicalValue } from "@lockstep/core"
 import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { mode, Stage } from "./stage.ts"
 import { runs } from "../../core/test/runs.ts"
 
-type Fields = { readonly [key: string]: Canonical }
+type Fields = { readonly [key: string]: CanonicalValue }
 
 /** Does all that a deterministic actor may: with its fields, its arguments, its context, its errors. */
 @Replicated({ name: "Registry", version: 1, mode })
 class Registry {
-  records = new Map<string, Canonical>()
+  records = new Map<string, CanonicalValue>()
   order: Array<string> = []
-  fields: { [key: string]: Canonical } = {}
-  tags = new Set<Canonical>()
+  fields: { [key: string]: CanonicalValue } = {}
+  tags = new Set<CanonicalValue>()
   bytes = new Uint8Array(2)
   at = new Date(0)
-  last?: Canonical
+  last?: CanonicalValue
 
   @Command()
-  put(key: string, value: Canonical, context: ActorContext): number {
+  put(key: string, value: CanonicalValue, context: ActorContext): number {
     if (this.records.size >= 4) throw new ActorError("Full", { key, size: this.records.size })
     this.records.set(key, value)
     this.order.push(key)
@@ -28,7 +28,7 @@ class Registry {
   }
 
   @Command()
-  remove(key: string): Canonical {
+  remove(key: string): CanonicalValue {
     const value = this.records.get(key)
     if (!this.records.delete(key)) throw new RangeError("there is none")
     this.order = this.order.filter((each) => each !== key)
@@ -53,7 +53,7 @@ class Registry {
   }
 
   @Command()
-  remember(value: Canonical): Canonical {
+  remember(value: CanonicalValue): CanonicalValue {
     if (value === null) delete this.last
     else this.last = value
     this.#count()
@@ -62,7 +62,7 @@ class Registry {
 
   /** Changes something, then refuses: the change stays. */
   @Command()
-  failLate(value: Canonical): never {
+  failLate(value: CanonicalValue): never {
     this.#count()
     throw new ActorError({ code: "Late", data: value, message: "never voted on" })
   }
@@ -74,7 +74,7 @@ class Registry {
   }
 
   @Query()
-  look(): ReadonlyArray<Canonical> {
+  look(): ReadonlyArray<CanonicalValue> {
     return [this.records, this.order, this.fields, this.tags, this.bytes, this.at, this.last, "last" in this]
   }
 
@@ -101,7 +101,7 @@ const scalar = fc.oneof(
   fc.uint8Array({ maxLength: 4 }),
   fc.date({ noInvalidDate: false }),
 )
-const value: fc.Arbitrary<Canonical> = fc.oneof(
+const value: fc.Arbitrary<CanonicalValue> = fc.oneof(
   scalar,
   fc.array(scalar, { maxLength: 3 }),
   fc.dictionary(name, scalar),

@@ -1,4 +1,4 @@
-import { type ActorContext, Command, define, Query, Replicated, RESULT_BYTES_MAX } from "@lockstep/actor"
+import { type ActorContext, Command, defineActor, Query, Replicated, RESULT_BYTES_MAX } from "@lockstep/actor"
 import { ActorError, encode, type Outcome } from "@lockstep/core"
 import { beforeEach, describe, expect, it } from "vitest"
 import { z } from "zod"
@@ -212,7 +212,7 @@ describe("the actors of a replica", () => {
     expect(actors.find("bank/Acount", "deposit")).toBe("UnknownActor")
     for (const member of ["depositt", "constructor", "__proto__", "toString", "#add", "balance", ""])
       expect(actors.find("bank/Account", member)).toBe("UnknownMethod")
-    expect(actors.find("bank/Account", "deposit")).toMatchObject({ definition: define(Account) })
+    expect(actors.find("bank/Account", "deposit")).toMatchObject({ definition: defineActor(Account) })
   })
 
   it("keep the first hundred uncaught errors", () => {

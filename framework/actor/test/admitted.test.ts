@@ -1,4 +1,4 @@
-import { type Admitted, guard } from "@lockstep/actor"
+import { type ExemptCallHandler, determinismGuard } from "@lockstep/actor"
 import { beforeAll, beforeEach, describe, expect, it } from "vitest"
 
 /** Asks a clock, as an SDK does; each has its own state, and one class. */
@@ -17,24 +17,24 @@ class Watch {
 
 const earlier = new Watch()
 const calls: Array<{ readonly isSilent: boolean; readonly args: ReadonlyArray<unknown> }> = []
-const instead: Admitted = ({ self, args, isSilent, original }) => {
+const instead: ExemptCallHandler = ({ self, args, isSilent, original }) => {
   calls.push({ isSilent, args })
   return isSilent ? self : original()
 }
 
 const inCommand = <Result>(run: () => Result): Result => {
-  guard.enter(() => "a test")
+  determinismGuard.enter(() => "a test")
   try {
     return run()
   } finally {
-    expect(guard.leave()).toBeUndefined()
+    expect(determinismGuard.leave()).toBeUndefined()
   }
 }
 
 beforeAll(() => {
-  guard.install()
-  guard.admit(new Watch(), ["lap", "twice"], instead)
-  guard.admit(new Watch(), ["lap", "twice"], instead)
+  determinismGuard.install()
+  determinismGuard.admit(new Watch(), ["lap", "twice"], instead)
+  determinismGuard.admit(new Watch(), ["lap", "twice"], instead)
 })
 beforeEach(() => {
   calls.length = 0
@@ -49,7 +49,7 @@ describe("a method that is admitted to commands", () => {
 
   it("is wrapped once", () => {
     const wrapped = Object.getOwnPropertyDescriptor(Watch.prototype, "lap")?.value as unknown
-    guard.admit(earlier, ["lap"], instead)
+    determinismGuard.admit(earlier, ["lap"], instead)
     expect(Object.getOwnPropertyDescriptor(Watch.prototype, "lap")?.value).toBe(wrapped)
   })
 
@@ -69,14 +69,14 @@ describe("a method that is admitted to commands", () => {
     const watch = new Watch()
     inCommand(() => {
       expect(() =>
-        guard.silently(() => {
+        determinismGuard.silently(() => {
           expect(watch.lap("silent")).toBe(watch)
           throw new Error("thrown")
         }),
       ).toThrow("thrown")
       watch.lap("told")
     })
-    guard.silently(() => watch.lap("outside of a command"))
+    determinismGuard.silently(() => watch.lap("outside of a command"))
     expect(calls.map(({ isSilent }) => isSilent)).toEqual([true, false, true])
     expect(watch.laps).toHaveLength(1)
   })
@@ -87,16 +87,16 @@ describe("a method that is admitted to commands", () => {
         throw new Error("broken")
       }
     }
-    guard.admit(new Broken(), ["lap"], ({ original }) => original())
-    guard.enter(() => "a test")
+    determinismGuard.admit(new Broken(), ["lap"], ({ original }) => original())
+    determinismGuard.enter(() => "a test")
     expect(() => new Broken().lap()).toThrow("broken")
     expect(() => Date.now()).toThrow("Date.now")
-    expect(guard.leave()?.call).toBe("Date.now")
+    expect(determinismGuard.leave()?.call).toBe("Date.now")
   })
 
   it("stays as it is where it cannot be wrapped", () => {
     const frozen = Object.freeze({ lap: () => 1 })
-    expect(() => guard.admit(frozen, ["lap", "nothing"], instead)).not.toThrow()
+    expect(() => determinismGuard.admit(frozen, ["lap", "nothing"], instead)).not.toThrow()
     expect(frozen.lap()).toBe(1)
   })
 })

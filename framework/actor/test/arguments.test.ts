@@ -3,13 +3,13 @@ import {
   type ActorContext,
   Command,
   decodeResult,
-  define,
+  defineActor,
   encodeArguments,
-  type Member,
+  type ActorMethod,
   Query,
   Replicated,
 } from "@lockstep/actor"
-import { bytesOf, decode, InvalidArgument, type Slice } from "@lockstep/core"
+import { bytesOf, decode, InvalidArgument, type ByteSlice } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import { Schema } from "effect"
 import { describe, expect, it } from "vitest"
@@ -93,7 +93,7 @@ describe("arguments that fit", () => {
     const tags = ["ab"]
     const encoded = encodeArguments(member("data"), [tags])
     tags.push("cd")
-    expect(decode(bytesOf(encoded as Slice))).toEqual([["ab"]])
+    expect(decode(bytesOf(encoded as ByteSlice))).toEqual([["ab"]])
   })
 })
 
@@ -201,8 +201,8 @@ describe("a complaint", () => {
   })
 })
 
-function member(name: string, actorClass: ActorClass = Account): Member {
-  const found = define(actorClass).members.get(name)
+function member(name: string, actorClass: ActorClass = Account): ActorMethod {
+  const found = defineActor(actorClass).members.get(name)
   if (found === undefined) throw new Error(name)
   return found
 }

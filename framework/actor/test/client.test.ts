@@ -1,14 +1,14 @@
 import {
   type ActorClient,
   type ActorContext,
-  actorMethods,
+  createClientMethods,
   type Callee,
   Command,
-  define,
+  defineActor,
   Query,
   Replicated,
 } from "@lockstep/actor"
-import { bytesOf, decode, InvalidArgument, KEY_LENGTH_MAX, type Slice } from "@lockstep/core"
+import { bytesOf, decode, InvalidArgument, ACTOR_KEY_LENGTH_MAX, type ByteSlice } from "@lockstep/core"
 import { describe, expect, expectTypeOf, it } from "vitest"
 import { z } from "zod"
 import { mode } from "./stage.ts"
@@ -101,10 +101,10 @@ describe("an error of a call", () => {
 
   it("rejects when sending throws, or rejects", async () => {
     const broken = new Error("not connected")
-    const throwing = actorMethods(define(Account), "alice", () => {
+    const throwing = createClientMethods(defineActor(Account), "alice", () => {
       throw broken
     })
-    const rejecting = actorMethods(define(Account), "alice", () => Promise.reject(broken))
+    const rejecting = createClientMethods(defineActor(Account), "alice", () => Promise.reject(broken))
     for (const methods of [throwing, rejecting]) {
       await expect(rejection(() => methods["deposit"]?.(5))).resolves.toBe(broken)
       await expect(rejection(() => methods["open"]?.("bob"))).resolves.toBe(broken)
@@ -113,7 +113,7 @@ describe("an error of a call", () => {
 })
 
 describe("the key of an actor", () => {
-  it.each(["a", "a b/ü", "x".repeat(KEY_LENGTH_MAX), "__proto__", "\0"])("may be %j", (key) => {
+  it.each(["a", "a b/ü", "x".repeat(ACTOR_KEY_LENGTH_MAX), "__proto__", "\0"])("may be %j", (key) => {
     expect(Object.keys(connect(key).client)).toHaveLength(3)
   })
 
@@ -122,7 +122,7 @@ describe("the key of an actor", () => {
   cycle.self = cycle
   it.each([
     ["empty", "", '""'],
-    ["too long", "x".repeat(KEY_LENGTH_MAX + 1), `"${"x".repeat(80)}"`],
+    ["too long", "x".repeat(ACTOR_KEY_LENGTH_MAX + 1), `"${"x".repeat(80)}"`],
     ["half of a character", "a\uD800", String.raw`"a\ud800"`],
     ["a number", 7, "a number"],
     ["a bigint", 7n, "a bigint"],
@@ -132,10 +132,11 @@ describe("the key of an actor", () => {
     ["a cycle", cycle, "a object"],
     ["a symbol", Symbol("alice"), "a symbol"],
   ])("is not %s", (_, key, shown) => {
-    const make = (): unknown => actorMethods(define(Account), key as string, () => Promise.resolve(1))
+    const make = (): unknown =>
+      createClientMethods(defineActor(Account), key as string, () => Promise.resolve(1))
     expect(make).toThrow(InvalidArgument)
     expect(make).toThrow(
-      `bank/Account: the key of an actor is a text of 1 to ${KEY_LENGTH_MAX} characters, not ${shown}`,
+      `bank/Account: the key of an actor is a text of 1 to ${ACTOR_KEY_LENGTH_MAX} characters, not ${shown}`,
     )
   })
 
@@ -153,9 +154,10 @@ describe("the key of an actor", () => {
 
 /** A client whose calls are collected and answered by their count. */
 function connect(key = "alice", idempotencyKey?: string) {
-  const calls: Array<Callee & { readonly args: Slice }> = []
-  const invoke = (callee: Callee, args: Slice) => Promise.resolve(`answer ${calls.push({ ...callee, args })}`)
-  const methods = actorMethods(define(Account), key, invoke, idempotencyKey)
+  const calls: Array<Callee & { readonly args: ByteSlice }> = []
+  const invoke = (callee: Callee, args: ByteSlice) =>
+    Promise.resolve(`answer ${calls.push({ ...callee, args })}`)
+  const methods = createClientMethods(defineActor(Account), key, invoke, idempotencyKey)
   return { calls, methods, client: methods as unknown as ActorClient<Account> }
 }
 

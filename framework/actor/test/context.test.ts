@@ -1,9 +1,9 @@
-import { Command, CommandContext, type Position, Replicated } from "@lockstep/actor"
+import { Command, CommandContext, type CommandPosition, Replicated } from "@lockstep/actor"
 import * as fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { mode, returned, Stage } from "./stage.ts"
 
-const here: Position = {
+const here: CommandPosition = {
   log: "log 3",
   seq: 41,
   index: 2,
@@ -48,7 +48,7 @@ describe("the randomness of a command", () => {
   })
 
   it("is different at every other position", () => {
-    const place = (log: number, seq: number, index: number): Position => ({
+    const place = (log: number, seq: number, index: number): CommandPosition => ({
       log: String(log),
       seq,
       index,
@@ -122,7 +122,7 @@ const GOLDEN = [
 ]
 const FIRST_UUID = "239a7570-e398-4ce0-8c51-04c3d5113a40"
 
-function at(position: Position, key = "alice"): CommandContext {
+function at(position: CommandPosition, key = "alice"): CommandContext {
   const context = new CommandContext()
   context.begin(position, { key })
   return context

@@ -1,4 +1,4 @@
-import { Command, define, defineAll, Query, Replicated } from "@lockstep/actor"
+import { Command, defineActor, defineActors, Query, Replicated } from "@lockstep/actor"
 import { describe, expect, it } from "vitest"
 import { z } from "zod"
 import { mode } from "./stage.ts"
@@ -22,7 +22,7 @@ describe("a definition", () => {
         return this.balance
       }
     }
-    const definition = define(Account)
+    const definition = defineActor(Account)
     expect(definition).toMatchObject({ type: "bank/Account", version: 3, mode, actorClass: Account })
     expect([...definition.members.keys()]).toEqual(["deposit", "get"])
     expect(definition.members.get("deposit")).toMatchObject({
@@ -44,13 +44,13 @@ describe("a definition", () => {
         return 0
       }
     }
-    expect(define(Account).mode).toBe(mode)
+    expect(defineActor(Account).mode).toBe(mode)
   })
 
   it("is made once, and frozen", () => {
     const Account = account()
-    const definition = define(Account)
-    expect(define(Account)).toBe(definition)
+    const definition = defineActor(Account)
+    expect(defineActor(Account)).toBe(definition)
     expect(Object.isFrozen(definition)).toBe(true)
     expect([...definition.members.values()].every((member) => Object.isFrozen(member))).toBe(true)
   })
@@ -77,7 +77,7 @@ describe("a definition", () => {
         return super.add(2 * amount)
       }
     }
-    const { members } = define(Doubling)
+    const { members } = defineActor(Doubling)
     expect([...members.keys()]).toEqual(["add", "get"])
     expect(members.get("add")?.implementation).toBe(
       Object.getOwnPropertyDescriptor(Doubling.prototype, "add")?.value,
@@ -115,7 +115,7 @@ describe("a definition", () => {
         return Math.min(balance, Account.limit)
       }
     }
-    expect([...define(Account).members.keys()]).toEqual(["deposit"])
+    expect([...defineActor(Account).members.keys()]).toEqual(["deposit"])
   })
 })
 
@@ -193,8 +193,8 @@ describe("a class is refused, with its name and the remedy,", () => {
 
   it("when another class has its name", () => {
     const [First, Second] = [account(), account()]
-    expect(defineAll([First, First]).size).toBe(1)
-    expect(() => defineAll([First, Second])).toThrow(
+    expect(defineActors([First, First]).size).toBe(1)
+    expect(() => defineActors([First, Second])).toThrow(
       'Account: its name "Account" is already that of class Account. Give each actor class of a group a name of its own',
     )
   })
@@ -266,7 +266,7 @@ class Callable {
 
 describe("what is no class", () => {
   it.each([["Counter"], [undefined], [{}]])("is refused as such: %s", (given) => {
-    expect(() => define(given as unknown as Parameters<typeof define>[0])).toThrow(
+    expect(() => defineActor(given as unknown as Parameters<typeof defineActor>[0])).toThrow(
       /: it is no class\. Give the decorated class/,
     )
   })

@@ -1,9 +1,9 @@
 import {
   type ActorContext,
   Command,
-  defineAll,
-  type Executed,
-  type Execution,
+  defineActors,
+  type ExecutionResult,
+  type ExecutionRequest,
   Executor,
   Query,
   Replicated,
@@ -84,7 +84,7 @@ const ROOM = 1024
 function stage() {
   const uncaught: Array<string> = []
   const executor = new Executor({
-    definitions: defineAll([Shelf]),
+    definitions: defineActors([Shelf]),
     clock: () => 5,
     random: () => 0.5,
     uuid: () => "uuid",
@@ -95,10 +95,10 @@ function stage() {
   const run = async (
     member: string,
     args: ReadonlyArray<unknown> = [],
-    kind: Execution["kind"] = "command",
+    kind: ExecutionRequest["kind"] = "command",
   ) => {
     token++
-    const execution: Execution = {
+    const execution: ExecutionRequest = {
       token,
       client: "c",
       session: 1,
@@ -108,7 +108,7 @@ function stage() {
       room: ROOM,
       kind,
     }
-    const executed = await new Promise<Executed>((resolve) => executor.run(execution, resolve))
+    const executed = await new Promise<ExecutionResult>((resolve) => executor.run(execution, resolve))
     row = executed.rows[0] ?? row
     expect(executed.token).toBe(token)
     return { outcome: decodeOutcomes(executed.outcomes, 1)[0], isChanged: executed.rows[0] !== undefined }
@@ -207,7 +207,7 @@ describe("a command that runs once", () => {
       { actor: 0, member: "take", args: encode([]), trace: undefined },
       { actor: 1, member: "put", args: encode(["pear"]), trace: undefined },
     ]
-    const { outcomes, rows } = await new Promise<Executed>((resolve) =>
+    const { outcomes, rows } = await new Promise<ExecutionResult>((resolve) =>
       executor.run(
         { token: 1, client: "c", session: 1, number: 0, actors, commands, room: ROOM, kind: "command" },
         resolve,
@@ -231,8 +231,8 @@ describe("a command that runs once", () => {
       trace: undefined,
     })
     const spoil = { actor: 0, member: "spoil", args: encode([]), trace: undefined }
-    const run = (number: number, row: Uint8Array | undefined, commands: Execution["commands"]) =>
-      new Promise<Executed>((resolve) => {
+    const run = (number: number, row: Uint8Array | undefined, commands: ExecutionRequest["commands"]) =>
+      new Promise<ExecutionResult>((resolve) => {
         const actors = [{ type: "Shelf", key: "a", id: "a", row }]
         executor.run(
           { token: 1, client: "c", session: 1, number, actors, commands, room: ROOM, kind: "command" },
@@ -267,7 +267,7 @@ describe("a command that runs once", () => {
 
   it("does not mix its outcomes with those of others that run meanwhile", async () => {
     const { executor } = stage()
-    const outcome = (key: string, ...members: ReadonlyArray<string>): Promise<Executed> =>
+    const outcome = (key: string, ...members: ReadonlyArray<string>): Promise<ExecutionResult> =>
       new Promise((resolve) =>
         executor.run(
           {
@@ -305,7 +305,7 @@ describe("a command that runs once", () => {
       { actor: 1, member: "spoil", args: encode([]), trace: undefined },
     ]
     const run = (room: number) =>
-      new Promise<Executed>((resolve) =>
+      new Promise<ExecutionResult>((resolve) =>
         executor.run(
           { token: 1, client: "c", session: 1, number: 0, actors, commands, room, kind: "command" },
           resolve,
@@ -336,7 +336,7 @@ describe("where replicas tell each other operations", () => {
   const state = {
     checkFields: () => undefined,
     savepoint: () => expect.fail("the class does not roll back"),
-    wake: (_: unknown, row: Uint8Array | undefined) => {
+    activate: (_: unknown, row: Uint8Array | undefined) => {
       const items = row === undefined ? [] : (decode(Buffer.from(row)) as Array<string>) // as below
       return Object.assign(new Shelf(), { items, junk: items.length })
     },
@@ -346,9 +346,9 @@ describe("where replicas tell each other operations", () => {
       return items.length === junk ? undefined : encode(items.slice(junk))
     },
   }
-  const run = (member: string, args: ReadonlyArray<unknown>, kind: Execution["kind"] = "command") => {
+  const run = (member: string, args: ReadonlyArray<unknown>, kind: ExecutionRequest["kind"] = "command") => {
     const executor = new Executor({
-      definitions: defineAll([Shelf]),
+      definitions: defineActors([Shelf]),
       clock: () => 5,
       random: () => 0.5,
       uuid: () => "uuid",
@@ -358,7 +358,7 @@ describe("where replicas tell each other operations", () => {
     const actors = [{ type: "Shelf", key: "a", id: "Shelf a", row: encode(["book"]) }]
     const commands = [{ actor: 0, member, args: encode(args), trace: undefined }]
     const of = { token: 1, client: "c", session: 1, number: 1, room: ROOM, kind }
-    return new Promise<Executed>((resolve) => executor.run({ ...of, actors, commands }, resolve))
+    return new Promise<ExecutionResult>((resolve) => executor.run({ ...of, actors, commands }, resolve))
   }
 
   it("tells what a command did, and not what the actor is then", async () => {

@@ -4,7 +4,7 @@ import os, { hostname } from "node:os"
 import { performance as nodePerformance } from "node:perf_hooks"
 import timers, { setTimeout as nodeTimeout } from "node:timers"
 import { promisify } from "node:util"
-import { guard, guardProcess, Nondeterminism } from "@lockstep/actor"
+import { determinismGuard, guardProcess, Nondeterminism } from "@lockstep/actor"
 import { beforeEach, describe, expect, it } from "vitest"
 
 // as the replica program does it: before the module of the classes is loaded
@@ -187,7 +187,7 @@ describe("during a command", () => {
 
   it("a console may be used, and warnings be given: what they do to print is not the command's doing", () => {
     const program = `
-      import { guard } from "@lockstep/actor"
+      import { determinismGuard as guard } from "@lockstep/actor"
       guard.install()
       guard.enter(() => "a command")
       console.log("printed")
@@ -239,7 +239,7 @@ describe("outside of a command", () => {
 
   it("patching again changes nothing", () => {
     const before = [Date, Math.random, globalThis.setTimeout, nodeCrypto.randomBytes]
-    guard.install()
+    determinismGuard.install()
     expect([Date, Math.random, globalThis.setTimeout, nodeCrypto.randomBytes]).toEqual(before)
   })
 })
@@ -247,12 +247,12 @@ describe("outside of a command", () => {
 function during(run: () => unknown) {
   let value: unknown
   let thrown: unknown
-  guard.enter(() => 'bank/Account("alice").deposit at 7')
+  determinismGuard.enter(() => 'bank/Account("alice").deposit at 7')
   try {
     value = run()
   } catch (error) {
     thrown = error
   }
-  const violation = guard.leave()
+  const violation = determinismGuard.leave()
   return { value, thrown, violation }
 }

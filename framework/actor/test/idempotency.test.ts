@@ -2,7 +2,7 @@ import {
   type ActorContext,
   type ActorRow,
   Command,
-  defineAll,
+  defineActors,
   type Determinism,
   Executor,
   Query,
@@ -125,7 +125,7 @@ function executed(actorClass: new () => object = accountOf(once), first?: Uint8A
   let nowMs = 1_700_000_000_000
   let row = first
   const executor = new Executor({
-    definitions: defineAll([actorClass]),
+    definitions: defineActors([actorClass]),
     clock: () => nowMs,
     random: () => 0.5,
     uuid: () => "",

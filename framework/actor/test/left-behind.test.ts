@@ -1,4 +1,4 @@
-import { Command, defineAll, type Executed, Executor, Query, Replicated } from "@lockstep/actor"
+import { Command, defineActors, type ExecutionResult, Executor, Query, Replicated } from "@lockstep/actor"
 import { decodeOutcomes, encode, type Mode } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { returned } from "./stage.ts"
@@ -35,7 +35,7 @@ it("what goes on after an asynchronous command does not change the actor", async
     }
   }
   const world = { clock: () => 0, random: () => 0, uuid: () => "", onUncaught: () => undefined }
-  const executor = new Executor({ definitions: defineAll([Trip]), ...world })
+  const executor = new Executor({ definitions: defineActors([Trip]), ...world })
   let row: Uint8Array | undefined
   const run = (kind: "command" | "query", member: string, ...args: Array<unknown>) =>
     new Promise((resolve) => {
@@ -43,7 +43,7 @@ it("what goes on after an asynchronous command does not change the actor", async
       const commands = [{ actor: 0, member, args: encode(args), trace: undefined }]
       executor.run(
         { token: 1, client: "c", session: 1, number: 1, actors, commands, room: 1000, kind },
-        (done: Executed) => {
+        (done: ExecutionResult) => {
           row = done.rows[0] ?? row
           resolve(decodeOutcomes(done.outcomes, 1)[0])
         },

@@ -1,7 +1,7 @@
 import {
   type ActorClass,
   type ActorRow,
-  type Actors,
+  type ActorTable,
   Command,
   type Migration,
   type Migrations,
@@ -363,7 +363,7 @@ function restored(
   return stage
 }
 
-function restore(actors: Actors, rows: Iterable<ActorRow>): void {
+function restore(actors: ActorTable, rows: Iterable<ActorRow>): void {
   for (const row of rows) actors.restore(row)
 }
 

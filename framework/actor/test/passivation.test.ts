@@ -1,4 +1,4 @@
-import { type ActorShelf, type Changes, Command, Query, Replicated } from "@lockstep/actor"
+import { type ActorRowSource, type ChangeTracker, Command, Query, Replicated } from "@lockstep/actor"
 import { Malformed, type Outcome } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
@@ -25,24 +25,24 @@ class Notes {
 class Forgetful {
   readonly stage = new Stage("guarded", Notes)
   readonly rows = new Map<string, Uint8Array>()
-  readonly #changes: Changes
+  readonly #changes: ChangeTracker
   #seq = 0
 
   constructor(bytesMax: number) {
-    const shelf: ActorShelf = {
+    const shelf: ActorRowSource = {
       read: (type, key) => this.rows.get(`${type}/${key}`),
       rows: () =>
         [...this.rows].map(([id, bytes]) => ({ type: "Notes", key: id.slice("Notes/".length), bytes })),
     }
-    this.#changes = this.stage.noteChanges({ shelf, bytesMax })
+    this.#changes = this.stage.noteChanges({ rowSource: shelf, bytesMax })
   }
 
-  readonly rest = (): void => this.#changes.rest()
+  readonly rest = (): void => this.#changes.deactivateTouched()
 
   checkpoint(): void {
     for (const { type, key, bytes } of this.stage.takeChanges(++this.#seq))
       this.rows.set(`${type}/${key}`, bytes)
-    this.stage.actors.shelved(this.#seq)
+    this.stage.actors.evictCheckpointed(this.#seq)
   }
 }
 
@@ -92,7 +92,7 @@ describe("an actor that left memory", () => {
     for (const { type, key: name, bytes } of forgetful.stage.takeChanges(1))
       forgetful.rows.set(`${type}/${name}`, bytes)
     forgetful.stage.callKey(Notes, "a", "add", "two")
-    forgetful.stage.actors.shelved(1)
+    forgetful.stage.actors.evictCheckpointed(1)
     expect(forgetful.stage.callKey(Notes, "a", "all")).toEqual({
       _tag: "Returned",
       value: ["one", "two"],
@@ -112,7 +112,7 @@ describe("an actor that left memory", () => {
     const read = (): never => {
       throw new Malformed("damaged")
     }
-    stage.noteChanges({ shelf: { read, rows: () => [] }, bytesMax: 0 })
+    stage.noteChanges({ rowSource: { read, rows: () => [] }, bytesMax: 0 })
     expect(() => stage.callKey(Notes, "a", "add", "one")).toThrow(Malformed)
   })
 })

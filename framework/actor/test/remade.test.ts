@@ -3,16 +3,16 @@ import {
   type ActorContext,
   Command,
   decodeResult,
-  define,
-  defineAll,
+  defineActor,
+  defineActors,
   encodeArguments,
-  type Execution,
+  type ExecutionRequest,
   Executor,
-  type Member,
+  type ActorMethod,
   Query,
   Replicated,
 } from "@lockstep/actor"
-import { bytesOf, decodeOutcomes, encode, InvalidArgument, type Slice } from "@lockstep/core"
+import { bytesOf, decodeOutcomes, encode, InvalidArgument, type ByteSlice } from "@lockstep/core"
 import { Option, Schema } from "effect"
 import { describe, expect, it } from "vitest"
 import { z } from "zod"
@@ -85,19 +85,19 @@ describe("an argument of which its schema makes an instance", () => {
   it("arrives as one where one replica executes, too", () => {
     const encoded = encodeArguments(memberOf(Shop, "pay"), [new Money({ cents: 250 }), 2])
     const executor = new Executor({
-      definitions: defineAll([Shop]),
+      definitions: defineActors([Shop]),
       clock: () => 0,
       random: () => 0,
       uuid: () => "",
       onUncaught: ({ error }) => expect(error).toBeUndefined(),
     })
-    const execution: Execution = {
+    const execution: ExecutionRequest = {
       token: 1,
       client: "client",
       session: 1,
       number: 1,
       actors: [{ type: "Shop", key: "alice", id: "1", row: undefined }],
-      commands: [{ actor: 0, member: "pay", args: bytesOf(encoded as Slice), trace: undefined }],
+      commands: [{ actor: 0, member: "pay", args: bytesOf(encoded as ByteSlice), trace: undefined }],
       room: 1000,
       kind: "command",
     }
@@ -224,12 +224,12 @@ describe("a schema that takes what cannot be sent", () => {
 
 /** As a client encodes it, and a replica executes it. */
 function call(actorClass: ActorClass, name: string, ...args: ReadonlyArray<unknown>) {
-  const encoded = encodeArguments(memberOf(actorClass, name), args) as Slice // no schema is asynchronous
+  const encoded = encodeArguments(memberOf(actorClass, name), args) as ByteSlice // no schema is asynchronous
   return new Stage("checked", actorClass).send(actorClass, "alice", name, bytesOf(encoded))
 }
 
-function memberOf(actorClass: ActorClass, name: string): Member {
-  const member = define(actorClass).members.get(name)
+function memberOf(actorClass: ActorClass, name: string): ActorMethod {
+  const member = defineActor(actorClass).members.get(name)
   if (member === undefined) throw new Error(name)
   return member
 }

@@ -2,7 +2,7 @@ import { BatchWriter, ByteWriter, ClientId, decodeEnvelope, encodeShared, Sessio
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
 import { describe, expect, it } from "vitest"
-import { Command, define, Replicated } from "@lockstep/actor"
+import { Command, defineActor, Replicated } from "@lockstep/actor"
 import { mode, Stage } from "./stage.ts"
 
 describe("an actor in memory", () => {
@@ -10,7 +10,7 @@ describe("an actor in memory", () => {
     setFlagsFromString("--expose-gc")
     const collect = runInNewContext("gc") as () => void // what that flag adds
     const { actors } = new Stage("guarded", Account)
-    const target = actors.find(define(Account).type, "deposit")
+    const target = actors.find(defineActor(Account).type, "deposit")
     if (typeof target === "string") throw new Error(target)
     const outcomes = new ByteWriter()
     const entries = 200

@@ -1,5 +1,5 @@
-import { type ActorContext, Command, define, Query, Replicated } from "@lockstep/actor"
-import { ActorError, encode, LEGACY_SEMANTICS } from "@lockstep/core"
+import { type ActorContext, Command, defineActor, Query, Replicated } from "@lockstep/actor"
+import { ActorError, encode, LEGACY_SEMANTICS_VERSION } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { z } from "zod"
@@ -56,7 +56,7 @@ describe("rollback", () => {
             if (each === "checkpoint") return stage.takeChanges(seq)
             return each === "alias" ? stage.call(Plain, each) : stage.call(Plain, "add", each)
           }
-          if (each === "rest") changes.rest()
+          if (each === "rest") changes.deactivateTouched()
           else if (each === 0 || each === 1) {
             run(atomic)
             plain.call(Plain, "count")
@@ -90,7 +90,7 @@ describe("rollback", () => {
 describe("an entry of an earlier release", () => {
   it("is executed by the rules that it was answered under", () => {
     const stage = new Stage("guarded", Plain)
-    stage.semantics = LEGACY_SEMANTICS
+    stage.semantics = LEGACY_SEMANTICS_VERSION
     stage.callKey(Plain, "read", "count")
     expect(stage.actors.size).toBe(1)
     for (let i = 0; i < 2; i++) stage.send(Plain, "alice", "add", encode({ args: [1], key: "k" }))
@@ -107,7 +107,7 @@ describe("a primary's savepoint", () => {
 
   it("restores every kind of container", () => {
     const actor = stateOf()
-    const restore = new Savepoints(undefined, undefined).take(define(Atomic), actor, undefined)
+    const restore = new Savepoints(undefined, undefined).take(defineActor(Atomic), actor, undefined)
     actor.map.get("a")?.set.add(2)
     actor.at.setTime(2)
     actor.bytes[0] = 2
@@ -116,11 +116,11 @@ describe("a primary's savepoint", () => {
 
   it("names state that is not data, and bounds the copying of one batch", () => {
     const savepoints = new Savepoints(undefined, undefined)
-    expect(savepoints.take(define(Atomic), { pattern: /a/ }, undefined)).toMatchObject({
+    expect(savepoints.take(defineActor(Atomic), { pattern: /a/ }, undefined)).toMatchObject({
       path: "state.pattern",
     })
     expect(savepoints.isFull).toBe(false)
-    savepoints.take(define(Atomic), { bytes: new Uint8Array(2 ** 26) }, undefined)
+    savepoints.take(defineActor(Atomic), { bytes: new Uint8Array(2 ** 26) }, undefined)
     expect(savepoints.isFull).toBe(true)
   })
 })

@@ -1,4 +1,4 @@
-import { type ActorShelf, Command, define, Query, Replicated } from "@lockstep/actor"
+import { type ActorRowSource, Command, defineActor, Query, Replicated } from "@lockstep/actor"
 import { describe, expect, it } from "vitest"
 import { mode, Stage } from "./stage.ts"
 
@@ -13,7 +13,7 @@ describe("an actor that has something in common with others", () => {
         return this.settings.tags.push(tag)
       }
     }
-    expect(() => define(Shop)).toThrow(/^Shop: all its instances share what state\.settings is\./)
+    expect(() => defineActor(Shop)).toThrow(/^Shop: all its instances share what state\.settings is\./)
   })
 
   it("is refused however deep that stands", () => {
@@ -26,7 +26,9 @@ describe("an actor that has something in common with others", () => {
         return this.settings.tags
       }
     }
-    expect(() => define(Shelf)).toThrow(/^Shelf: all its instances share what state\.settings\.tags is\./)
+    expect(() => defineActor(Shelf)).toThrow(
+      /^Shelf: all its instances share what state\.settings\.tags is\./,
+    )
   })
 
   it("answers alike whether it has left memory or not, or its command is refused", () => {
@@ -46,12 +48,12 @@ describe("an actor that has something in common with others", () => {
     const play = (bytesMax: number) => {
       EMPTY.length = 0 // each replica is a process of its own
       const rows = new Map<string, Uint8Array>()
-      const shelf: ActorShelf = { read: (_, key) => rows.get(key), rows: () => [] }
+      const shelf: ActorRowSource = { read: (_, key) => rows.get(key), rows: () => [] }
       const stage = new Stage("checked", Cart)
-      stage.noteChanges({ shelf, bytesMax })
+      stage.noteChanges({ rowSource: shelf, bytesMax })
       stage.call(Cart, "clear")
       for (const { key, bytes } of stage.takeChanges(1)) rows.set(key, bytes)
-      stage.actors.shelved(1)
+      stage.actors.evictCheckpointed(1)
       stage.call(Cart, "add", "a")
       stage.call(Cart, "clear")
       return stage.call(Cart, "add", "b")

@@ -1,16 +1,16 @@
 import {
   type ActorClass,
   type ActorRow,
-  Actors,
-  type Changes,
-  define,
-  defineAll,
+  ActorTable,
+  type ChangeTracker,
+  defineActor,
+  defineActors,
   type Determinism,
 } from "@lockstep/actor"
 import {
   ByteReader,
   ByteWriter,
-  type Canonical,
+  type CanonicalValue,
   decodeOutcomes,
   type Digest,
   encode,
@@ -29,19 +29,19 @@ export const START_MS = 1_700_000_000_000
 
 /** The actors of one replica, called one command at a time, without a log. */
 export class Stage {
-  readonly actors: Actors
+  readonly actors: ActorTable
   client = "client"
   semantics: number | undefined
   #seq = 0
   #passedMs = 0
-  #changes: Changes | undefined
+  #changes: ChangeTracker | undefined
 
   constructor(determinism: Determinism, ...actorClasses: ReadonlyArray<ActorClass>) {
-    this.actors = new Actors({ definitions: defineAll(actorClasses), determinism })
+    this.actors = new ActorTable({ definitions: defineActors(actorClasses), determinism })
   }
 
-  noteChanges(...how: Parameters<Actors["noteChanges"]>): Changes {
-    return (this.#changes = this.actors.noteChanges(...how))
+  noteChanges(...how: Parameters<ActorTable["trackChanges"]>): ChangeTracker {
+    return (this.#changes = this.actors.trackChanges(...how))
   }
 
   /** All rows of a checkpoint at this position. */
@@ -69,7 +69,7 @@ export class Stage {
 
   /** As `callKey`, with whatever bytes the envelope held. */
   send(actorClass: ActorClass, key: string, member: string, args: Buffer): Outcome {
-    const target = this.actors.find(define(actorClass).type, member, this.semantics)
+    const target = this.actors.find(defineActor(actorClass).type, member, this.semantics)
     if (typeof target === "string") throw new Error(target)
     const writer = new ByteWriter()
     const seq = ++this.#seq
@@ -89,6 +89,6 @@ export class Stage {
   }
 }
 
-export function returned(value: Canonical): Outcome {
+export function returned(value: CanonicalValue): Outcome {
   return { _tag: "Returned", value }
 }

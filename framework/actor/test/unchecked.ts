@@ -1,4 +1,4 @@
-import { type ActorClass, Command, define, DefinitionError, Replicated } from "@lockstep/actor"
+import { type ActorClass, Command, defineActor, DefinitionError, Replicated } from "@lockstep/actor"
 import { mode } from "./stage.ts"
 
 // Classes as they come from a compiler that checks nothing.
@@ -7,7 +7,7 @@ import { mode } from "./stage.ts"
 export function complaint(actorClass: ActorClass): string {
   let error: unknown
   try {
-    define(actorClass)
+    defineActor(actorClass)
     return "accepted"
   } catch (cause) {
     error = cause

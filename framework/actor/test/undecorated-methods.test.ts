@@ -1,4 +1,11 @@
-import { type ActorClient, actorMethods, Command, define, Query, Replicated } from "@lockstep/actor"
+import {
+  type ActorClient,
+  createClientMethods,
+  Command,
+  defineActor,
+  Query,
+  Replicated,
+} from "@lockstep/actor"
 import { InvalidArgument } from "@lockstep/core"
 import { describe, expect, expectTypeOf, it } from "vitest"
 import { mode, returned, Stage } from "./stage.ts"
@@ -52,7 +59,7 @@ describe("a method without a decorator", () => {
   it("is none that a client has, or a replica executes", () => {
     const { client, sent } = connect()
     expect(Object.keys(client)).toEqual(["deposit", "last"])
-    expect([...define(Account).members.keys()]).toEqual(["deposit", "last"])
+    expect([...defineActor(Account).members.keys()]).toEqual(["deposit", "last"])
     expect(new Stage("checked", Account).actors.find("Account", "book")).toBe("UnknownMethod")
     expect(sent).toEqual([])
   })
@@ -80,7 +87,7 @@ describe("a method without a decorator", () => {
 
 function connect() {
   const sent: Array<string> = []
-  const methods = actorMethods(define(Account), "alice", ({ member }) =>
+  const methods = createClientMethods(defineActor(Account), "alice", ({ member }) =>
     Promise.resolve(sent.push(member.name)),
   )
   return { sent, client: methods as unknown as ActorClient<Account> }

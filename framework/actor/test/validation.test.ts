@@ -1,4 +1,4 @@
-import { Command, define, Replicated, schemaWarnings } from "@lockstep/actor"
+import { Command, defineActor, Replicated, schemaWarnings } from "@lockstep/actor"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
 import { Schema } from "effect"
 import * as v from "valibot"
@@ -17,7 +17,7 @@ function echoOf(schema: StandardSchemaV1) {
   const stage = new Stage("guarded", Echo)
   return {
     send: (...args: Array<unknown>) => stage.call(Echo, "echo", ...args),
-    warnings: schemaWarnings(define(Echo)),
+    warnings: schemaWarnings(defineActor(Echo)),
   }
 }
 

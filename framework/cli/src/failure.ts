@@ -26,6 +26,6 @@ export class Failure extends Error {
   }
 }
 
-export function reasonOf(cause: unknown): string {
+export function errorMessageOf(cause: unknown): string {
   return cause instanceof Error ? cause.message : String(cause)
 }

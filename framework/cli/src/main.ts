@@ -3,13 +3,13 @@ import { createRequire } from "node:module"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { Cause, Console, Effect, Exit } from "effect"
 import { CliConfig, CliError, Command, GlobalFlag } from "effect/cli"
-import { EXIT_CODES, Failure, reasonOf } from "./failure.ts"
-import { print, tell } from "./verb.ts"
-import { VERBS } from "./verbs.ts"
+import { EXIT_CODES, Failure, errorMessageOf } from "./failure.ts"
+import { print, printStderr } from "./subcommand.ts"
+import { SUBCOMMANDS } from "./subcommands.ts"
 
 const lockstep = Command.make("lockstep").pipe(
   Command.withDescription("Develop, deploy and inspect replica groups."),
-  Command.withSubcommands(VERBS),
+  Command.withSubcommands(SUBCOMMANDS),
 )
 
 /**
@@ -18,21 +18,21 @@ const lockstep = Command.make("lockstep").pipe(
  */
 async function run(args: ReadonlyArray<string>): Promise<number> {
   const { version } = createRequire(import.meta.url)("../package.json") as { version: string } // our package.json
-  const said: Array<string> = []
-  const log = (text: unknown = ""): void => void said.push(String(text))
+  const output: Array<string> = []
+  const log = (text: unknown = ""): void => void output.push(String(text))
   const builtIns = [GlobalFlag.Help, GlobalFlag.Version, GlobalFlag.Completions]
   const exit = await Command.runWith(lockstep, { version })(args).pipe(
     Effect.provideService(Console.Console, { ...console, log, error: log }),
     Effect.provide([NodeServices.layer, CliConfig.layer({ builtIns })]),
     Effect.runPromiseExit,
   )
-  for (const text of said) (Exit.isSuccess(exit) ? print : tell)(text)
+  for (const text of output) (Exit.isSuccess(exit) ? print : printStderr)(text)
   if (Exit.isSuccess(exit)) return 0
   const error = Cause.squash(exit.cause)
   if (CliError.isCliError(error)) return EXIT_CODES.usage
   const { kind, next } =
     error instanceof Failure ? error : ({ kind: "failed", next: "lockstep doctor" } as const)
-  tell(`lockstep: ${reasonOf(error)}\nNext: ${next}`)
+  printStderr(`lockstep: ${errorMessageOf(error)}\nNext: ${next}`)
   return EXIT_CODES[kind]
 }
 

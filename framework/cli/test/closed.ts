@@ -1,9 +1,9 @@
 import { basename } from "node:path"
-import { freePorts, startServer } from "@lockstep/nats"
+import { findFreePorts, startServer } from "@lockstep/nats"
 import { makeKeys } from "../src/keys/keys.ts"
-import { operatorOf } from "../src/keys/operator.ts"
+import { operatorConnectionOf } from "../src/keys/operator.ts"
 import { serverConfig } from "../src/keys/server-config.ts"
-import { authorityFile, type Holder, keyFile } from "../src/manifest/manifest.ts"
+import { caCertificatePath, type KeyHolder, keyFile } from "../src/manifest/manifest.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { Project } from "./program.ts"
 
@@ -29,7 +29,7 @@ export function manifestText(ports: ReadonlyArray<number>, host = "127.0.0.1"): 
 
 /** Servers with the keys, permissions and TLS that a manifest makes. */
 export async function startClosed({ count = 1, host = "127.0.0.1", edit = (config: string) => config } = {}) {
-  const project = new Project({ "lockstep.yaml": manifestText(await freePorts(2 * count), host) })
+  const project = new Project({ "lockstep.yaml": manifestText(await findFreePorts(2 * count), host) })
   const manifest = readManifest(project.path("lockstep.yaml"))
   await makeKeys(manifest)
   const render = (): void => {
@@ -37,7 +37,7 @@ export async function startClosed({ count = 1, host = "127.0.0.1", edit = (confi
       const [cert, key] = (["pem", "key"] as const).map((kind) =>
         keyFile(manifest, `server-${server.name}`, kind),
       )
-      const paths = { store: project.path(server.name), ca: authorityFile(manifest), cert, key }
+      const paths = { store: project.path(server.name), ca: caCertificatePath(manifest), cert, key }
       project.write(`${server.name}.conf`, edit(serverConfig(manifest, server, paths)))
     }
   }
@@ -52,8 +52,8 @@ export async function startClosed({ count = 1, host = "127.0.0.1", edit = (confi
   return {
     project,
     manifest,
-    as: (holder: Holder) => ({
-      ...operatorOf(manifest),
+    as: (holder: KeyHolder) => ({
+      ...operatorConnectionOf(manifest),
       keyFile: keyFile(manifest, holder, "key"),
       name: holder,
     }),

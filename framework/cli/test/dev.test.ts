@@ -1,5 +1,5 @@
 import { expect, it } from "vitest"
-import { Sources } from "../src/dev/sources.ts"
+import { SourceBundler } from "../src/dev/sources.ts"
 import { Project } from "./program.ts"
 
 it.each([
@@ -26,7 +26,7 @@ it("compiles aliases, and types that are imported as tsc allows", async () => {
       import { NAME, Order as Purchase } from "@/order"
       export class Shop { @Command() buy(count: number, purchase: Purchase, context: ActorContext) { return NAME } }`,
   })
-  const code = await new Sources(project.path("actors.ts")).compile(project.path("actors.mjs"))
+  const code = await new SourceBundler(project.path("actors.ts")).compile(project.path("actors.mjs"))
   expect(code).toContain('import { Command } from "lockstep"')
   expect(code).toContain("from the alias")
   expect(code).toMatch(/design:paramtypes", \[\s*Number,/)

@@ -1,7 +1,7 @@
 import { pathToFileURL } from "node:url"
 import { connect } from "lockstep"
 import { vi } from "vitest"
-import type { Overview } from "../src/status/observer.ts"
+import type { GroupOverview } from "../src/status/observer.ts"
 import type { Project } from "./program.ts"
 
 export const PATIENTLY = { timeout: 60_000, interval: 50 }
@@ -47,7 +47,7 @@ export async function startDev(project: Project, ...flags: ReadonlyArray<string>
   const module = pathToFileURL(project.path(".lockstep/actors/actors.mjs")).href
   const { Counter }: { Counter: CounterClass } = await import(module)
   const client = stack.use(await connect({ servers, limits: { deadlineMs: PATIENTLY.timeout } }))
-  const look = async () => (await (await fetch(`${page}status.json`)).json()) as Overview // its own
+  const look = async () => (await (await fetch(`${page}status.json`)).json()) as GroupOverview // its own
   const kept = stack.move()
   return {
     ...dev,

@@ -1,18 +1,18 @@
 import { describe, expect, it } from "vitest"
-import { certificates } from "../src/doctor/files.ts"
-import type { Check, Finding } from "../src/doctor/finding.ts"
-import { clocks, copies, disks, voters } from "../src/doctor/group.ts"
-import { versions } from "../src/doctor/servers.ts"
+import { checkCertificates } from "../src/doctor/files.ts"
+import type { DoctorCheck, DoctorFinding } from "../src/doctor/finding.ts"
+import { checkClockSkew, checkLogCopies, checkDiskSpace, checkReplicaHealth } from "../src/doctor/group.ts"
+import { checkServerVersions } from "../src/doctor/servers.ts"
 import { makeKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
-import type { Survey } from "../src/status/survey.ts"
+import type { GroupSurvey } from "../src/status/survey.ts"
 import { Project } from "./program.ts"
 import { ACTORS, writeManifest } from "./supervisor.ts"
 
 // What a running group can be made to show is in rendered-group.long.test.ts.
 
 const MIB = 1024 ** 2
-const told = (...all: ReadonlyArray<Iterable<Finding>>) =>
+const told = (...all: ReadonlyArray<Iterable<DoctorFinding>>) =>
   all.flatMap((some) => Array.from(some, ({ found }) => found))
 const containing = (...texts: ReadonlyArray<string>) => texts.map((text) => expect.stringContaining(text))
 
@@ -40,7 +40,7 @@ const SURVEY = {
     { replica: "r1", disk: { freeBytes: 258 * MIB }, partitions: [{ partition: 0, onProbation: true }] },
     { replica: "r2", partitions: [{ partition: 0, caughtUp: true, log: { damaged: [{ server: "n0" }] } }] },
   ],
-} as unknown as Survey
+} as unknown as GroupSurvey
 
 describe("lockstep doctor", () => {
   it("checks what it can without a group, and calls nothing else well", async () => {
@@ -50,7 +50,7 @@ describe("lockstep doctor", () => {
     })
     const { code, stdout, stderr } = await project.run("doctor", "--json")
     expect([code, stderr]).toEqual([1, expect.stringContaining("zones, certificates, servers.")])
-    const checks: ReadonlyArray<Check> = JSON.parse(stdout)
+    const checks: ReadonlyArray<DoctorCheck> = JSON.parse(stdout)
     expect(Object.fromEntries(checks.map((one) => [one.check, one]))).toMatchObject({
       zones: { findings: [{ found: expect.stringContaining("holds 3 replicas") }] },
       servers: { findings: [{ remedy: "lockstep keys" }] },
@@ -63,7 +63,7 @@ describe("lockstep doctor", () => {
     await writeManifest(project)
     const manifest = readManifest(project.path("lockstep.yaml"))
     await makeKeys(manifest)
-    const after = (days: number) => told(certificates(manifest, Date.now() + days * 86_400_000))
+    const after = (days: number) => told(checkCertificates(manifest, Date.now() + days * 86_400_000))
     expect(after(690)).toEqual([])
     expect(after(710)).toEqual(containing("n0.pem ends on", "n1.pem ends on", "n2.pem ends on"))
     expect(after(4000)[0]).toContain("ca.pem ended on")
@@ -73,13 +73,17 @@ describe("lockstep doctor", () => {
     using project = new Project()
     await writeManifest(project)
     const manifest = readManifest(project.path("lockstep.yaml"))
-    expect(told(versions([SERVER]), clocks([SERVER], SURVEY))).toEqual(
+    expect(told(checkServerVersions([SERVER]), checkClockSkew([SERVER], SURVEY))).toEqual(
       containing("2.9.30", "r0 is 3 s behind"),
     )
-    expect(told(copies(manifest, SURVEY))).toEqual(containing("1 of the manifest's 3", "lacks entries"))
-    expect(told(voters(SURVEY))).toEqual(
+    expect(told(checkLogCopies(manifest, SURVEY))).toEqual(
+      containing("1 of the manifest's 3", "lacks entries"),
+    )
+    expect(told(checkReplicaHealth(SURVEY))).toEqual(
       containing("r0 has halted: a gap", "r1 is on probation", "r2 runs, and is no voter"),
     )
-    expect(told(disks(manifest, [SERVER], SURVEY))).toEqual(containing("need 260 MiB", "60 MiB of 64 MiB"))
+    expect(told(checkDiskSpace(manifest, [SERVER], SURVEY))).toEqual(
+      containing("need 260 MiB", "60 MiB of 64 MiB"),
+    )
   })
 })

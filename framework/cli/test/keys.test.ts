@@ -2,8 +2,8 @@ import { execFileSync } from "node:child_process"
 import { chmodSync, globSync, readFileSync, rmSync, statSync } from "node:fs"
 import { describe, expect, it } from "vitest"
 import { makeKeys } from "../src/keys/keys.ts"
-import { operatorOf } from "../src/keys/operator.ts"
-import { accountsOf } from "../src/keys/permissions.ts"
+import { operatorConnectionOf } from "../src/keys/operator.ts"
+import { natsAccountsOf } from "../src/keys/permissions.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { manifestText } from "./closed.ts"
 import { Project } from "./program.ts"
@@ -29,7 +29,7 @@ describe("lockstep keys", { timeout: 60_000 }, () => {
     const { code, stdout, stderr } = await project.run("keys")
     const files = filesOf(project)
     expect([code, stdout.trim().split("\n").toSorted()]).toEqual([0, Object.keys(files).toSorted()])
-    expect(stderr + JSON.stringify(accountsOf(manifestOf(project)))).not.toMatch(SECRET)
+    expect(stderr + JSON.stringify(natsAccountsOf(manifestOf(project)))).not.toMatch(SECRET)
     const secrets = Object.keys(files).filter((name) => SECRET.test(files[name] ?? ""))
     const modes = () => new Set(secrets.map((name) => statSync(project.path(name)).mode & 0o777))
     expect(modes()).toEqual(new Set([0o600]))
@@ -87,7 +87,7 @@ describe("lockstep keys", { timeout: 60_000 }, () => {
     expect(filesOf(project)).toEqual(files)
   })
 
-  it.each([operatorOf, accountsOf])("is what %o asks for without keys", (needs) => {
+  it.each([operatorConnectionOf, natsAccountsOf])("is what %o asks for without keys", (needs) => {
     using project = new Project({ "lockstep.yaml": MANIFEST })
     expect(() => needs(manifestOf(project))).toThrow(expect.objectContaining({ next: "lockstep keys" }))
   })

@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process"
 import { readFileSync } from "node:fs"
 import { join } from "node:path"
 import { inspect } from "node:util"
-import { type ConnectionOptions, makeKey, openConnection } from "@lockstep/nats"
+import { type ConnectionOptions, generateKeyFileText, openConnection } from "@lockstep/nats"
 import { describe, expect, it } from "vitest"
 import { startClosed } from "./closed.ts"
 
@@ -20,7 +20,7 @@ describe("a server that a manifest makes", { timeout: 60_000 }, () => {
   it("lets in nobody without its key and TLS, and no error tells a secret", async () => {
     await using closed = await startClosed()
     const { keyFile, ...nobody } = closed.as("caller-shop")
-    const [key, stranger] = [readFileSync(keyFile, "utf8"), makeKey()]
+    const [key, stranger] = [readFileSync(keyFile, "utf8"), generateKeyFileText()]
     expect(await attempt({ ...nobody, key: `\uFEFF${key.replaceAll("\n", "\r\n")}` })).toBe("in")
     for (const [options, told] of [
       [{}, "Authorization"],

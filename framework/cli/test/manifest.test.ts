@@ -1,6 +1,6 @@
 import { Query, Replicated, stateMachine } from "lockstep"
 import { describe, expect, it } from "vitest"
-import { loadClasses, weaknesses } from "../src/manifest/classes.ts"
+import { loadClasses, findFaultToleranceGaps } from "../src/manifest/classes.ts"
 import { readManifest } from "../src/manifest/read.ts"
 import { jsonSchema } from "../src/manifest/schema.ts"
 import { Project } from "./program.ts"
@@ -103,7 +103,7 @@ describe("what a class promises", () => {
     [/zone: b/g, "zone: A", ["zone a holds 2 replicas", "zone a may hold 2 of the log's 3 copies"]],
     ["copies: 3", "copies: 1", ["a log with 1 of 3 copies"]],
   ])("is held against a manifest in which %s is %j", (right, wrong, told) => {
-    const found = weaknesses(read(CLEAN.replace(right, wrong)), { actors: [Account], mode })
+    const found = findFaultToleranceGaps(read(CLEAN.replace(right, wrong)), { actors: [Account], mode })
     expect(found).toEqual(told.map((text) => expect.stringContaining(text)))
   })
 })

@@ -2,9 +2,9 @@ import { get } from "node:http"
 import { Command, connect, host, Replicated, stateMachine } from "lockstep"
 import { startServer } from "lockstep/develop"
 import { expect, it } from "vitest"
-import { servePage } from "../src/page/server.ts"
-import { observe } from "../src/status/observer.ts"
-import { inLines } from "../src/status/terminal.ts"
+import { serveStatusPage } from "../src/page/server.ts"
+import { observeGroup } from "../src/status/observer.ts"
+import { formatOverview } from "../src/status/terminal.ts"
 import { PATIENTLY } from "./developer.ts"
 
 function echoOn(replica: string) {
@@ -23,8 +23,8 @@ it("shows the call of a batch whose answers differ, as text, and to loopback's n
   const replicas = ["r0", "r1", "r2"]
   for (const replica of replicas)
     stack.use(await host({ servers, replica, actors: [echoOn(replica)], create: { replicas } }))
-  await using observer = await observe({ servers, group: "main" })
-  using page = await servePage(observer, 0)
+  await using observer = await observeGroup({ servers, group: "main" })
+  using page = await serveStatusPage(observer, 0)
   await using client = await connect({ servers })
   const Echo = echoOn("caller")
   await observer.look()
@@ -39,7 +39,7 @@ it("shows the call of a batch whose answers differ, as text, and to loopback's n
   await expect
     .poll(() => observer.look(), PATIENTLY)
     .toMatchObject({ health: "diverged", dissents: [{ call: 'Echo("<i>\u009B").say', answers }] })
-  expect(inLines(await observer.look())).toMatch(/Echo\("<i> "\)\.say +r2 +dissent +'<B>'/)
+  expect(formatOverview(await observer.look())).toMatch(/Echo\("<i> "\)\.say +r2 +dissent +'<B>'/)
   const html = await (await fetch(page.url)).text()
   expect(html).toContain("&#60;B&#62;")
   expect(html).not.toMatch(/<[bi]>/i)
@@ -52,5 +52,5 @@ it("shows the call of a batch whose answers differ, as text, and to loopback's n
     200, 403, 403,
   ])
   expect((await fetch(page.url, { method: "POST" })).status).toBe(405)
-  await expect(servePage(observer, Number(new URL(page.url).port))).rejects.toThrow("EADDRINUSE")
+  await expect(serveStatusPage(observer, Number(new URL(page.url).port))).rejects.toThrow("EADDRINUSE")
 })

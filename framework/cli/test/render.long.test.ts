@@ -5,7 +5,7 @@ import { existsSync, globSync, readFileSync, statSync } from "node:fs"
 import { createServer } from "node:http"
 import type { AddressInfo } from "node:net"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
-import { serverReadiness } from "../src/render/server-readiness.ts"
+import { serverReadinessCommand } from "../src/render/server-readiness.ts"
 import { parseAllDocuments } from "yaml"
 import { makeKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
@@ -163,7 +163,7 @@ describe("pods", () => {
       certified,
     )
     expect(values.container.patch).toMatchObject([
-      { path: "/readinessProbe", value: { exec: { command: serverReadiness() } } },
+      { path: "/readinessProbe", value: { exec: { command: serverReadinessCommand() } } },
     ])
   })
 

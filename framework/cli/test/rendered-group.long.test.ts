@@ -1,12 +1,12 @@
 import { spawnSync } from "node:child_process"
 import { chmodSync, readFileSync } from "node:fs"
-import { freePorts } from "@lockstep/nats"
+import { findFreePorts } from "@lockstep/nats"
 import { Command, connect, createGroup, Replicated, stateMachine } from "lockstep"
 import { afterAll, describe, expect, it } from "vitest"
-import { operatorOf } from "../src/keys/operator.ts"
+import { operatorConnectionOf } from "../src/keys/operator.ts"
 import { readManifest } from "../src/manifest/read.ts"
-import { READINESS } from "../src/render/image.ts"
-import { serverReadiness } from "../src/render/server-readiness.ts"
+import { REPLICA_READINESS_COMMAND } from "../src/render/image.ts"
+import { serverReadinessCommand } from "../src/render/server-readiness.ts"
 import { survey } from "../src/status/survey.ts"
 import { Project } from "./program.ts"
 import { ACTORS, Supervisor, writeManifest } from "./supervisor.ts"
@@ -25,7 +25,10 @@ const PATIENCE = { timeout: 90_000, interval: 500 }
 const project = new Project({ "actors.js": ACTORS.replace("add(amount)", "add(amount, _ballast)") })
 const supervisor = new Supervisor(project.path("deploy"))
 const { replicas } = await writeManifest(project, { data: 'da ta "%h" $HOME' })
-const operator = () => ({ ...operatorOf(readManifest(project.path("lockstep.yaml"))), group: "bank" })
+const operator = () => ({
+  ...operatorConnectionOf(readManifest(project.path("lockstep.yaml"))),
+  group: "bank",
+})
 const caller = () => connect({ ...operator(), keyFile: project.path("keys/caller-shop.key") })
 const doctor = () => project.run("doctor")
 const edit = (path: string, from: RegExp, to: string) =>
@@ -36,7 +39,9 @@ async function ready({ healthPort }: (typeof replicas)[number]): Promise<void> {
     .poll(async () => (await fetch(`http://127.0.0.1:${healthPort}/ready`)).status, PATIENCE)
     .toBe(200)
   const env = { LOCKSTEP_HEALTH_PORT: String(healthPort) }
-  await expect.poll(() => spawnSync(process.execPath, READINESS.slice(1), { env }).status, PATIENCE).toBe(0)
+  await expect
+    .poll(() => spawnSync(process.execPath, REPLICA_READINESS_COMMAND.slice(1), { env }).status, PATIENCE)
+    .toBe(0)
 }
 
 afterAll(async () => {
@@ -94,13 +99,14 @@ describe("a group of rendered units, step by step", () => {
   it("has a server pass the containers' readiness probe only with all that it missed", async () => {
     await using client = await caller()
     for (let i = 0; i < 20; i++) await client.actor(Counter, "large").add(1, "x".repeat(100_000))
-    const [{ logs }, [port]] = [await survey(operator()), await freePorts(1)]
+    const [{ logs }, [port]] = [await survey(operator()), await findFreePorts(1)]
     const ask = (path: string) => fetch(`http://127.0.0.1:${port}/${path}`)
     edit("deploy/localhost/server-n2.conf", /\{/, `{ "http": "127.0.0.1:${port}",`)
     supervisor.start()
     const probe = () =>
-      spawnSync("sh", serverReadiness(`127.0.0.1:${port}`).slice(1), { env: { PATH: process.env["PATH"] } })
-        .status
+      spawnSync("sh", serverReadinessCommand(`127.0.0.1:${port}`).slice(1), {
+        env: { PATH: process.env["PATH"] },
+      }).status
     await expect.poll(probe, { ...PATIENCE, interval: 5 }).toBe(0)
     const [, held] = /"last_seq": ?(\d+)/.exec(await (await ask("jsz?streams=true")).text()) ?? []
     expect(Number(held)).toBeGreaterThanOrEqual(logs[0]?.lastSeq ?? Number.NaN)

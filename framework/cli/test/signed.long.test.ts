@@ -106,7 +106,7 @@ describe("a signed group", () => {
     expect(await group.counter.add()).toBe(1)
     const { subject, bytes } = await lastBatch(await group.open("operator"))
     const office = await group.open("caller-office")
-    const forged = group.signer(office).entry(subject.slice("cmd.main.0.".length), unsigned(bytes))
+    const forged = group.signer(office).signEntry(subject.slice("cmd.main.0.".length), unsigned(bytes))
     for (const sent of [bytes, unsigned(bytes), forged]) office.publish(subject, sent)
     await group.garbage(2 * 3)
     expect(await group.counter.add()).toBe(2)
@@ -128,7 +128,7 @@ describe("a signed group", () => {
     expect(heard.some(({ bytes }) => Buffer.from(bytes).includes("Counter"))).toBe(true)
     const office = await group.open("caller-office")
     for (const { subject, to, bytes } of heard)
-      for (const sent of [bytes, unsigned(bytes), group.signer(office).question(to, unsigned(bytes))])
+      for (const sent of [bytes, unsigned(bytes), group.signer(office).signRequest(to, unsigned(bytes))])
         office.publish(subject, sent)
     await group.garbage(2 * heard.length)
     expect(await group.counter.add()).toBe(2)
@@ -142,7 +142,7 @@ describe("a signed group", () => {
       voters: REPLICAS.map(ReplicaId),
       standbys: [ReplicaId("x")],
     })
-    for (const sent of [roster, group.signer(r0).entry("operator", roster)])
+    for (const sent of [roster, group.signer(r0).signEntry("operator", roster)])
       operator.publish("cmd.main.0.operator", sent)
     r0.nats.publish("$JS.API.STREAM.NAMES", "", { reply: "cmd.main.0.operator" })
     await group.garbage(3 * 3)
@@ -211,7 +211,7 @@ describe("a signed group", () => {
   it("serves others during a flood of forgeries, and keeps none of it", async () => {
     await using group = await startSigned()
     const office = await group.open("caller-office")
-    const forged = group.signer(office).entry("client.office--other", Buffer.alloc(2 ** 17))
+    const forged = group.signer(office).signEntry("client.office--other", Buffer.alloc(2 ** 17))
     const beforeKb = process.resourceUsage().maxRSS
     for (let round = 1; round <= 40; round++) {
       for (let i = 0; i < 50; i++)

@@ -1,7 +1,7 @@
-import { freePorts, startServer } from "@lockstep/nats"
+import { findFreePorts, startServer } from "@lockstep/nats"
 import { Command, connect, createGroup, host, Replicated, stateMachine } from "lockstep"
 import { expect, it } from "vitest"
-import { operatorOf } from "../src/keys/operator.ts"
+import { operatorConnectionOf } from "../src/keys/operator.ts"
 import { serverConfig } from "../src/keys/server-config.ts"
 import { keyFile } from "../src/manifest/manifest.ts"
 import { readManifest } from "../src/manifest/read.ts"
@@ -20,7 +20,7 @@ function counterBy(step: number) {
 }
 
 it("follows a group with keys from before it is made until it is down", async () => {
-  const [port = 0] = await freePorts(1)
+  const [port = 0] = await findFreePorts(1)
   const replicas = ["r0", "r1", "r2"]
   using project = new Project({
     "lockstep.yaml": JSON.stringify({
@@ -45,7 +45,7 @@ it("follows a group with keys from before it is made until it is down", async ()
   await using server = await startServer({ port, configFile: project.path("nats.conf") })
   expect(await project.run("status")).toEqual({ code: 1, stdout: "", stderr: says("Next: lockstep apply") })
 
-  const bank = { ...operatorOf(manifest), group: "bank", environment: "development" } as const
+  const bank = { ...operatorConnectionOf(manifest), group: "bank", environment: "development" } as const
   const log = { copies: 1, maxBytes: 2 ** 26, maxEntryBytes: 2 ** 20 } as const
   await createGroup({ ...bank, signed: true, replicas, log, checkpointEveryBatches: 5 })
   const start = (replica: string, step: number) =>

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process"
 import { once } from "node:events"
 import { existsSync, globSync, readFileSync } from "node:fs"
 import { join } from "node:path"
-import { endWithUs, findServer, freePorts } from "@lockstep/nats"
+import { killOnParentExit, findServerBinary, findFreePorts } from "@lockstep/nats"
 import { stringify } from "yaml"
 import { CLI_PROGRAM, REPLICA_PROGRAM } from "../src/render/replica.ts"
 import { PROGRAM, type Project } from "./program.ts"
@@ -22,7 +22,7 @@ export const actors = [Counter]
 
 /** Writes `lockstep.yaml`: three servers and three replicas with TLS, on free loopback ports. To change it, pass what it yields in again. */
 export async function writeManifest(project: Pick<Project, "write">, changes: object = {}) {
-  const ports = await freePorts(9)
+  const ports = await findFreePorts(9)
   const [host, zones] = ["localhost", ["a", "b", "c"]]
   const servers = zones.map((zone, i) => ({
     name: `n${i}`,
@@ -104,7 +104,7 @@ export class Supervisor implements AsyncDisposable {
     const { command, cwd, env, restartMs } = unit
     const [program = "", ...args] = command.map((word) => onThisMachine(word, cwd))
     const child = spawn(program, args, { cwd, env, stdio: ["ignore", "pipe", "pipe"] })
-    endWithUs(child)
+    killOnParentExit(child)
     this.#running.set(name, child)
     for (const stream of [child.stdout, child.stderr])
       stream
@@ -137,7 +137,7 @@ export function readUnit(file: string) {
 /** In place of what a host has installed. */
 function onThisMachine(word: string, cwd: string): string {
   if (word === "node") return process.execPath
-  if (word === "nats-server") return findServer()
+  if (word === "nats-server") return findServerBinary()
   if (word === CLI_PROGRAM && !existsSync(join(cwd, word))) return PROGRAM
   const isOfClone = word === REPLICA_PROGRAM && !existsSync(join(cwd, word))
   return isOfClone ? join(import.meta.dirname, "../../../services/replica/dist/main.js") : word

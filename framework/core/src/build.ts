@@ -13,7 +13,7 @@ export interface Build {
   /** Like `digest`, but excluding the JavaScript engine. */
   readonly code: Digest
   /** The actor classes, keyed and sorted by actor type. */
-  readonly classes: ReadonlyMap<string, BuiltClass>
+  readonly classes: ReadonlyMap<string, ClassSummary>
   /**
    * Named components, used to explain how two builds differ. For example, `Node` maps to `24.21.0` and
    * `Account.deposit` to a digest.
@@ -22,7 +22,7 @@ export interface Build {
 }
 
 /** The version of an actor class and the field names of a new instance. */
-export interface BuiltClass {
+export interface ClassSummary {
   readonly version: number
   readonly fields: ReadonlyArray<string>
 }
@@ -51,9 +51,9 @@ export function writeBuild(writer: ByteWriter, { digest, code, classes, parts }:
 export function readBuild(reader: ByteReader): Build {
   const digest = readDigest(reader)
   const code = readDigest(reader)
-  const classes = new Map<string, BuiltClass>()
+  const classes = new Map<string, ClassSummary>()
   for (let left = readCount(reader); left > 0; left--) {
-    const type = readNew(reader, classes)
+    const type = readUniqueName(reader, classes)
     const version = reader.varint()
     classes.set(type, {
       version,
@@ -61,12 +61,13 @@ export function readBuild(reader: ByteReader): Build {
     })
   }
   const parts = new Map<string, string>()
-  for (let left = readCount(reader); left > 0; left--) parts.set(readNew(reader, parts), reader.string())
+  for (let left = readCount(reader); left > 0; left--)
+    parts.set(readUniqueName(reader, parts), reader.string())
   return { digest, code, classes, parts }
 }
 
 /** Reads a name and rejects duplicates, so that a build has only one encoding. */
-function readNew(reader: ByteReader, known: ReadonlyMap<string, unknown>): string {
+function readUniqueName(reader: ByteReader, known: ReadonlyMap<string, unknown>): string {
   const name = reader.string()
   if (known.has(name)) throw new Malformed(`the build lists ${JSON.stringify(name.slice(0, 64))} twice`)
   return name
@@ -82,7 +83,7 @@ function readCount(reader: ByteReader): number {
  * Describes how two builds differ, one string per part. The engine comes first, since it may explain all
  * other differences.
  */
-export function differences(from: Build, to: Build): ReadonlyArray<string> {
+export function buildDifferences(from: Build, to: Build): ReadonlyArray<string> {
   const names = new Set([...from.parts.keys(), ...to.parts.keys()])
   return [...names].flatMap((name) => {
     const [before, after] = [from.parts.get(name), to.parts.get(name)]
@@ -99,15 +100,15 @@ export function differences(from: Build, to: Build): ReadonlyArray<string> {
  * build. In version 3, replicas validate arguments, queries create no actors, and an idempotency key belongs
  * to its caller and is retained whenever the command's changes are kept.
  */
-export const SEMANTICS = 3
+export const SEMANTICS_VERSION = 3
 
 /**
  * The execution rules for logs that record no version. Also covers version 1, which differs only for calls
  * that its clients cannot make.
  */
-export const LEGACY_SEMANTICS = 2
+export const LEGACY_SEMANTICS_VERSION = 2
 
 /** Returns the version of the execution rules that the build uses. */
-export function semanticsOf({ parts }: Build): number {
-  return Number(parts.get("framework") ?? SEMANTICS)
+export function semanticsVersionOf({ parts }: Build): number {
+  return Number(parts.get("framework") ?? SEMANTICS_VERSION)
 }

@@ -20,19 +20,19 @@ export class TooLong extends Error {
  * A byte range within a buffer. For many small ranges, `subarray` views would take twice the memory and
  * longer to create.
  */
-export interface Slice {
+export interface ByteSlice {
   readonly buffer: Buffer
   readonly start: number
   readonly end: number
 }
 
 /** Returns a slice that covers all of `bytes`. */
-export function sliceOf(bytes: Uint8Array): Slice {
+export function sliceOf(bytes: Uint8Array): ByteSlice {
   return { buffer: asBuffer(bytes), start: 0, end: bytes.length }
 }
 
 /** Returns a view of the slice's bytes, without copying. */
-export function bytesOf({ buffer, start, end }: Slice): Buffer {
+export function bytesOf({ buffer, start, end }: ByteSlice): Buffer {
   return buffer.subarray(start, end)
 }
 
@@ -43,22 +43,22 @@ export class ByteWriter {
   #buffer: Buffer
   #length = 0
   /** Writes up to this offset need no check: the smaller of the buffer's size and the limit. */
-  #room: number
+  #capacity: number
   /** The offset beyond which writes throw {@link TooLong}. */
-  #end = NO_END
+  #limit = NO_LIMIT
 
   constructor(capacityBytes = 1024) {
     this.#buffer = Buffer.allocUnsafeSlow(capacityBytes)
-    this.#room = capacityBytes
+    this.#capacity = capacityBytes
   }
 
   /**
    * Allows about `bytesMax` more bytes; further writes throw {@link TooLong}. Without an argument, removes
    * the limit. The cutoff depends only on the bytes written, so it is the same on all replicas.
    */
-  bound(bytesMax?: number): void {
-    this.#end = bytesMax === undefined ? NO_END : this.#length + bytesMax
-    this.#room = this.#end < this.#buffer.length ? this.#end : this.#buffer.length
+  setLimit(bytesMax?: number): void {
+    this.#limit = bytesMax === undefined ? NO_LIMIT : this.#length + bytesMax
+    this.#capacity = this.#limit < this.#buffer.length ? this.#limit : this.#buffer.length
   }
 
   get length(): number {
@@ -87,7 +87,7 @@ export class ByteWriter {
    * Returns the bytes from `start` on, without copying. They stay valid unless {@link reset} or
    * {@link truncate} lets them be overwritten.
    */
-  since(start: number): Slice {
+  since(start: number): ByteSlice {
     return { buffer: this.#buffer, start, end: this.#length }
   }
 
@@ -149,7 +149,7 @@ export class ByteWriter {
   }
 
   /** Like {@link bytes}, for a slice. */
-  slice({ buffer, start, end }: Slice): void {
+  slice({ buffer, start, end }: ByteSlice): void {
     this.varint(end - start)
     this.#copy(buffer, start, end)
   }
@@ -195,15 +195,15 @@ export class ByteWriter {
   }
 
   #reserve(size: number): void {
-    if (this.#length + size > this.#room) this.#grow(size)
+    if (this.#length + size > this.#capacity) this.#grow(size)
   }
 
   #grow(size: number): void {
-    if (this.#length + size > this.#end) throw new TooLong()
+    if (this.#length + size > this.#limit) throw new TooLong()
     const grown = Buffer.allocUnsafeSlow(Math.max(this.#buffer.length * 2, this.#length + size))
     this.#buffer.copy(grown, 0, 0, this.#length)
     this.#buffer = grown
-    this.#room = this.#end < grown.length ? this.#end : grown.length
+    this.#capacity = this.#limit < grown.length ? this.#limit : grown.length
   }
 }
 
@@ -299,7 +299,7 @@ export class ByteReader {
    * Decodes the buffer once and slices later short strings out of it, which is three times as fast for many
    * strings. A sliced string retains the whole buffer's text, so use {@link copyString} before keeping one.
    */
-  cutTexts(): void {
+  enableStringSlicing(): void {
     this.#text = this.#buffer.toString("latin1", 0, this.#end)
   }
 
@@ -363,7 +363,7 @@ export class ByteReader {
 const INT32_MAX = 0x7fff_ffff
 
 /** 2 GiB rather than Infinity: V8 stores a small integer inline, and the limit is read for every value. */
-const NO_END = INT32_MAX
+const NO_LIMIT = INT32_MAX
 
 /**
  * Below this string length, a JavaScript loop beats a call into C++. Keys, names and client ids are that
@@ -380,7 +380,7 @@ function isAscii(bytes: Buffer, start: number, end: number): boolean {
 }
 
 /** Returns a copy of the string that does not retain a larger string that it was sliced from. */
-export function ownText(text: string): string {
+export function copyString(text: string): string {
   return Buffer.from(text, "utf8").toString("utf8")
 }
 

@@ -1,10 +1,10 @@
-import { ByteReader, ByteWriter, type Slice, TooLong } from "./bytes.ts"
+import { ByteReader, ByteWriter, type ByteSlice, TooLong } from "./bytes.ts"
 import { readFields, readValue } from "./canonical/decoder.ts"
-import { Unsupported, writeArray, writeFields, writeValue, type Writing } from "./canonical/encoder.ts"
-import type { Canonical } from "./canonical/format.ts"
+import { Unsupported, writeArray, writeFields, writeValue, type EncoderState } from "./canonical/encoder.ts"
+import type { CanonicalValue } from "./canonical/format.ts"
 
 export { Unsupported } from "./canonical/encoder.ts"
-export { type Canonical, DEPTH_MAX } from "./canonical/format.ts"
+export { type CanonicalValue, NESTING_DEPTH_MAX } from "./canonical/format.ts"
 
 // The canonical encoding maps values to bytes one-to-one. Votes compare digests of these bytes, so replicas
 // must write the same bytes exactly when they computed the same value. −0, NaN, bigint, undefined and
@@ -25,14 +25,14 @@ export function encode(value: unknown, name = "value"): Buffer {
  * Like {@link encode}, for an array, but appends to a shared buffer instead of allocating. Any returned slice
  * keeps that whole buffer alive.
  */
-export function encodeShared(values: ReadonlyArray<unknown>, name = "value"): Slice {
+export function encodeShared(values: ReadonlyArray<unknown>, name = "value"): ByteSlice {
   if (shared.length >= SHARED_BYTES) shared = new ByteWriter(SHARED_BYTES)
   const start = shared.length
   try {
     writeArray(shared, values, VALUE, 0)
   } catch (cause) {
     shared.truncate(start)
-    throw named(cause, name)
+    throw withRootName(cause, name)
   }
   return shared.since(start)
 }
@@ -47,7 +47,7 @@ export function encodeInto(writer: ByteWriter, value: unknown, name = "value"): 
     writeValue(writer, value, VALUE, 0)
   } catch (cause) {
     writer.truncate(start)
-    throw named(cause, name)
+    throw withRootName(cause, name)
   }
 }
 
@@ -58,9 +58,9 @@ export function encodeInto(writer: ByteWriter, value: unknown, name = "value"): 
  * Throws {@link Unsupported} for state that recovery could not restore exactly: an object reachable by two
  * paths would become two objects, and a Buffer a Uint8Array. Whether an object is frozen is not preserved.
  */
-export function encodeState(state: object, name = "state", met = new Set<object>()): Buffer {
+export function encodeState(state: object, name = "state", visited = new Set<object>()): Buffer {
   scratch.reset()
-  encodeStateInto(scratch, state, name, met)
+  encodeStateInto(scratch, state, name, visited)
   return scratch.take()
 }
 
@@ -69,21 +69,21 @@ export function encodeStateInto(
   writer: ByteWriter,
   state: object,
   name = "state",
-  met = new Set<object>(),
+  visited = new Set<object>(),
 ): void {
   const start = writer.length
   try {
-    writeFields(writer, state, { purpose: "state", met, kinds, keys })
+    writeFields(writer, state, { purpose: "state", visited, kinds, keys })
   } catch (cause) {
     writer.truncate(start)
-    throw named(cause, name)
+    throw withRootName(cause, name)
   }
 }
 
 /**
  * Decodes a canonical value. Throws {@link Malformed} for bytes that {@link encode} could not have produced.
  */
-export function decode(bytes: Uint8Array): Canonical {
+export function decode(bytes: Uint8Array): CanonicalValue {
   const reader = new ByteReader(bytes)
   const value = readValue(reader, "value", 0)
   reader.end()
@@ -91,7 +91,7 @@ export function decode(bytes: Uint8Array): Canonical {
 }
 
 /** Like {@link decode}, but reads the next value from `reader`. */
-export function decodeFrom(reader: ByteReader): Canonical {
+export function decodeFrom(reader: ByteReader): CanonicalValue {
   return readValue(reader, "value", 0)
 }
 
@@ -99,7 +99,7 @@ export function decodeFrom(reader: ByteReader): Canonical {
  * Decodes the fields of a state. Throws {@link Malformed} for bytes that {@link encodeState} could not have
  * produced.
  */
-export function decodeState(bytes: Uint8Array): { readonly [key: string]: Canonical } {
+export function decodeState(bytes: Uint8Array): { readonly [key: string]: CanonicalValue } {
   const reader = new ByteReader(bytes)
   const state = readFields(reader)
   reader.end()
@@ -108,7 +108,7 @@ export function decodeState(bytes: Uint8Array): { readonly [key: string]: Canoni
 
 const kinds: Array<number> = []
 const keys: Array<unknown> = []
-const VALUE: Writing = { purpose: "value", met: undefined, kinds, keys }
+const VALUE: EncoderState = { purpose: "value", visited: undefined, kinds, keys }
 const scratch = new ByteWriter(4096)
 const SHARED_BYTES = 16 * 1024
 let shared = new ByteWriter(SHARED_BYTES)
@@ -117,7 +117,7 @@ let shared = new ByteWriter(SHARED_BYTES)
  * Prefixes an encoding error's path with the root value's name. Any other error came from code inside the
  * value, such as a Proxy, and becomes `Unsupported`.
  */
-function named(cause: unknown, name: string): Unsupported | TooLong {
+function withRootName(cause: unknown, name: string): Unsupported | TooLong {
   if (cause instanceof TooLong) return cause
   if (cause instanceof Unsupported) return new Unsupported(`${name}${cause.path}`, cause.reason)
   const reason = "cannot be read: a part of it is a proxy, or is not what its prototype says"

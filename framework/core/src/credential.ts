@@ -10,7 +10,7 @@ export function issueCredential(authority: KeyObject, holder: string, key: KeyOb
 }
 
 /** The holder name and public key that a credential certifies. */
-export interface Identity {
+export interface CredentialIdentity {
   readonly holder: string
   readonly key: KeyObject
 }
@@ -18,7 +18,7 @@ export interface Identity {
 /**
  * Returns the credential's identity, or undefined if it was not issued by the authority with this public key.
  */
-export function identityIn(credential: Buffer, authority: string): Identity | undefined {
+export function verifyCredential(credential: Buffer, authority: string): CredentialIdentity | undefined {
   const [signature, claim] = [credential.subarray(0, SIGNATURE_BYTES), credential.subarray(SIGNATURE_BYTES)]
   if (claim.length <= KEY_BYTES) return undefined
   if (!verify(null, Buffer.concat([PURPOSE, claim]), keyOf(authority), signature)) return undefined

@@ -1,5 +1,5 @@
 import { type Build, readBuild, writeBuild } from "./build.ts"
-import { asBuffer, ByteReader, ByteWriter, Malformed, type Slice } from "./bytes.ts"
+import { asBuffer, ByteReader, ByteWriter, Malformed, type ByteSlice } from "./bytes.ts"
 import { ClientId, type Digest, Epoch, ReplicaId, SessionId } from "./ids.ts"
 import { readRoster, type Roster, writeRoster } from "./roster.ts"
 import { readSchema, type Schema, writeSchema } from "./schema.ts"
@@ -9,10 +9,18 @@ import { readDigest } from "./vote.ts"
  * The decoded payload of one log entry. Most are batches: the commands that one client issued in one event
  * loop turn, grouped for throughput. Entries carry no information in message headers.
  */
-export type Envelope = Opening | Batch | Attestation | Reconfiguration | Upgrade | Runs | Waiver | ModeEntry
+export type Envelope =
+  | SessionOpening
+  | Batch
+  | Attestation
+  | Reconfiguration
+  | Upgrade
+  | BuildAnnouncementEntry
+  | BuildWaiver
+  | ModeEntry
 
 /** A client's request to open a session. The session's id is the seq of this entry. */
-export interface Opening {
+export interface SessionOpening {
   readonly _tag: "Opening"
   readonly client: ClientId
   /** Distinguishes this attempt from the same client's other attempts. */
@@ -54,7 +62,7 @@ export interface Upgrade {
  * A replica's announcement of the build that it runs, or that it is shutting down. Only each replica's latest
  * announcement counts.
  */
-export interface Runs {
+export interface BuildAnnouncementEntry {
   readonly _tag: "Runs"
   readonly replica: ReplicaId
   readonly build: Build
@@ -73,7 +81,7 @@ export interface Runs {
  * An operator's decision to abandon the active build, because too few replicas still run it to vouch for the
  * results up to seq `answered`. The next build executes those entries again.
  */
-export interface Waiver {
+export interface BuildWaiver {
   readonly _tag: "Waiver"
   readonly answered: number
 }
@@ -105,7 +113,7 @@ export interface Batch {
   readonly traces: ReadonlyArray<string>
   /** The distinct methods that the batch's commands call. */
   readonly methods: ReadonlyArray<MethodName>
-  readonly commands: ReadonlyArray<Command>
+  readonly commands: ReadonlyArray<BatchCommand>
 }
 
 export interface MethodName {
@@ -117,7 +125,7 @@ export interface MethodName {
  * One command of a batch. Its arguments are kept as offsets into the batch's bytes, because creating a view
  * per command costs more than decoding it.
  */
-export class Command {
+export class BatchCommand {
   /** Index into the batch's `methods`. */
   readonly method: number
   /** The actor's key. May retain the whole batch in memory, so use {@link copyString} before storing it. */
@@ -149,20 +157,20 @@ export class Command {
 }
 
 /** Returns the command's trace context, or undefined if it is not traced. */
-export function traceWithin({ traces }: Batch, { trace }: Command): string | undefined {
+export function commandTraceOf({ traces }: Batch, { trace }: BatchCommand): string | undefined {
   // Avoid `traces[-1]`: it is a slow named-property lookup, measured at a fifth of a replica's time per
   // command.
   return trace < 0 ? undefined : traces[trace]
 }
 
 /** Maximum length of an actor's key, in characters. */
-export const KEY_LENGTH_MAX = 256
+export const ACTOR_KEY_LENGTH_MAX = 256
 /**
  * Maximum length of an actor type or method name, in characters. Bounded because refusals repeat the name.
  */
 export const NAME_LENGTH_MAX = 128
 /** Upper bound on a batch's header (ids and numbers). Excludes commands, method names and trace contexts. */
-export const HEADER_BYTES_MAX = 128
+export const BATCH_HEADER_BYTES_MAX = 128
 
 /** Accumulates commands and encodes them as one batch. */
 export class BatchWriter {
@@ -182,10 +190,10 @@ export class BatchWriter {
 
   /** Upper bound on the size of the sealed batch. */
   get sizeBytes(): number {
-    return HEADER_BYTES_MAX + this.#names.length + this.#traces.length + this.#commands.length
+    return BATCH_HEADER_BYTES_MAX + this.#names.length + this.#traces.length + this.#commands.length
   }
 
-  add(type: string, member: string, key: string, args: Slice, trace: string | undefined): void {
+  add(type: string, member: string, key: string, args: ByteSlice, trace: string | undefined): void {
     this.#commands.varint(this.#methodIndex(type, member))
     this.#commands.string(key)
     this.#commands.varint(trace === undefined ? 0 : this.#traceIndex(trace) + 1)
@@ -258,7 +266,7 @@ export class BatchWriter {
   }
 }
 
-export function encodeOpening(opening: Omit<Opening, "_tag">): Buffer {
+export function encodeSessionOpening(opening: Omit<SessionOpening, "_tag">): Buffer {
   payload.reset()
   payload.byte(VERSION)
   payload.byte(Kind.Opening)
@@ -305,7 +313,13 @@ export function encodeModeEntry(kind: number, write: (writer: ByteWriter) => voi
   return payload.take()
 }
 
-export function encodeRuns({ replica, build, isLeaving, knowsAll, seen }: Omit<Runs, "_tag">): Buffer {
+export function encodeBuildAnnouncement({
+  replica,
+  build,
+  isLeaving,
+  knowsAll,
+  seen,
+}: Omit<BuildAnnouncementEntry, "_tag">): Buffer {
   payload.reset()
   payload.byte(VERSION)
   payload.byte(Kind.Runs)
@@ -317,7 +331,7 @@ export function encodeRuns({ replica, build, isLeaving, knowsAll, seen }: Omit<R
   return payload.take()
 }
 
-export function encodeWaiver(answered: number): Buffer {
+export function encodeBuildWaiver(answered: number): Buffer {
   payload.reset()
   payload.byte(VERSION)
   payload.byte(Kind.Waiver)
@@ -359,7 +373,7 @@ const payload = new ByteWriter(64 * 1024)
 function readKind(kind: number, reader: ByteReader, bytes: Buffer): Envelope {
   switch (kind) {
     case Kind.Opening:
-      return readOpening(reader)
+      return readSessionOpening(reader)
     case Kind.Batch:
       return readBatch(reader, bytes)
     case Kind.Attestation:
@@ -369,7 +383,7 @@ function readKind(kind: number, reader: ByteReader, bytes: Buffer): Envelope {
     case Kind.Upgrade:
       return { _tag: "Upgrade", schema: readSchema(reader) }
     case Kind.Runs:
-      return readRuns(reader)
+      return readBuildAnnouncement(reader)
     case Kind.Waiver:
       return { _tag: "Waiver", answered: reader.varint() }
     default: {
@@ -389,19 +403,19 @@ function readAttestation(reader: ByteReader): Attestation {
   return { _tag: "Attestation", replica, epoch, seq, chain, state, durable: reader.flag() }
 }
 
-function readRuns(reader: ByteReader): Runs {
+function readBuildAnnouncement(reader: ByteReader): BuildAnnouncementEntry {
   const replica = reader.name(ReplicaId)
   const [isLeaving, knowsAll] = [reader.flag(), reader.flag()]
   const seen = reader.varint()
   return { _tag: "Runs", replica, isLeaving, knowsAll, seen, build: readBuild(reader) }
 }
 
-function readOpening(reader: ByteReader): Opening {
+function readSessionOpening(reader: ByteReader): SessionOpening {
   return { _tag: "Opening", client: reader.name(ClientId), number: reader.varint() }
 }
 
 /** From this many commands on, slicing keys out of one string is faster than decoding each key. */
-const MANY = 8
+const STRING_SLICING_COMMANDS_MIN = 8
 
 function readBatch(reader: ByteReader, bytes: Buffer): Batch {
   const client = reader.name(ClientId)
@@ -417,8 +431,8 @@ function readBatch(reader: ByteReader, bytes: Buffer): Batch {
   const count = reader.count()
   if (count === 0) throw new Malformed("the batch has no commands")
   if (number + count > Number.MAX_SAFE_INTEGER) throw new Malformed("a command number exceeds 2^53 − 1")
-  if (count >= MANY) reader.cutTexts()
-  const commands: Array<Command> = []
+  if (count >= STRING_SLICING_COMMANDS_MIN) reader.enableStringSlicing()
+  const commands: Array<BatchCommand> = []
   for (let i = 0; i < count; i++) {
     const method = reader.varint()
     const key = reader.string()
@@ -428,9 +442,9 @@ function readBatch(reader: ByteReader, bytes: Buffer): Batch {
     reader.skip(length)
     if (method >= methods.length || trace >= traces.length)
       throw new Malformed("a command's method or trace index is out of range")
-    if (key.length === 0 || key.length > KEY_LENGTH_MAX)
+    if (key.length === 0 || key.length > ACTOR_KEY_LENGTH_MAX)
       throw new Malformed("an actor key is empty or too long")
-    commands.push(new Command(method, key, trace, bytes, start, reader.position))
+    commands.push(new BatchCommand(method, key, trace, bytes, start, reader.position))
   }
   return { _tag: "Batch", client, session, number, settledBelow, traces, methods, commands }
 }

@@ -1,4 +1,4 @@
-import type { Canonical } from "./canonical.ts"
+import type { CanonicalValue } from "./canonical.ts"
 import type { ReplicaId } from "./ids.ts"
 import type { Outcome } from "./outcome.ts"
 
@@ -88,7 +88,7 @@ export class Overloaded extends LockstepError {
 }
 
 /** Returns the error for a call that was not sent because the client was closed. */
-export function clientClosed(): Overloaded {
+export function clientClosedError(): Overloaded {
   return new Overloaded(
     "The client was closed before it sent the command",
     "Nothing was executed; connect a new client and repeat the call",
@@ -111,7 +111,7 @@ export class NotEnoughReplicas extends LockstepError {
   }
 }
 
-interface Undecided {
+interface UndecidedDetails {
   readonly detail: string
   /** The number of matching replies needed to decide the command. */
   readonly needed: number
@@ -132,8 +132,8 @@ abstract class UndecidedError extends LockstepError {
   readonly missing: ReadonlyArray<ReplicaId>
   readonly command: CommandId | undefined
 
-  constructor(undecided: Undecided, advice: string) {
-    super(`${undecided.detail} ${told(undecided)} ${advice}`)
+  constructor(undecided: UndecidedDetails, advice: string) {
+    super(`${undecided.detail} ${describeReplies(undecided)} ${advice}`)
     this.needed = undecided.needed
     this.testimonies = undecided.testimonies
     if (undecided.holders !== undefined) this.holders = undecided.holders
@@ -156,7 +156,7 @@ export class NoQuorum extends UndecidedError {
   /** The command's position in the log. Undefined if it was never sent. */
   readonly seq: number | undefined
 
-  constructor(undecided: Undecided & { readonly seq: number | undefined }) {
+  constructor(undecided: UndecidedDetails & { readonly seq: number | undefined }) {
     super(
       undecided,
       undecided.seq === undefined
@@ -177,7 +177,7 @@ export class Diverged extends UndecidedError {
   override readonly name = "Diverged"
   readonly tookEffect = "unknown"
 
-  constructor(undecided: Undecided) {
+  constructor(undecided: UndecidedDetails) {
     super(
       undecided,
       "More replicas are faulty than the group can tolerate. Do not trust any of these results; an operator must investigate.",
@@ -195,7 +195,7 @@ export class OutcomeUnknown extends UndecidedError {
   readonly tookEffect = "unknown"
 
   constructor(
-    undecided: Undecided,
+    undecided: UndecidedDetails,
     advice = "The command may or may not take effect; call client.retry(error) to settle it without executing it twice.",
   ) {
     super(undecided, advice)
@@ -219,7 +219,7 @@ export class SessionExpired extends LockstepError {
 }
 
 /** The constructor options of an {@link ActorError}. */
-interface Refusing<Code, Data> {
+interface ActorErrorOptions<Code, Data> {
   readonly code: Code
   readonly data?: Data
   readonly message?: string
@@ -242,10 +242,11 @@ export class ActorError<Code extends string = string, Data = unknown> extends Lo
   readonly code: Code
   readonly data: Data
 
-  constructor(error: Refusing<Code, Data>)
+  constructor(error: ActorErrorOptions<Code, Data>)
   constructor(code: Code, data?: Data)
-  constructor(error: Code | Refusing<Code, Data>, data?: Data) {
-    const given: Refusing<Code, Data | undefined> = typeof error === "string" ? { code: error, data } : error
+  constructor(error: Code | ActorErrorOptions<Code, Data>, data?: Data) {
+    const given: ActorErrorOptions<Code, Data | undefined> =
+      typeof error === "string" ? { code: error, data } : error
     super(given.message ?? given.code)
     this.tookEffect = given.tookEffect ?? "yes"
     this.code = given.code
@@ -266,7 +267,7 @@ type ErrorClass = abstract new (...args: never) => Error
  * actor module. Classes are matched by the names given here. User-defined subclasses are still matched by
  * identity.
  */
-export function recogniseCopies(classes: Readonly<Record<string, ErrorClass>>): void {
+export function recogniseErrorsAcrossCopies(classes: Readonly<Record<string, ErrorClass>>): void {
   for (const [name, errorClass] of Object.entries(classes))
     Object.defineProperties(errorClass, {
       [NAME]: { value: name },
@@ -291,7 +292,7 @@ function nameOf(errorClass: object): unknown {
   return Object.getOwnPropertyDescriptor(errorClass, NAME)?.value
 }
 
-recogniseCopies({
+recogniseErrorsAcrossCopies({
   LockstepError,
   InvalidArgument,
   Forbidden,
@@ -305,10 +306,10 @@ recogniseCopies({
 })
 
 /** The `data` of an {@link ActorError} as the caller receives it. */
-export type ActorErrorData = Canonical
+export type ActorErrorData = CanonicalValue
 
-function told(undecided: Undecided): string {
-  const said = undecided.testimonies.map(
+function describeReplies(undecided: UndecidedDetails): string {
+  const replied = undecided.testimonies.map(
     ({ replica, seq, digest, outcome }) =>
       // The digest covers the whole batch: replicas that agree on this command may differ on another.
       `${replica} answered ${outcome === undefined ? "" : `${describe(outcome)} `}(digest ${digest.slice(0, 12)}) at ${seq}`,
@@ -318,7 +319,7 @@ function told(undecided: Undecided): string {
     const all = [...undecided.holders.map((replica) => `${replica} stored the command`), ...silent]
     return `Needed a quorum of ${undecided.needed}${all.length === 0 ? "" : `: ${all.join(", ")}`}.`
   }
-  return `Needed ${undecided.needed === 1 ? "1 reply" : `${undecided.needed} matching replies`}: ${[...said, ...silent].join(", ") || "no replica replied"}.`
+  return `Needed ${undecided.needed === 1 ? "1 reply" : `${undecided.needed} matching replies`}: ${[...replied, ...silent].join(", ") || "no replica replied"}.`
 }
 
 function describe(outcome: Outcome): string {
@@ -332,16 +333,16 @@ function describe(outcome: Outcome): string {
   }
 }
 
-function show(value: Canonical): string {
+function show(value: CanonicalValue): string {
   const text =
     typeof value === "bigint"
       ? `${value}n`
-      : (JSON.stringify(value, (_, item: unknown) => legible(item)) ?? "nothing")
+      : (JSON.stringify(value, (_, item: unknown) => jsonReplacer(item)) ?? "nothing")
   return text.length <= 60 ? text : `${text.slice(0, 57)}…`
 }
 
 /** Converts the values that JSON would reject, omit, or list byte by byte. */
-function legible(item: unknown): unknown {
+function jsonReplacer(item: unknown): unknown {
   if (typeof item === "bigint") return `${item}n`
   if (item instanceof Map) return { Map: [...item] }
   if (item instanceof Set) return { Set: [...item] }

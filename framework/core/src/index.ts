@@ -1,4 +1,4 @@
-export * from "./ask.ts"
+export * from "./vote-request.ts"
 export * from "./build.ts"
 export * from "./bytes.ts"
 export * from "./canonical.ts"

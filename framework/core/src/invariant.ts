@@ -6,6 +6,6 @@ export class InvariantViolated extends Error {
   override readonly name = "InvariantViolated"
 }
 
-export function invariant(condition: boolean, theorem: string): asserts condition {
-  if (!condition) throw new InvariantViolated(`invariant violated: ${theorem}`)
+export function invariant(condition: boolean, description: string): asserts condition {
+  if (!condition) throw new InvariantViolated(`invariant violated: ${description}`)
 }

@@ -7,14 +7,14 @@ export interface Mode {
   readonly kind: string
   /** The minimum number of replicas that must host a class with this mode. */
   readonly replicas: number
-  readonly traits: Traits
+  readonly traits: ModeTraits
 }
 
 /**
  * The properties in which replication modes differ. Code outside a mode branches on these, never on the
  * mode's kind.
  */
-export interface Traits {
+export interface ModeTraits {
   /**
    * The replicas that execute a command.
    *
@@ -33,7 +33,7 @@ export interface Traits {
    * The consistency levels that a query may request. `"linearizable"` sees every completed command,
    * `"bounded"` may be stale by a given number of milliseconds, and `"eventual"` may be arbitrarily stale.
    */
-  readonly reads: ReadonlyArray<Consistency>
+  readonly reads: ReadonlyArray<ReadConsistency>
 }
 
-export type Consistency = "linearizable" | "bounded" | "eventual"
+export type ReadConsistency = "linearizable" | "bounded" | "eventual"

@@ -1,18 +1,23 @@
 import { asBuffer, ByteReader, type ByteWriter, Malformed } from "./bytes.ts"
-import { type Canonical, decodeFrom, encodeInto, Unsupported } from "./canonical.ts"
+import { type CanonicalValue, decodeFrom, encodeInto, Unsupported } from "./canonical.ts"
 
 /**
  * The result of a command at one log position. Replicas vote on it, and it is identical on all correct
  * replicas. `isUndone` marks a failed command that left no changes.
  */
 export type Outcome =
-  | { readonly _tag: "Returned"; readonly value: Canonical }
+  | { readonly _tag: "Returned"; readonly value: CanonicalValue }
   /**
    * The actor threw. Only the code and data are voted on, because messages and stacks differ between builds.
    */
-  | { readonly _tag: "Threw"; readonly code: string; readonly data: Canonical; readonly isUndone?: true }
+  | { readonly _tag: "Threw"; readonly code: string; readonly data: CanonicalValue; readonly isUndone?: true }
   /** The framework refused the command, by a rule that every replica applies identically. */
-  | { readonly _tag: "Refused"; readonly reason: Refusal; readonly detail: string; readonly isUndone?: true }
+  | {
+      readonly _tag: "Refused"
+      readonly reason: RefusalReason
+      readonly detail: string
+      readonly isUndone?: true
+    }
 
 const REFUSALS = [
   "UnknownActor",
@@ -30,7 +35,7 @@ const REFUSALS = [
   "Forbidden",
 ] as const
 
-export type Refusal = (typeof REFUSALS)[number]
+export type RefusalReason = (typeof REFUSALS)[number]
 
 /** Writes a `Returned` outcome. Throws `Unsupported`, writing nothing, if the value cannot be encoded. */
 export function writeReturned(writer: ByteWriter, value: unknown): void {
@@ -61,7 +66,7 @@ export function writeThrew(writer: ByteWriter, code: string, data: unknown): voi
   }
 }
 
-export function writeRefused(writer: ByteWriter, reason: Refusal, detail: string): void {
+export function writeRefused(writer: ByteWriter, reason: RefusalReason, detail: string): void {
   writer.byte(Kind.Refused)
   writer.byte(REFUSALS.indexOf(reason))
   writer.string(detail.toWellFormed())
@@ -113,7 +118,7 @@ export function isReturnedAt(writer: ByteWriter, start: number): boolean {
  * Whether this outcome of an executed command is cached under its idempotency key: true if its changes were
  * kept, or if it threw. After any other failure, a corrected command may reuse the key.
  */
-export function isRemembered(bytes: Uint8Array): boolean {
+export function isIdempotencyCacheable(bytes: Uint8Array): boolean {
   return bytes[0] !== Kind.Undone || bytes[1] === Kind.Threw
 }
 

@@ -8,7 +8,7 @@ export type FaultModel = "byzantine" | "crash"
  * The number of replicas that execute every command, and the number of matching votes that decide its
  * outcome.
  */
-export interface Quorum {
+export interface VoteRequirement {
   readonly replicas: number
   readonly votes: number
 }
@@ -18,7 +18,7 @@ export interface Quorum {
  * faults need 2f+1 replicas and f+1 matching votes, at least one of which is from a correct replica. Crash
  * faults need f+1 replicas and one vote.
  */
-export function quorum(faults: number, faultModel: FaultModel): Quorum {
+export function voteRequirementFor(faults: number, faultModel: FaultModel): VoteRequirement {
   if (!Number.isSafeInteger(faults) || faults < 0 || faults > FAULTS_MAX)
     throw new RangeError(`\`faults\` must be an integer from 0 to ${FAULTS_MAX}, got ${String(faults)}`)
   switch (faultModel) {

@@ -40,16 +40,16 @@ export function genesisRoster(voters: ReadonlyArray<ReplicaId>): Roster {
  * Depends only on the log, so all replicas decide alike. The epoch makes the change a compare-and-set: if two
  * operators change the same roster, only the first entry succeeds.
  */
-export function objectionTo(
+export function rosterRejectionReason(
   next: Roster,
-  stated: {
+  context: {
     readonly source: string
     readonly current: Roster
     /** The number of voters that a decision needs. */
     readonly quorum: number
   },
 ): string | undefined {
-  const { source, current, quorum } = stated
+  const { source, current, quorum } = context
   const names = [...next.voters, ...next.standbys]
   if (source !== OPERATOR) return `${source} is not an operator`
   if (next.epoch !== current.epoch + 1)

@@ -23,11 +23,11 @@ const TYPE_LENGTH_MAX = 128
  * Depends only on the log, so all replicas decide alike regardless of their builds. The schema number makes
  * the change a compare-and-set.
  */
-export function objectionToSchema(
+export function schemaRejectionReason(
   next: Schema,
-  stated: { readonly source: string; readonly current: Schema },
+  context: { readonly source: string; readonly current: Schema },
 ): string | undefined {
-  const { source, current } = stated
+  const { source, current } = context
   if (source !== OPERATOR) return `${source} is not an operator`
   if (next.number !== current.number + 1)
     return `the new schema has number ${next.number}, expected ${current.number + 1}`

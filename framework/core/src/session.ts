@@ -6,7 +6,7 @@ import { readDigest } from "./vote.ts"
 /**
  * The result of a batch's first execution. A retry of the batch gets this result and is not executed again.
  */
-export interface Answer {
+export interface StoredBatchResult {
   readonly seq: number
   readonly chain: Digest
   readonly session: SessionId
@@ -18,10 +18,10 @@ export interface Answer {
 }
 
 /** The session table's verdict on an incoming batch: new, a duplicate, or invalid. */
-export type Admission =
+export type BatchAdmission =
   /** The batch is new. Execute it, then `record` its result. */
   | { readonly _tag: "Fresh" }
-  | { readonly _tag: "Answered"; readonly answer: Answer }
+  | { readonly _tag: "Answered"; readonly answer: StoredBatchResult }
   /** The batch was executed, and the client has acknowledged its result. */
   | { readonly _tag: "Settled" }
   /** The session or the result was evicted. The batch may have been executed. */
@@ -50,7 +50,7 @@ export interface SessionLimits {
 const ANSWER_OVERHEAD_BYTES = 384
 
 /** Once a batch's outcomes reach this size, its remaining commands are postponed. */
-export const BATCH_OUTCOME_BYTES = 1024 * 1024
+export const BATCH_OUTCOME_BYTES_MAX = 1024 * 1024
 
 export const SESSION_LIMITS: SessionLimits = {
   sessionsMax: 10_000,
@@ -81,7 +81,7 @@ export class SessionTable {
   }
 
   /** Starts tracking changed sessions, for checkpoints. */
-  noteChanges(): void {
+  trackChanges(): void {
     this.#changed ??= new Set()
   }
 
@@ -150,7 +150,7 @@ export class SessionTable {
       readonly commands: { readonly length: number }
     },
     seq = 0,
-  ): Admission {
+  ): BatchAdmission {
     const session = this.#sessions.get(batch.session)
     if (session === undefined || session.client !== batch.client) return EXPIRED
     this.#sessions.delete(batch.session)
@@ -165,12 +165,12 @@ export class SessionTable {
   }
 
   /** Classifies a batch like `admit`, without changing anything. */
-  look(batch: {
+  peek(batch: {
     readonly client: ClientId
     readonly session: SessionId
     readonly number: number
     readonly commands: { readonly length: number }
-  }): Admission {
+  }): BatchAdmission {
     const session = this.#sessions.get(batch.session)
     return session === undefined || session.client !== batch.client
       ? EXPIRED
@@ -181,22 +181,28 @@ export class SessionTable {
    * Returns the outcome bytes that a batch may produce before its remaining commands are postponed. 0 if the
    * session is already at its limit.
    */
-  room({ session, settledBelow }: { readonly session: SessionId; readonly settledBelow: number }): number {
+  outcomeCapacityBytes({
+    session,
+    settledBelow,
+  }: {
+    readonly session: SessionId
+    readonly settledBelow: number
+  }): number {
     const unsettled = this.#sessions.get(session)?.unsettledBytes(settledBelow) ?? 0
-    return Math.max(0, Math.min(BATCH_OUTCOME_BYTES, this.#limits.answerBytesMax - unsettled))
+    return Math.max(0, Math.min(BATCH_OUTCOME_BYTES_MAX, this.#limits.answerBytesMax - unsettled))
   }
 
-  record(answer: Answer): void {
+  record(answer: StoredBatchResult): void {
     const session = this.#sessions.get(answer.session)
     invariant(session !== undefined, "a result must be recorded in the session that admitted its batch")
     const before = session.memoryBytes
     session.record(answer, this.#limits)
     this.#answerBytes += session.memoryBytes - before
-    if (this.#answerBytes > this.#limits.answerBytesTotalMax) this.#makeRoom()
+    if (this.#answerBytes > this.#limits.answerBytesTotalMax) this.#evictResults()
   }
 
   /** Evicts results, least recently used session first, until total memory is within the limit. */
-  #makeRoom(): void {
+  #evictResults(): void {
     for (const [id, session] of this.#sessions) {
       if (session.answers.size > 0) this.#changed?.add(id)
       while (session.answers.size > 0 && this.#answerBytes > this.#limits.answerBytesTotalMax) {
@@ -212,7 +218,7 @@ export class SessionTable {
    * Returns a batch's retained result, if any. Changes nothing, because lookups are not part of the
    * replicated history.
    */
-  find(client: ClientId, session: SessionId, number: number): Answer | undefined {
+  find(client: ClientId, session: SessionId, number: number): StoredBatchResult | undefined {
     const found = this.#sessions.get(session)
     return found !== undefined && found.client === client ? found.answers.get(number) : undefined
   }
@@ -226,7 +232,7 @@ export class SessionTable {
 class Session {
   readonly client: ClientId
   /** Retained results by the batch's first command number, in execution order. */
-  readonly answers = new Map<number, Answer>()
+  readonly answers = new Map<number, StoredBatchResult>()
   /** Executed batches at or above the floor whose results were evicted: first command number → count. */
   readonly #dropped = new Map<number, number>()
   /** The client has settled all command numbers below this. */
@@ -257,7 +263,7 @@ class Session {
     session.#next = reader.varint()
     for (let left = reader.count(); left > 0; left--) session.#dropped.set(reader.varint(), reader.varint())
     for (let left = reader.count(); left > 0; left--) {
-      const answer: Answer = {
+      const answer: StoredBatchResult = {
         seq: reader.varint(),
         chain: readDigest(reader),
         session: SessionId(reader.varint()),
@@ -296,7 +302,7 @@ class Session {
     return writer.take()
   }
 
-  admit(number: number, count: number): Admission {
+  admit(number: number, count: number): BatchAdmission {
     if (number < this.#floor) return SETTLED
     if (number >= this.#next) return FRESH
     const answer = this.answers.get(number)
@@ -306,7 +312,7 @@ class Session {
     return this.#overlaps(number, count) ? OVERLAPPING : FRESH
   }
 
-  record(answer: Answer, limits: SessionLimits): void {
+  record(answer: StoredBatchResult, limits: SessionLimits): void {
     this.answers.set(answer.number, answer)
     this.answerBytes += answer.outcomes.length
     this.#next = Math.max(this.#next, answer.number + answer.count)
@@ -382,7 +388,7 @@ class Session {
 }
 
 const writer = new ByteWriter(4096)
-const FRESH: Admission = { _tag: "Fresh" }
-const SETTLED: Admission = { _tag: "Settled" }
-const EXPIRED: Admission = { _tag: "Expired" }
-const OVERLAPPING: Admission = { _tag: "Overlapping" }
+const FRESH: BatchAdmission = { _tag: "Fresh" }
+const SETTLED: BatchAdmission = { _tag: "Settled" }
+const EXPIRED: BatchAdmission = { _tag: "Expired" }
+const OVERLAPPING: BatchAdmission = { _tag: "Overlapping" }

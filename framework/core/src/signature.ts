@@ -1,7 +1,7 @@
 import { type KeyObject, sign, verify } from "node:crypto"
-import { askerOf } from "./ask.ts"
+import { requestingClientOf } from "./vote-request.ts"
 import { asBuffer } from "./bytes.ts"
-import { type Identity, identityIn, SIGNATURE_BYTES } from "./credential.ts"
+import { type CredentialIdentity, verifyCredential, SIGNATURE_BYTES } from "./credential.ts"
 import { digest } from "./digest.ts"
 import type { ReplicaId } from "./ids.ts"
 import { OPERATOR } from "./roster.ts"
@@ -11,7 +11,7 @@ import { OPERATOR } from "./roster.ts"
 // includes the client, session and command number.
 
 /** Signs the entries and requests that one credential holder sends to one partition. */
-export class Signer {
+export class MessageSigner {
   readonly #logId: string
   readonly #secret: KeyObject
   readonly #head: Buffer
@@ -22,18 +22,18 @@ export class Signer {
     this.#head = Buffer.concat([Buffer.of(VERSION, credential.length), credential])
   }
 
-  entry(source: string, payload: Uint8Array): Buffer {
+  signEntry(source: string, payload: Uint8Array): Buffer {
     return this.#sign(source, payload)
   }
 
-  question(to: ReplicaId, payload: Uint8Array): Buffer {
+  signRequest(to: ReplicaId, payload: Uint8Array): Buffer {
     return this.#sign(`ask.${to}`, payload)
   }
 
-  #sign(place: string, payload: Uint8Array): Buffer {
+  #sign(destination: string, payload: Uint8Array): Buffer {
     return Buffer.concat([
       this.#head,
-      sign(null, covered(this.#logId, place, payload), this.#secret),
+      sign(null, signedBytes(this.#logId, destination, payload), this.#secret),
       payload,
     ])
   }
@@ -44,38 +44,44 @@ export class Signer {
  * empty bytes, which every protocol rejects as malformed. The verdict depends only on the message, so it is
  * the same on all replicas and on every replay.
  */
-export class Verifier {
+export class MessageVerifier {
   readonly #logId: string
   readonly #authority: string
   /** Cache of verified credentials. Invalid ones are not cached, so a flood of them cannot fill it. */
-  readonly #known = new Map<string, Identity>()
+  readonly #known = new Map<string, CredentialIdentity>()
 
   constructor(log: { readonly logId: string; readonly authority: string }) {
     this.#logId = log.logId
     this.#authority = log.authority
   }
 
-  entry(source: string, bytes: Uint8Array): Uint8Array {
+  verifyEntry(source: string, bytes: Uint8Array): Uint8Array {
     return this.#verify(source, asBuffer(bytes), () => source)
   }
 
-  question(to: ReplicaId, bytes: Uint8Array): Uint8Array {
-    return this.#verify(`ask.${to}`, asBuffer(bytes), (payload) => `client.${askerOf(payload) ?? ""}`)
+  verifyRequest(to: ReplicaId, bytes: Uint8Array): Uint8Array {
+    return this.#verify(
+      `ask.${to}`,
+      asBuffer(bytes),
+      (payload) => `client.${requestingClientOf(payload) ?? ""}`,
+    )
   }
 
-  #verify(place: string, bytes: Buffer, sourceOf: (payload: Buffer) => string): Uint8Array {
+  #verify(destination: string, bytes: Buffer, sourceOf: (payload: Buffer) => string): Uint8Array {
     const start = 2 + (bytes[1] ?? 0)
     const end = start + SIGNATURE_BYTES
-    if (bytes[0] !== VERSION || bytes.length <= end) return GARBAGE
+    if (bytes[0] !== VERSION || bytes.length <= end) return REJECTED
     const [identity, payload] = [this.#identify(bytes.subarray(2, start)), bytes.subarray(end)]
-    if (identity === undefined || identity.holder !== holderOf(sourceOf(payload))) return GARBAGE
+    if (identity === undefined || identity.holder !== credentialHolderOf(sourceOf(payload))) return REJECTED
     const signature = bytes.subarray(start, end)
-    return verify(null, covered(this.#logId, place, payload), identity.key, signature) ? payload : GARBAGE
+    return verify(null, signedBytes(this.#logId, destination, payload), identity.key, signature)
+      ? payload
+      : REJECTED
   }
 
-  #identify(credential: Buffer): Identity | undefined {
+  #identify(credential: Buffer): CredentialIdentity | undefined {
     const text = credential.toString("latin1")
-    const identity = this.#known.get(text) ?? identityIn(credential, this.#authority)
+    const identity = this.#known.get(text) ?? verifyCredential(credential, this.#authority)
     if (this.#known.size >= KNOWN_MAX) this.#known.clear()
     if (identity !== undefined) this.#known.set(text, identity)
     return identity
@@ -92,17 +98,17 @@ export function callerOf(client: string): string | undefined {
 }
 
 /** Returns the only credential holder that may write entries with this source. */
-export function holderOf(source: string): string | undefined {
+export function credentialHolderOf(source: string): string | undefined {
   if (source === OPERATOR) return OPERATOR
   if (source.startsWith("replica.")) return source.replace(".", "-")
   const caller = source.startsWith("client.") ? callerOf(source.slice("client.".length)) : undefined
   return caller && `caller-${caller}`
 }
 
-function covered(logId: string, place: string, payload: Uint8Array): Buffer {
-  return Buffer.from(`lockstep message\0${logId}\0${place}\0${digest(payload)}`)
+function signedBytes(logId: string, destination: string, payload: Uint8Array): Buffer {
+  return Buffer.from(`lockstep message\0${logId}\0${destination}\0${digest(payload)}`)
 }
 
 const VERSION = 0x53
 const KNOWN_MAX = 4096
-const GARBAGE = Buffer.alloc(0)
+const REJECTED = Buffer.alloc(0)

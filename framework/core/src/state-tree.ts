@@ -2,11 +2,11 @@ import { digest, hash } from "./digest.ts"
 import type { Digest } from "./ids.ts"
 
 /** Number of buckets. Rows are assigned by a hash of their id, so a change rehashes only one bucket. */
-export const BUCKETS = 4096
+export const BUCKET_COUNT = 4096
 /**
  * Bucket digests are combined in groups of this size, so that updating the root does not rehash all of them.
  */
-const GROUP = 64
+const BUCKETS_PER_GROUP = 64
 
 /**
  * A Merkle tree over a set of rows. Updating the root digest costs time in proportion to the changes, not to
@@ -14,8 +14,8 @@ const GROUP = 64
  * be verified on its own. Stores only 64 bytes per row: the hashes of its id and of its bytes.
  */
 export class StateTree {
-  readonly #buckets: Array<Bucket | undefined> = Array.from({ length: BUCKETS })
-  readonly #digests: Array<Digest> = Array.from({ length: BUCKETS }, () => EMPTY)
+  readonly #buckets: Array<Bucket | undefined> = Array.from({ length: BUCKET_COUNT })
+  readonly #digests: Array<Digest> = Array.from({ length: BUCKET_COUNT }, () => EMPTY)
   readonly #groups: Array<Digest> = [...EMPTY_GROUPS]
   /**
    * `#stale`: buckets whose digest is out of date. `#fresh`: buckets whose new digest is not yet in their
@@ -80,7 +80,7 @@ export class StateTree {
   /** Returns the digest of every bucket, by bucket index. */
   bucketDigests(): ReadonlyArray<Digest> {
     this.refresh()
-    const groups = new Set([...this.#fresh].map((index) => Math.floor(index / GROUP)))
+    const groups = new Set([...this.#fresh].map((index) => Math.floor(index / BUCKETS_PER_GROUP)))
     for (const group of groups) this.#groups[group] = groupDigest(this.#digests, group)
     this.#fresh.clear()
     return this.#digests
@@ -114,7 +114,7 @@ export function bucketDigest(rows: ReadonlyMap<string, Uint8Array>): Digest {
 }
 
 /** Computes a state tree's root digest from its bucket digests. */
-export function rootOf(buckets: ReadonlyArray<Digest>): Digest {
+export function rootDigestOf(buckets: ReadonlyArray<Digest>): Digest {
   return digest(EMPTY_GROUPS.map((_, group) => groupDigest(buckets, group)).join(""))
 }
 
@@ -125,12 +125,12 @@ class Bucket {
 
   /** Returns the content hash of the row whose id hash is `name`. */
   find(name: Buffer): Buffer | undefined {
-    const at = this.#place(name)
+    const at = this.#offsetOf(name)
     return this.#isAt(at, name) ? this.#records.subarray(at + HASH, at + RECORD) : undefined
   }
 
   set(name: Buffer, row: Buffer): "new" | "changed" | "same" {
-    const at = this.#place(name)
+    const at = this.#offsetOf(name)
     if (this.#isAt(at, name)) {
       if (row.equals(this.#records.subarray(at + HASH, at + RECORD))) return "same"
       row.copy(this.#records, at + HASH)
@@ -149,7 +149,7 @@ class Bucket {
   }
 
   delete(name: Buffer): boolean {
-    const at = this.#place(name)
+    const at = this.#offsetOf(name)
     if (!this.#isAt(at, name)) return false
     this.#records.copyWithin(at, at + RECORD, this.#length)
     this.#length -= RECORD
@@ -161,7 +161,7 @@ class Bucket {
   }
 
   /** Returns the offset at which the record for this id hash is, or would be inserted. */
-  #place(name: Buffer): number {
+  #offsetOf(name: Buffer): number {
     let [low, high] = [0, this.#length / RECORD]
     while (low < high) {
       const middle = (low + high) >>> 1
@@ -190,10 +190,10 @@ function indexOf(name: Buffer): number {
 }
 
 function groupDigest(buckets: ReadonlyArray<Digest>, group: number): Digest {
-  return digest(buckets.slice(group * GROUP, (group + 1) * GROUP).join(""))
+  return digest(buckets.slice(group * BUCKETS_PER_GROUP, (group + 1) * BUCKETS_PER_GROUP).join(""))
 }
 
 const EMPTY = digest("an empty bucket")
-const EMPTY_GROUPS: ReadonlyArray<Digest> = Array.from({ length: BUCKETS / GROUP }, () =>
-  digest(EMPTY.repeat(GROUP)),
+const EMPTY_GROUPS: ReadonlyArray<Digest> = Array.from({ length: BUCKET_COUNT / BUCKETS_PER_GROUP }, () =>
+  digest(EMPTY.repeat(BUCKETS_PER_GROUP)),
 )

@@ -1,7 +1,7 @@
 import type { ReplicaId } from "./ids.ts"
 
 /** The state of the voting on one batch. */
-export type Standing =
+export type TallyStatus =
   | { readonly _tag: "Waiting" }
   /** Enough replicas voted for this statement. */
   | { readonly _tag: "Decided"; readonly statement: string }
@@ -21,15 +21,15 @@ export class Tally {
   readonly #replicas: ReadonlyArray<ReplicaId>
   readonly #votes = new Map<ReplicaId, string>()
   readonly #positions = new Map<ReplicaId, number>()
-  #standing: Standing = WAITING
+  #status: TallyStatus = WAITING
 
   constructor(options: { readonly needed: number; readonly replicas: ReadonlyArray<ReplicaId> }) {
     this.#needed = options.needed
     this.#replicas = options.replicas
   }
 
-  get standing(): Standing {
-    return this.#standing
+  get status(): TallyStatus {
+    return this.#status
   }
 
   /** Each replica's latest statement, in order of arrival. */
@@ -58,14 +58,14 @@ export class Tally {
     if (before !== undefined && position < before) return "superseded"
     if (before === position) return "equivocated"
     // A decision is final.
-    if (before !== undefined && this.#standing._tag === "Decided") return "superseded"
+    if (before !== undefined && this.#status._tag === "Decided") return "superseded"
     this.#votes.set(replica, statement)
     this.#positions.set(replica, position)
-    if (this.#standing._tag !== "Decided") this.#standing = this.#judge(statement)
+    if (this.#status._tag !== "Decided") this.#status = this.#evaluate(statement)
     return "counted"
   }
 
-  #judge(latest: string): Standing {
+  #evaluate(latest: string): TallyStatus {
     if (this.#count(latest) >= this.#needed) return { _tag: "Decided", statement: latest }
     for (const [replica, statement] of this.#votes)
       if (this.#couldReach(statement, this.#positions.get(replica) ?? 0) >= this.#needed) return WAITING
@@ -91,5 +91,5 @@ export class Tally {
   }
 }
 
-const WAITING: Standing = { _tag: "Waiting" }
-const IMPOSSIBLE: Standing = { _tag: "Impossible" }
+const WAITING: TallyStatus = { _tag: "Waiting" }
+const IMPOSSIBLE: TallyStatus = { _tag: "Impossible" }

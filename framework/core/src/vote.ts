@@ -6,7 +6,7 @@ import { ClientId, type Digest, Epoch, GroupName, Partition, ReplicaId, SessionI
  * The content of a replica's vote on one entry. Two votes match only if all fields are equal. f+1 matching
  * votes prove the outcomes, and through `chain` that these replicas agree on the whole log up to this entry.
  */
-export interface Statement {
+export interface VoteStatement {
   readonly group: GroupName
   readonly epoch: Epoch
   readonly partition: Partition
@@ -53,9 +53,9 @@ export const SPAN_ID_LENGTH_MAX = 32
  * Maximum outcome bytes in one vote message. {@link splitVote} splits further for servers with a lower
  * payload limit.
  */
-export const PART_BYTES_MAX = 512 * 1024
+export const VOTE_PART_BYTES_MAX = 512 * 1024
 
-export function encodeStatement(statement: Statement): Buffer {
+export function encodeStatement(statement: VoteStatement): Buffer {
   writer.reset()
   writer.byte(VERSION)
   writer.string(statement.group)
@@ -72,10 +72,10 @@ export function encodeStatement(statement: Statement): Buffer {
 }
 
 /** Throws {@link Malformed}. */
-export function decodeStatement(text: string): Statement {
+export function decodeStatement(text: string): VoteStatement {
   const reader = new ByteReader(Buffer.from(text, "latin1"))
   if (reader.byte() !== VERSION) throw new Malformed("unsupported vote statement version")
-  const statement: Statement = {
+  const statement: VoteStatement = {
     group: reader.name(GroupName),
     epoch: Epoch(reader.varint()),
     partition: Partition(reader.varint()),
@@ -102,13 +102,13 @@ export function encodeVote(
   spans?: VoteSpans,
 ): ReadonlyArray<Buffer> {
   if (outcomes === undefined) return [encodePart({ replica, statement, spans, parts: 0, part: 0 }, NOTHING)]
-  if (outcomes.length <= PART_BYTES_MAX)
+  if (outcomes.length <= VOTE_PART_BYTES_MAX)
     return [encodePart({ replica, statement, spans, parts: 1, part: 0 }, outcomes)]
-  const parts = Math.ceil(outcomes.length / PART_BYTES_MAX)
+  const parts = Math.ceil(outcomes.length / VOTE_PART_BYTES_MAX)
   return Array.from({ length: parts }, (_, part) =>
     encodePart(
       { replica, statement, parts, part, spans: part === 0 ? spans : undefined },
-      outcomes.subarray(part * PART_BYTES_MAX, (part + 1) * PART_BYTES_MAX),
+      outcomes.subarray(part * VOTE_PART_BYTES_MAX, (part + 1) * VOTE_PART_BYTES_MAX),
     ),
   )
 }
@@ -122,14 +122,14 @@ export function encodeVote(
  * offsets.
  */
 export function splitVote(message: Uint8Array, bytesMax: number): ReadonlyArray<Uint8Array> {
-  const vote = bytesMax >= 2 * PART_BYTES_MAX ? undefined : voteIn(message)
+  const vote = bytesMax >= 2 * VOTE_PART_BYTES_MAX ? undefined : tryDecodeVote(message)
   if (vote === undefined || (vote.parts <= 1 && message.length <= bytesMax)) return [message]
   const { replica, bytes } = vote
   const statement = Buffer.from(vote.statement, "latin1")
   const room = bytesMax - FRAMING_BYTES_MAX - replica.length - statement.length
   if (room < PART_BYTES_MIN) return [message]
   const size = 2 ** Math.floor(Math.log2(room))
-  const count = Math.max(1, Math.ceil((vote.parts > 1 ? PART_BYTES_MAX : bytes.length) / size))
+  const count = Math.max(1, Math.ceil((vote.parts > 1 ? VOTE_PART_BYTES_MAX : bytes.length) / size))
   return Array.from({ length: count }, (_, index) => {
     const header = { replica, statement, parts: vote.parts * count, part: vote.part * count + index }
     const piece = bytes.subarray(index * size, (index + 1) * size)
@@ -139,7 +139,7 @@ export function splitVote(message: Uint8Array, bytesMax: number): ReadonlyArray<
   })
 }
 
-function voteIn(message: Uint8Array): Vote | undefined {
+function tryDecodeVote(message: Uint8Array): Vote | undefined {
   try {
     return decodeVote(message)
   } catch (cause) {

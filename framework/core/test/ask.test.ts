@@ -1,10 +1,17 @@
-import { type Ask, ClientId, decodeAsk, encodeAsk, Malformed, SessionId } from "@lockstep/core"
+import {
+  type VoteRequest,
+  ClientId,
+  decodeVoteRequest,
+  encodeVoteRequest,
+  Malformed,
+  SessionId,
+} from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { forged, understood } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
-const ask: fc.Arbitrary<Ask> = fc.record({
+const ask: fc.Arbitrary<VoteRequest> = fc.record({
   client: fc.stringMatching(/^[A-Za-z0-9_-]{1,64}$/).map(ClientId),
   session: fc.maxSafeNat().map(SessionId),
   number: fc.maxSafeNat(),
@@ -14,21 +21,21 @@ const ask: fc.Arbitrary<Ask> = fc.record({
 describe("a client's question", () => {
   it("arrives as it was sent", () => {
     const law = fc.property(ask, (asked) => {
-      expect(decodeAsk(encodeAsk(asked))).toEqual(asked)
+      expect(decodeVoteRequest(encodeVoteRequest(asked))).toEqual(asked)
     })
     fc.assert(law)
   })
 
   it("that nobody sent is malformed, or it asks exactly what its bytes say", () => {
-    const law = fc.property(forged(ask.map(encodeAsk)), (bytes) => {
-      const asked = understood(() => decodeAsk(bytes))
-      return asked === undefined || encodeAsk(asked).equals(bytes)
+    const law = fc.property(forged(ask.map(encodeVoteRequest)), (bytes) => {
+      const asked = understood(() => decodeVoteRequest(bytes))
+      return asked === undefined || encodeVoteRequest(asked).equals(bytes)
     })
     fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("is not taken for one when it is something else", () => {
-    expect(() => decodeAsk(Buffer.from("56016300", "hex"))).toThrow(/not a question of this version/)
-    expect(() => decodeAsk(new Uint8Array(0))).toThrow(Malformed)
+    expect(() => decodeVoteRequest(Buffer.from("56016300", "hex"))).toThrow(/not a question of this version/)
+    expect(() => decodeVoteRequest(new Uint8Array(0))).toThrow(Malformed)
   })
 })

@@ -2,7 +2,7 @@ import {
   type Build,
   ByteReader,
   ByteWriter,
-  differences,
+  buildDifferences,
   digest,
   readBuild,
   writeBuild,
@@ -34,7 +34,7 @@ it("two builds differ in words: digests are left out, versions are not", () => {
     "bank/Account.deposit": "77777777",
     "bank/Account.close": "12345678",
   })
-  expect(differences(before, after)).toEqual([
+  expect(buildDifferences(before, after)).toEqual([
     "Node 22.19.0 → 24.21.0",
     "bank/Account.deposit",
     "module prices.js is gone",

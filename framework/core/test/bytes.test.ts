@@ -37,7 +37,7 @@ const item = fc.oneof(
     v,
     write: (w: ByteWriter) => w.string(v),
     read: (r: ByteReader) => {
-      r.cutTexts()
+      r.enableStringSlicing()
       return r.string()
     },
   })),

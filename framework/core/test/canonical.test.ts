@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from "node:util"
 import {
-  type Canonical,
+  type CanonicalValue,
   ByteReader,
   bytesOf,
   ByteWriter,
@@ -11,7 +11,7 @@ import {
   encodeInto,
   encodeShared,
   encodeState,
-  type Slice,
+  type ByteSlice,
   Unsupported,
 } from "@lockstep/core"
 import fc from "fast-check"
@@ -32,7 +32,7 @@ describe("canonical bytes", () => {
 
   it("keep all small values apart: there are thousands, and no two have the same bytes", () => {
     const values = smallValues()
-    const seen = new Map<string, Canonical>()
+    const seen = new Map<string, CanonicalValue>()
     for (const candidate of values) {
       const bytes = encode(candidate).toString("hex")
       expect(seen.get(bytes) ?? candidate, `${bytes} are the bytes of one value`).toBe(candidate)
@@ -42,7 +42,7 @@ describe("canonical bytes", () => {
   })
 
   it("are the same where many values share a buffer, and stay", () => {
-    const [slices, values]: [Array<Slice>, Array<Canonical>] = [[], []]
+    const [slices, values]: [Array<ByteSlice>, Array<CanonicalValue>] = [[], []]
     const law = fc.property(
       fc.oneof(value, fc.string({ minLength: 5000, maxLength: 40_000 })),
       (original) => {
@@ -88,7 +88,7 @@ describe("canonical bytes", () => {
   })
 
   it("are these, in this version and every later one", () => {
-    const known: ReadonlyArray<readonly [Canonical, string]> = [
+    const known: ReadonlyArray<readonly [CanonicalValue, string]> = [
       [null, "00"],
       [undefined, "01"],
       [false, "02"],
@@ -168,8 +168,8 @@ describe("the canonical bytes of a state", () => {
 })
 
 /** Leaves that could be confused with each other, and every container of one or two of them. */
-function smallValues(): ReadonlyArray<Canonical> {
-  const leaves = new Array<Canonical>().concat(
+function smallValues(): ReadonlyArray<CanonicalValue> {
+  const leaves = new Array<CanonicalValue>().concat(
     [undefined, null, false, true, new Date(0), new Date(1), new Date(Number.NaN)],
     [0, -0, 1, -1, NaN, Infinity, 0.5, 11, 2 ** 53],
     ["", "0", "a", "\0", "\uD800", "\uDC00", "\uFFFD"],

@@ -1,4 +1,4 @@
-import { type Digest, type Entry, extend, genesis } from "@lockstep/core"
+import { type Digest, type Entry, extendChain, genesisChain } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "./runs.ts"
@@ -12,7 +12,7 @@ const entry: fc.Arbitrary<Entry> = fc.record({
 const entries = fc.array(entry, { maxLength: 6 })
 
 function chainOf(history: ReadonlyArray<Entry>, logId = "log"): Digest {
-  return history.reduce(extend, genesis(logId))
+  return history.reduce(extendChain, genesisChain(logId))
 }
 
 function textOf(history: ReadonlyArray<Entry>): string {
@@ -23,9 +23,9 @@ function textOf(history: ReadonlyArray<Entry>): string {
 
 describe("the chain of a log", () => {
   it("is what sha256sum makes of the same bytes, in this version and every later one", () => {
-    const start = genesis("bank-0")
-    const first = extend(start, entryAt(1, 1_700_000_000_000_000_000n, "first"))
-    const second = extend(first, entryAt(2, 1_700_000_000_000_000_001n, ""))
+    const start = genesisChain("bank-0")
+    const first = extendChain(start, entryAt(1, 1_700_000_000_000_000_000n, "first"))
+    const second = extendChain(first, entryAt(2, 1_700_000_000_000_000_001n, ""))
     expect([start, first, second]).toEqual([
       "16ae2600a21e082353510a555bf8f7c0cb1af9057ef45daaa35fcd5ab9b1a834",
       "b262564b93fbc9b30eae6ae814165295cc632ae98939c0c79cf79119c22e55a7",

@@ -1,13 +1,13 @@
 import {
   type Batch,
-  type Command,
+  type BatchCommand,
   BatchWriter,
   ByteWriter,
   ClientId,
   decodeEnvelope,
-  encodeOpening,
+  encodeSessionOpening,
   type Envelope,
-  KEY_LENGTH_MAX,
+  ACTOR_KEY_LENGTH_MAX,
   Malformed,
   NAME_LENGTH_MAX,
   SessionId,
@@ -25,7 +25,7 @@ const name = fc
 const command = fc.record({
   type: fc.oneof(fc.constantFrom("bank/Account", "Counter"), name),
   member: fc.oneof(fc.constantFrom("deposit", "add"), name),
-  key: fc.oneof(wellFormed, fc.constant("€".repeat(KEY_LENGTH_MAX))).filter((key) => key.length > 0),
+  key: fc.oneof(wellFormed, fc.constant("€".repeat(ACTOR_KEY_LENGTH_MAX))).filter((key) => key.length > 0),
   args: fc.uint8Array({ maxLength: 40 }),
   trace: fc.option(fc.oneof(fc.constantFrom("00-aa-bb-01", "00-cc-dd-01"), wellFormed), { nil: undefined }),
 })
@@ -102,7 +102,7 @@ describe("a batch", () => {
 describe("the opening of a session", () => {
   it("arrives as it was sent", () => {
     const law = fc.property(header, ({ client, number }) => {
-      const opening = decodeEnvelope(encodeOpening({ client, number }))
+      const opening = decodeEnvelope(encodeSessionOpening({ client, number }))
       expect(opening).toEqual({ _tag: "Opening", client, number })
     })
     fc.assert(law)
@@ -112,7 +112,7 @@ describe("the opening of a session", () => {
 describe("an envelope that nobody sealed", () => {
   const genuine = fc.oneof(
     fc.tuple(header, commands).map(([head, sent]) => fill(new BatchWriter(), sent).seal(head)),
-    header.map(encodeOpening),
+    header.map(encodeSessionOpening),
   )
 
   it("is malformed, or it says exactly what its bytes say", () => {
@@ -152,7 +152,7 @@ describe("an envelope that nobody sealed", () => {
     ["its numbers end beyond 2^53 − 1", { number: 2 ** 53 - 1 }],
     ["its client has no valid name", { client: "a.b" }],
     ["a key is empty", { commands: [{ ...first, key: "" }] }],
-    ["a key is too long", { commands: [{ ...first, key: "k".repeat(KEY_LENGTH_MAX + 1) }] }],
+    ["a key is too long", { commands: [{ ...first, key: "k".repeat(ACTOR_KEY_LENGTH_MAX + 1) }] }],
     ["a command names a method that is not there", { commands: [{ ...first, method: 1 }] }],
     ["a command names a trace that is not there", { commands: [{ ...first, trace: 1 }] }],
   ]
@@ -189,7 +189,7 @@ function sealAndDecode(
 /** The envelope's bytes by the letter of the format, in no other way than field after field. */
 /** A batch whose commands are plain objects: what it is made of, and nothing else. */
 type PlainBatch = Omit<Batch, "commands"> & {
-  readonly commands: ReadonlyArray<Pick<Command, "method" | "key" | "args" | "trace">>
+  readonly commands: ReadonlyArray<Pick<BatchCommand, "method" | "key" | "args" | "trace">>
 }
 
 function plain(envelope: Envelope): PlainBatch {

@@ -1,6 +1,6 @@
 import {
   ActorError,
-  type Canonical,
+  type CanonicalValue,
   digest,
   Diverged,
   type Effect,
@@ -22,7 +22,7 @@ function testimony(replica: ReplicaId, outcome: Outcome | undefined): Testimony 
   return { replica, seq: 7, digest: digest(replica), outcome }
 }
 
-function returned(replica: ReplicaId, value: Canonical): Testimony {
+function returned(replica: ReplicaId, value: CanonicalValue): Testimony {
   return testimony(replica, { _tag: "Returned", value })
 }
 

@@ -1,11 +1,11 @@
-import type { Admission, Answer, ClientId, SessionId, SessionLimits } from "@lockstep/core"
+import type { BatchAdmission, StoredBatchResult, ClientId, SessionId, SessionLimits } from "@lockstep/core"
 import { expect } from "vitest"
 
 interface Past {
   readonly id: SessionId
   readonly client: ClientId
   /** Every batch that was ever executed, in order. */
-  readonly executed: Array<Answer>
+  readonly executed: Array<StoredBatchResult>
   floor: number
 }
 
@@ -34,7 +34,7 @@ export class History {
     this.kept = [...this.kept, past].slice(-this.#limits.sessionsMax)
   }
 
-  record(answer: Answer): void {
+  record(answer: StoredBatchResult): void {
     this.#find(answer.session)?.executed.push(answer)
   }
 
@@ -55,7 +55,7 @@ export class History {
       readonly number: number
       readonly commands: { readonly length: number }
     },
-    admission: Admission,
+    admission: BatchAdmission,
   ): void {
     const past = this.#find(batch.session)
     if (past === undefined || past.client !== batch.client) return expect(admission._tag).toBe("Expired")
@@ -75,7 +75,7 @@ export class History {
   /** How many bytes of outcomes there is room for, beside those that are found and that the client has not settled. */
   roomFor(
     { session, settledBelow }: { readonly session: SessionId; readonly settledBelow: number },
-    find: (number: number) => Answer | undefined,
+    find: (number: number) => StoredBatchResult | undefined,
   ): number {
     const found = (this.#find(session)?.executed ?? []).flatMap(({ number }) => find(number) ?? [])
     const unsettled = found.filter(({ number, count }) => number + count > settledBelow)
@@ -83,10 +83,10 @@ export class History {
   }
 
   /** What is wrong with what is found, if anything: more than the limits allow, or something that was not answered. */
-  violation(find: (of: Past, number: number) => Answer | undefined): string | undefined {
+  violation(find: (of: Past, number: number) => StoredBatchResult | undefined): string | undefined {
     const { answersMax } = this.#limits
     for (const past of this.opened) {
-      const found: Array<Answer> = []
+      const found: Array<StoredBatchResult> = []
       for (const answer of past.executed) {
         const kept = find(past, answer.number)
         if (kept === answer) found.push(answer)
@@ -98,7 +98,7 @@ export class History {
     return undefined
   }
 
-  #judgeRepeated(past: Past, first: Answer, admission: Admission): void {
+  #judgeRepeated(past: Past, first: StoredBatchResult, admission: BatchAdmission): void {
     if (admission._tag === "Answered") return expect(admission.answer).toBe(first)
     expect(admission._tag).toBe("Expired")
     // The newest answers fit: only an older one may have had to go.
@@ -124,6 +124,6 @@ function overlap(a: Range, b: Range): boolean {
   return a.number < b.number + b.count && b.number < a.number + a.count
 }
 
-function bytesOf(answers: ReadonlyArray<Answer>): number {
+function bytesOf(answers: ReadonlyArray<StoredBatchResult>): number {
   return answers.reduce((total, { outcomes }) => total + outcomes.length, 0)
 }

@@ -4,7 +4,7 @@ import {
   markUndone,
   splitOutcomes,
   type Outcome,
-  type Refusal,
+  type RefusalReason,
   Unsupported,
   writeRefused,
   writeReturned,
@@ -31,7 +31,7 @@ const refusals = [
   "NumberReused",
   "Postponed",
   "Forbidden",
-] as const satisfies ReadonlyArray<Refusal>
+] as const satisfies ReadonlyArray<RefusalReason>
 
 const outcome: fc.Arbitrary<Outcome> = fc.oneof(
   fc.record({ _tag: fc.constant("Returned" as const), value }),

@@ -4,7 +4,7 @@ import {
   Epoch,
   genesisRoster,
   isSameMembership,
-  objectionTo,
+  rosterRejectionReason,
   OPERATOR,
   ReplicaId,
   type Roster,
@@ -28,7 +28,7 @@ const current = genesisRoster(names("r0", "r1", "r2"))
 const next: Roster = { epoch: Epoch(2), voters: names("r0", "r1", "r3"), standbys: names("r2") }
 
 function objection(change: Partial<Roster>, source = OPERATOR): string | undefined {
-  return objectionTo({ ...next, ...change }, { source, current, quorum: 2 })
+  return rosterRejectionReason({ ...next, ...change }, { source, current, quorum: 2 })
 }
 
 describe("a roster in the log", () => {
@@ -74,8 +74,10 @@ describe("a roster in the log", () => {
 
   it("lets only the first of two operators succeed who saw the same one", () => {
     const first = { ...next, voters: names("r0", "r1", "r4") }
-    expect(objectionTo(first, { source: OPERATOR, current, quorum: 2 })).toBeUndefined()
-    expect(objectionTo(next, { source: OPERATOR, current: first, quorum: 2 })).toMatch(/does not follow 2/)
+    expect(rosterRejectionReason(first, { source: OPERATOR, current, quorum: 2 })).toBeUndefined()
+    expect(rosterRejectionReason(next, { source: OPERATOR, current: first, quorum: 2 })).toMatch(
+      /does not follow 2/,
+    )
   })
 })
 

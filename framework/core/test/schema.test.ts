@@ -3,7 +3,7 @@ import {
   encodeUpgrade,
   isSameVersions,
   Malformed,
-  objectionToSchema,
+  schemaRejectionReason,
   OPERATOR,
   type Schema,
   SCHEMA_TYPES_MAX,
@@ -28,7 +28,7 @@ function schema(number: number, versions: Readonly<Record<string, number>>): Sch
 const current = schema(3, { Account: 2, Bank: 1 })
 
 function objection(next: Schema, source = OPERATOR): string | undefined {
-  return objectionToSchema(next, { source, current })
+  return schemaRejectionReason(next, { source, current })
 }
 
 describe("a schema in the log", () => {
@@ -82,7 +82,7 @@ describe("a schema in the log", () => {
   it("may state anything first: what was before only the replicas know, and they do not agree on it in the log", () => {
     const unstated = schema(0, { Account: 5 })
     const first = schema(1, { Account: 1 })
-    expect(objectionToSchema(first, { source: OPERATOR, current: unstated })).toBeUndefined()
+    expect(schemaRejectionReason(first, { source: OPERATOR, current: unstated })).toBeUndefined()
   })
 })
 

@@ -1,5 +1,5 @@
 import {
-  type Answer,
+  type StoredBatchResult,
   ClientId,
   digest,
   InvariantViolated,
@@ -61,7 +61,7 @@ describe("a session table, whatever the log brings", () => {
           history.judge(batch, admission)
           seen.add(admission._tag)
           if (admission._tag === "Fresh") {
-            const room = table.room(batch)
+            const room = table.outcomeCapacityBytes(batch)
             rooms.push([
               room,
               history.roomFor(batch, (number) => table.find(batch.client, batch.session, number)),
@@ -88,7 +88,7 @@ describe("an honest client's batches, doubled and in any order", () => {
     const deliveries = fc.array(fc.tuple(fc.nat(), fc.nat(3)), { maxLength: 150 })
     const law = fc.property(counts, deliveries, fc.boolean(), (sizes, order, settles) => {
       const table = open(SESSION, alice)
-      const executed = new Map<number, Answer>()
+      const executed = new Map<number, StoredBatchResult>()
       let settledBelow = 0
       const batches = sizes.map((count, i) => batchAt(sum(sizes.slice(0, i)), count))
       const everything = [...order.map(([at]) => at % batches.length), ...batches.keys()]
@@ -153,11 +153,11 @@ describe("a session", () => {
   it("has room for more answers as long as those that its client has not settled are few bytes", () => {
     const table = open(SESSION, alice, { answerBytesMax: 10 })
     const next = { ...batchAt(2, 1), settledBelow: 1 }
-    expect(table.room(next)).toBe(10)
+    expect(table.outcomeCapacityBytes(next)).toBe(10)
     run(table, batchAt(0, 1), 6)
-    expect([table.room(batchAt(1, 1)), table.room(next)]).toEqual([4, 10])
+    expect([table.outcomeCapacityBytes(batchAt(1, 1)), table.outcomeCapacityBytes(next)]).toEqual([4, 10])
     run(table, batchAt(1, 1), 5)
-    expect([table.room(batchAt(2, 1)), table.room(next)]).toEqual([0, 5])
+    expect([table.outcomeCapacityBytes(batchAt(2, 1)), table.outcomeCapacityBytes(next)]).toEqual([0, 5])
     expect([0, 1].map((number) => table.find(alice, SESSION, number)?.number)).toEqual([0, 1])
   })
 
@@ -235,7 +235,7 @@ describe("a table that is made of a checkpoint", () => {
       fc.property(fc.array(batch, { minLength: 1, maxLength: 30 }), fc.nat(30), (batches, takenAt) => {
         const small = { sessionsMax: 3, answerBytesMax: 30, answersMax: 4, answerBytesTotalMax: 20 }
         const table = new SessionTable(small)
-        table.noteChanges()
+        table.trackChanges()
         for (const session of [1, 2, 3]) table.open(SessionId(session), alice)
         const kept = new Map(table.takeChanges())
         for (const [index, { session, bytes }] of batches.entries()) {
@@ -249,7 +249,7 @@ describe("a table that is made of a checkpoint", () => {
         restored.restore(new Map([...kept].flatMap(([id, row]) => (row === undefined ? [] : [[id, row]]))))
         for (const [index, { session }] of batches.entries()) {
           const again = { ...batchAt(index, 1), session: SessionId(session) }
-          expect(restored.look(again)).toEqual(table.look(again))
+          expect(restored.peek(again)).toEqual(table.peek(again))
         }
       }),
     )
@@ -292,21 +292,24 @@ function batchAt(number: number, count: number) {
 
 type TestBatch = ReturnType<typeof batchAt>
 
-function answerTo(batch: TestBatch, seq: number, bytes: number): Answer {
+function answerTo(batch: TestBatch, seq: number, bytes: number): StoredBatchResult {
   const { session, number, commands } = batch
   const outcomes = Buffer.alloc(bytes, seq)
   return { seq, chain: digest(String(seq)), session, number, count: commands.length, outcomes }
 }
 
 /** Executes a batch that must be fresh. */
-function run(table: SessionTable, batch: TestBatch, bytes = 1): Answer {
+function run(table: SessionTable, batch: TestBatch, bytes = 1): StoredBatchResult {
   expect(table.admit(batch)).toEqual({ _tag: "Fresh" })
   const answer = answerTo(batch, batch.number + 100, bytes)
   table.record(answer)
   return answer
 }
 
-function unansweredFrom(batches: ReadonlyArray<TestBatch>, executed: ReadonlyMap<number, Answer>): number {
+function unansweredFrom(
+  batches: ReadonlyArray<TestBatch>,
+  executed: ReadonlyMap<number, StoredBatchResult>,
+): number {
   return batches.find(({ number }) => !executed.has(number))?.number ?? Infinity
 }
 
@@ -321,7 +324,7 @@ function raise(): never {
 describe("what two replicas know of one session", () => {
   const answered = (numbers: ReadonlyArray<number>, settledBelow = 0) => {
     const table = new SessionTable()
-    table.noteChanges()
+    table.trackChanges()
     table.open(SessionId(1), ClientId("c"))
     for (const number of numbers) {
       table.admit(
@@ -334,7 +337,7 @@ describe("what two replicas know of one session", () => {
     return { table, bytes: table.takeChanges().get(SessionId(1)) as Buffer } // it has changed
   }
   const look = (table: SessionTable, number: number): string =>
-    table.look({ client: ClientId("c"), session: SessionId(1), number, commands: [0] })._tag
+    table.peek({ client: ClientId("c"), session: SessionId(1), number, commands: [0] })._tag
 
   it("joins: each knows the answers of both, but for those that the client has", () => {
     const [one, other] = [answered([1, 2, 3]), answered([4, 5], 2)]

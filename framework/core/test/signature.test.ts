@@ -2,18 +2,18 @@ import { generateKeyPairSync } from "node:crypto"
 import { describe, expect, it } from "vitest"
 import {
   ClientId,
-  encodeAsk,
+  encodeVoteRequest,
   issueCredential,
   publicKeyOf,
   ReplicaId,
   SessionId,
-  Signer,
-  Verifier,
+  MessageSigner,
+  MessageVerifier,
 } from "../src/index.ts"
 
 const newKey = () => generateKeyPairSync("ed25519").privateKey
 const authority = newKey()
-const verifier = new Verifier({ logId: "log", authority: publicKeyOf(authority) })
+const verifier = new MessageVerifier({ logId: "log", authority: publicKeyOf(authority) })
 const PAYLOAD = Buffer.from("payload")
 const SOURCES = {
   operator: "operator",
@@ -23,47 +23,52 @@ const SOURCES = {
   "caller-a--b": "client.a--b--1",
 }
 
-function signer(holder: string, { logId = "log", by = authority } = {}): Signer {
+function signer(holder: string, { logId = "log", by = authority } = {}): MessageSigner {
   const key = newKey()
-  return new Signer(logId, key, issueCredential(by, holder, key))
+  return new MessageSigner(logId, key, issueCredential(by, holder, key))
 }
 
 describe("a signed entry", () => {
   it.each(Object.entries(SOURCES))("of %s counts as %s only", (holder, own) => {
     const sources = [...Object.values(SOURCES), "client.a", "operator.a", ""]
     const taken = sources.filter((source) =>
-      PAYLOAD.equals(verifier.entry(source, signer(holder).entry(source, PAYLOAD))),
+      PAYLOAD.equals(verifier.verifyEntry(source, signer(holder).signEntry(source, PAYLOAD))),
     )
     expect(taken).toEqual([own])
   })
 
   it("is garbage with any byte changed, or cut anywhere", () => {
-    const bytes = signer("operator").entry("operator", PAYLOAD)
-    expect(verifier.entry("operator", bytes)).toEqual(PAYLOAD)
+    const bytes = signer("operator").signEntry("operator", PAYLOAD)
+    expect(verifier.verifyEntry("operator", bytes)).toEqual(PAYLOAD)
     for (const [at, byte] of bytes.entries()) {
-      expect(verifier.entry("operator", bytes.with(at, byte ^ 1))).toHaveLength(0)
-      expect(verifier.entry("operator", bytes.subarray(0, at))).toHaveLength(0)
+      expect(verifier.verifyEntry("operator", bytes.with(at, byte ^ 1))).toHaveLength(0)
+      expect(verifier.verifyEntry("operator", bytes.subarray(0, at))).toHaveLength(0)
     }
   })
 
   it.each(
     Object.entries({
-      log: signer("caller-a", { logId: "other" }).entry("client.a--1", PAYLOAD),
-      authority: signer("caller-a", { by: newKey() }).entry("client.a--1", PAYLOAD),
-      client: signer("caller-a").entry("client.a--2", PAYLOAD),
+      log: signer("caller-a", { logId: "other" }).signEntry("client.a--1", PAYLOAD),
+      authority: signer("caller-a", { by: newKey() }).signEntry("client.a--1", PAYLOAD),
+      client: signer("caller-a").signEntry("client.a--2", PAYLOAD),
     }),
   )("of another %s is garbage", (_, bytes) => {
-    expect(verifier.entry("client.a--1", bytes)).toHaveLength(0)
+    expect(verifier.verifyEntry("client.a--1", bytes)).toHaveLength(0)
   })
 })
 
 describe("a signed question", () => {
   it("counts at the replica that was asked, in the signer's own name", () => {
     const [r0, r1] = [ReplicaId("r0"), ReplicaId("r1")]
-    const ask = encodeAsk({ client: ClientId("a--1"), session: SessionId(1), number: 1, wants: "vote" })
-    expect(verifier.question(r0, signer("caller-a").question(r0, ask))).toEqual(ask)
-    expect(verifier.question(r1, signer("caller-a").question(r0, ask))).toHaveLength(0)
-    expect(verifier.question(r0, signer("caller-b").question(r0, ask))).toHaveLength(0)
-    expect(verifier.question(r0, signer("caller-a").question(r0, PAYLOAD))).toHaveLength(0)
+    const ask = encodeVoteRequest({
+      client: ClientId("a--1"),
+      session: SessionId(1),
+      number: 1,
+      wants: "vote",
+    })
+    expect(verifier.verifyRequest(r0, signer("caller-a").signRequest(r0, ask))).toEqual(ask)
+    expect(verifier.verifyRequest(r1, signer("caller-a").signRequest(r0, ask))).toHaveLength(0)
+    expect(verifier.verifyRequest(r0, signer("caller-b").signRequest(r0, ask))).toHaveLength(0)
+    expect(verifier.verifyRequest(r0, signer("caller-a").signRequest(r0, PAYLOAD))).toHaveLength(0)
   })
 })

@@ -1,4 +1,4 @@
-import { BUCKETS, bucketDigest, bucketOf, rootOf, StateTree } from "@lockstep/core"
+import { BUCKET_COUNT, bucketDigest, bucketOf, rootDigestOf, StateTree } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "./runs.ts"
@@ -64,8 +64,10 @@ describe("the digest of a state", () => {
     const rows = Array.from({ length: 500 }, (_, i) => [`row ${i}`, Buffer.from(`bytes ${i}`)] as const)
     const tree = treeOf(rows)
     const byBucket = Map.groupBy(rows, ([row]) => bucketOf(row))
-    const buckets = Array.from({ length: BUCKETS }, (_, i) => bucketDigest(new Map(byBucket.get(i) ?? [])))
+    const buckets = Array.from({ length: BUCKET_COUNT }, (_, i) =>
+      bucketDigest(new Map(byBucket.get(i) ?? [])),
+    )
     expect(tree.bucketDigests()).toEqual(buckets)
-    expect(rootOf(buckets)).toBe(tree.root())
+    expect(rootDigestOf(buckets)).toBe(tree.root())
   })
 })

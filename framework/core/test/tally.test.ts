@@ -1,4 +1,4 @@
-import { quorum, ReplicaId, type Standing, Tally } from "@lockstep/core"
+import { voteRequirementFor, ReplicaId, type TallyStatus, Tally } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "./runs.ts"
@@ -51,7 +51,7 @@ describe("a tally of 2f+1 replicas that needs f+1 votes", () => {
 
   it("decides nothing but a truth, and does decide, whatever f liars say and in whatever order", () => {
     const law = fc.property(election, ({ faults, liars, lies, positions, lost, order }) => {
-      const { replicas, votes: needed } = quorum(faults, "byzantine")
+      const { replicas, votes: needed } = voteRequirementFor(faults, "byzantine")
       const members = names.slice(0, replicas)
       const correct = members.filter((name) => !liars.includes(name))
       const last = Math.max(...positions)
@@ -65,10 +65,10 @@ describe("a tally of 2f+1 replicas that needs f+1 votes", () => {
       const possible = [undefined, ...positions.map((position) => `truth at ${position}`)]
       for (const next of shuffled(order, [...truths, ...lied])) {
         cast(tally, next)
-        expect(tally.standing._tag).not.toBe("Impossible")
-        expect(possible).toContain(decision(tally.standing))
+        expect(tally.status._tag).not.toBe("Impossible")
+        expect(possible).toContain(decision(tally.status))
       }
-      expect(tally.standing._tag).toBe("Decided")
+      expect(tally.status._tag).toBe("Decided")
     })
     fc.assert(law, { numRuns: runs(1000) })
   })
@@ -80,8 +80,8 @@ describe("a tally", () => {
     const law = fc.property(ballot, ({ needed, replicas, votes }) => {
       const tally = new Tally({ needed, replicas })
       for (const next of votes) cast(tally, next)
-      expect([prospect(tally, needed, replicas), "Decided"]).toContain(tally.standing._tag)
-      seen.add(tally.standing._tag)
+      expect([prospect(tally, needed, replicas), "Decided"]).toContain(tally.status._tag)
+      seen.add(tally.status._tag)
     })
     fc.assert(law, { numRuns: runs(1000) })
     expect([...seen].toSorted()).toEqual(["Decided", "Impossible", "Waiting"])
@@ -96,7 +96,7 @@ describe("a tally", () => {
       for (const next of votes) {
         cast(tally, next)
         if (holders(next.statement) >= needed) decided ??= next.statement
-        expect(decision(tally.standing)).toBe(decided)
+        expect(decision(tally.status)).toBe(decided)
       }
       return decided === undefined || holders(decided) >= needed
     })
@@ -120,13 +120,13 @@ describe("a tally", () => {
 
   it("waits before the first vote", () => {
     const tally = new Tally({ needed: 2, replicas: names.slice(0, 3) })
-    expect([tally.standing, tally.missing]).toEqual([{ _tag: "Waiting" }, names.slice(0, 3)])
+    expect([tally.status, tally.missing]).toEqual([{ _tag: "Waiting" }, names.slice(0, 3)])
   })
 
   it("does not decide on one replica's word, however often it is given", () => {
     const tally = new Tally({ needed: 2, replicas: names.slice(0, 3) })
     for (const position of [1, 1, 2, 3, 1]) cast(tally, vote(ReplicaId("r0"), "a", position))
-    expect(tally.standing).toEqual({ _tag: "Waiting" })
+    expect(tally.status).toEqual({ _tag: "Waiting" })
   })
 })
 
@@ -162,7 +162,7 @@ function prospect(
   return endings.some(decides) ? "Waiting" : "Impossible"
 }
 
-function decision(standing: Standing): string | undefined {
+function decision(standing: TallyStatus): string | undefined {
   return standing._tag === "Decided" ? standing.statement : undefined
 }
 

@@ -10,11 +10,11 @@ import {
   GroupName,
   Malformed,
   Partition,
-  PART_BYTES_MAX,
+  VOTE_PART_BYTES_MAX,
   ReplicaId,
   SessionId,
   SPAN_ID_LENGTH_MAX,
-  type Statement,
+  type VoteStatement,
   VOTE_SPANS_MAX,
   type VoteSpans,
   splitVote,
@@ -26,7 +26,7 @@ import { runs } from "./runs.ts"
 
 const token = fc.stringMatching(/^[A-Za-z0-9_-]{1,64}$/)
 const replica = token.map(ReplicaId)
-const statement: fc.Arbitrary<Statement> = fc.record({
+const statement: fc.Arbitrary<VoteStatement> = fc.record({
   group: token.map(GroupName),
   epoch: fc.maxSafeNat().map(Epoch),
   partition: fc.maxSafeNat().map(Partition),
@@ -51,7 +51,7 @@ const spans: fc.Arbitrary<VoteSpans> = fc
   )
   .map((byIndex) => new Map(Object.entries(byIndex).map(([index, id]) => [Number(index), id])))
 
-const text = (said: Statement): string => encodeStatement(said).toString("latin1")
+const text = (said: VoteStatement): string => encodeStatement(said).toString("latin1")
 
 describe("a statement", () => {
   it("says what it was made of", () => {
@@ -63,8 +63,8 @@ describe("a statement", () => {
 
   it("equals another only if they agree on everything: no part of it is left out of the bytes", () => {
     const law = fc.property(statement, statement, (said, other) => {
-      for (const part of Object.keys(said) as ReadonlyArray<keyof Statement>) {
-        const changed: Statement = { ...said, [part]: other[part] }
+      for (const part of Object.keys(said) as ReadonlyArray<keyof VoteStatement>) {
+        const changed: VoteStatement = { ...said, [part]: other[part] }
         expect(text(changed) === text(said)).toBe(other[part] === said[part])
       }
     })
@@ -116,11 +116,11 @@ describe("a vote", () => {
   })
 
   it.for([
-    [PART_BYTES_MAX - 1, 1],
-    [PART_BYTES_MAX, 1],
-    [PART_BYTES_MAX + 1, 2],
-    [2 * PART_BYTES_MAX, 2],
-    [5 * PART_BYTES_MAX + 7, 6],
+    [VOTE_PART_BYTES_MAX - 1, 1],
+    [VOTE_PART_BYTES_MAX, 1],
+    [VOTE_PART_BYTES_MAX + 1, 2],
+    [2 * VOTE_PART_BYTES_MAX, 2],
+    [5 * VOTE_PART_BYTES_MAX + 7, 6],
   ] as const)("of %i bytes of outcomes comes in %i messages, none too large for NATS", ([length, parts]) => {
     const outcomes = Buffer.alloc(length, "lockstep")
     const said = encodeStatement(fixed)
@@ -168,7 +168,7 @@ describe("a vote", () => {
     const named = new Map(
       Array.from({ length: VOTE_SPANS_MAX }, (_, index) => [index, "f".repeat(SPAN_ID_LENGTH_MAX)]),
     )
-    const outcomes = Buffer.alloc(2 * PART_BYTES_MAX)
+    const outcomes = Buffer.alloc(2 * VOTE_PART_BYTES_MAX)
     const messages = encodeVote(fixedReplica, encodeStatement(fixed), outcomes, named)
     const votes = messages.map(decodeVote)
     expect(votes.map((vote) => vote.spans?.size)).toEqual([VOTE_SPANS_MAX, undefined])
@@ -217,7 +217,7 @@ describe("a vote", () => {
 })
 
 const fixedReplica = ReplicaId("r0")
-const fixed: Statement = {
+const fixed: VoteStatement = {
   group: GroupName("bank"),
   epoch: Epoch(1),
   partition: Partition(0),

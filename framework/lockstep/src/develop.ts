@@ -1,5 +1,6 @@
 import "./node-version.ts"
 import { guardProcess } from "@lockstep/actor"
+import { killOnParentExit } from "@lockstep/nats"
 export {
   develop,
   type DevelopedSites,
@@ -7,7 +8,10 @@ export {
   type DevelopOptions,
   developSites,
 } from "@lockstep/runtime"
-export { endWithUs, type Server, startServer } from "@lockstep/nats"
+export { killOnParentExit, type Server, startServer } from "@lockstep/nats"
+
+/** @deprecated Use {@link killOnParentExit}. */
+export const endWithUs: typeof killOnParentExit = killOnParentExit
 
 // Classes imported after this point get the same determinism guard as on a production replica.
 guardProcess()

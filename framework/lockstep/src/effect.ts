@@ -1,5 +1,5 @@
 import "./node-version.ts"
-import { type ActorClass, type ActorClient, define, type Overloads } from "@lockstep/actor"
+import { type ActorClass, type ActorClient, defineActor, type Overloads } from "@lockstep/actor"
 import {
   type ActorError,
   type Diverged,
@@ -9,7 +9,7 @@ import {
   type NotEnoughReplicas,
   type OutcomeUnknown,
   type Overloaded,
-  recogniseCopies,
+  recogniseErrorsAcrossCopies,
   type SessionExpired,
   type Forbidden,
 } from "@lockstep/core"
@@ -28,7 +28,7 @@ import {
   type Scope,
   Tracer,
 } from "effect"
-import { Attempts, type Retrying } from "./attempts.ts"
+import { CommandAttempts, type RetryMetadata } from "./command-attempts.ts"
 
 /** All errors with which an actor call can fail. */
 export type CallError =
@@ -60,17 +60,19 @@ export type EffectActorClient<Instance> = {
   readonly [Name in keyof ActorClient<Instance>]: ActorClient<Instance>[Name] extends (
     ...args: infer Args
   ) => Promise<infer Result>
-    ? Each<Overloads<ActorClient<Instance>[Name]>> & Run<Args, Result>
+    ? EffectOverloads<Overloads<ActorClient<Instance>[Name]>> & EffectMethod<Args, Result>
     : never
 }
 
-type Each<Signatures> = Signatures extends [
+type EffectOverloads<Signatures> = Signatures extends [
   [infer Args extends ReadonlyArray<unknown>, Promise<infer Result>],
   ...infer Rest,
 ]
-  ? Run<Args, Result> & Each<Rest>
+  ? EffectMethod<Args, Result> & EffectOverloads<Rest>
   : unknown
-type Run<Args extends ReadonlyArray<unknown>, Result> = (...args: Args) => Effect.Effect<Result, CallError>
+type EffectMethod<Args extends ReadonlyArray<unknown>, Result> = (
+  ...args: Args
+) => Effect.Effect<Result, CallError>
 
 /** A connection to one replica group, whose calls are Effects. */
 export interface EffectClient {
@@ -148,7 +150,10 @@ export class Lockstep extends Context.Service<Lockstep, EffectClient>()("lockste
       Clock.clockWith((clock) =>
         Effect.acquireRelease(
           Effect.sync(() =>
-            runtime.inMemory(actors, { ...options, clock: () => clock.currentTimeMillisUnsafe() }),
+            runtime.createInMemoryClient(actors, {
+              ...options,
+              clock: () => clock.currentTimeMillisUnsafe(),
+            }),
           ),
           (client) => Effect.promise(() => client.close()),
         ),
@@ -186,7 +191,7 @@ export class ConnectError extends Error {
   readonly _tag = "ConnectError"
   override readonly name = "ConnectError"
 }
-recogniseCopies({ ConnectError })
+recogniseErrorsAcrossCopies({ ConnectError })
 
 /**
  * Connects to a replica group, and closes the connection when the scope closes. Connecting can take a long
@@ -242,7 +247,7 @@ function effectClient(client: runtime.Client): EffectClient {
       key: string,
       options?: runtime.ActorOptions,
     ) => {
-      const { members } = define(actorClass)
+      const { members } = defineActor(actorClass)
       const effects = Object.entries(methodsOf(client, actorClass, key, options)).map(([name, method]) => [
         name,
         (...args: Array<unknown>) => {
@@ -250,7 +255,9 @@ function effectClient(client: runtime.Client): EffectClient {
           // A query is always resent, because an earlier run's result would be stale.
           if (members.get(name)?.kind === "query") return call({ run: send })
           const { idempotencyKey } = options ?? {}
-          return call(new Attempts({ client, callee: [actorClass, key, name], idempotencyKey, args, send }))
+          return call(
+            new CommandAttempts({ client, callee: [actorClass, key, name], idempotencyKey, args, send }),
+          )
         },
       ])
       return Object.freeze(Object.fromEntries(effects)) as EffectActorClient<Instance> // same methods, wrapped in Effects
@@ -278,13 +285,13 @@ function methodsOf(
     // Keys often come from user input, so an invalid key is a typed call error, not a defect.
     if (!(cause instanceof InvalidArgument)) throw cause
     const refuse = (): Promise<never> => Promise.reject(cause)
-    return Object.fromEntries([...define(actorClass).members.keys()].map((name) => [name, refuse]))
+    return Object.fromEntries([...defineActor(actorClass).members.keys()].map((name) => [name, refuse]))
   }
 }
 
 /** Sends a call each time its Effect runs. */
-interface Runner {
-  run(retrying: Retrying): Promise<unknown>
+interface CallRunner {
+  run(retry: RetryMetadata): Promise<unknown>
   /** Called when the fiber that waits for this run is interrupted. */
   interrupted?(run: Promise<unknown>): void
 }
@@ -293,18 +300,18 @@ interface Runner {
  * Wraps a call in an Effect that joins the current span's trace. A CallError becomes a typed failure; any
  * other rejection is a defect.
  */
-function call(runner: Runner): Effect.Effect<unknown, CallError> {
+function call(runner: CallRunner): Effect.Effect<unknown, CallError> {
   return Effect.contextWith((services: Context.Context<never>) => {
     const span = exportedSpan(services)
     const run = (): Promise<unknown> => runner.run(Context.get(services, Schedule.CurrentMetadata))
     return Effect.callback<unknown, CallError>((resume) => {
-      const answer = span === undefined ? run() : runtime.joining(span, run)
-      answer.then(
+      const result = span === undefined ? run() : runtime.withForeignSpan(span, run)
+      result.then(
         (value) => resume(Effect.succeed(value)),
         (cause: unknown) =>
           resume(cause instanceof LockstepError ? Effect.fail(cause as CallError) : Effect.die(cause)), // the union lists every subclass
       )
-      return Effect.sync(() => runner.interrupted?.(answer))
+      return Effect.sync(() => runner.interrupted?.(result))
     })
   })
 }

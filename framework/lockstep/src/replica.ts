@@ -7,7 +7,7 @@ import type { Readable } from "node:stream"
 import { json } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
 import { fileURLToPath } from "node:url"
-import { endWithUs } from "@lockstep/nats"
+import { killOnParentExit } from "@lockstep/nats"
 import type { QuorumStatus } from "@lockstep/replication"
 
 /** Settings of the replica program, named as in its configuration file: `{ servers, replica, module, … }`. */
@@ -117,7 +117,7 @@ export class ReplicaProcess implements AsyncDisposable {
   ) {
     this.#onLine = onLine
     this.replica = settings.replica
-    this.#env = { ...process.env, ...env, ...variables(settings) }
+    this.#env = { ...process.env, ...env, ...environmentOf(settings) }
   }
 
   get pid(): number {
@@ -159,10 +159,10 @@ export class ReplicaProcess implements AsyncDisposable {
       env: this.#env,
     })
     this.#child = child
-    endWithUs(child)
+    killOnParentExit(child)
     const stdout = child.stdout as Readable // stdout is a pipe, see above
     createInterface({ input: stdout }).on("line", (text) => {
-      const line = lineOf(text)
+      const line = parseLogLine(text)
       if (line === undefined) return void process.stderr.write(`${text}\n`)
       this.log.push(line)
       if (line.event === "started") this.#health = String(line["health"])
@@ -173,13 +173,13 @@ export class ReplicaProcess implements AsyncDisposable {
   /** Kills the process with SIGKILL. The replica neither drains nor logs its exit. */
   async kill(): Promise<void> {
     this.resume()
-    await this.#end("SIGKILL")
+    await this.#terminate("SIGKILL")
   }
 
   /** Sends SIGTERM, so that the replica drains and exits. Resolves with the exit code. */
   async stop(): Promise<number | null> {
     this.resume()
-    return this.#end("SIGTERM")
+    return this.#terminate("SIGTERM")
   }
 
   /** Suspends the process with SIGSTOP. Its connections stay open. */
@@ -194,7 +194,7 @@ export class ReplicaProcess implements AsyncDisposable {
 
   /** Fetches the status of each partition from `/status`. */
   async status(): Promise<ReadonlyArray<PartitionStatus>> {
-    const { body } = await ask(`${this.#health}/status`)
+    const { body } = await getJson(`${this.#health}/status`)
     const { partitions } = body as { partitions: ReadonlyArray<PartitionStatus> } // our own format
     return partitions
   }
@@ -203,7 +203,7 @@ export class ReplicaProcess implements AsyncDisposable {
     await this.kill()
   }
 
-  async #end(signal: NodeJS.Signals): Promise<number | null> {
+  async #terminate(signal: NodeJS.Signals): Promise<number | null> {
     const child = this.#child
     if (child === undefined || !this.running) return child?.exitCode ?? null
     const exited = new Promise((resolve) => child.once("exit", resolve))
@@ -215,7 +215,7 @@ export class ReplicaProcess implements AsyncDisposable {
   async #isSettled(): Promise<boolean> {
     if (this.#health === undefined) return false
     try {
-      const { status, body } = await ask(`${this.#health}/ready`)
+      const { status, body } = await getJson(`${this.#health}/ready`)
       const { partitions } = body as { readonly partitions: ReadonlyArray<PartitionStatus> } // our own format
       return status === 200 || partitions.some(({ lostLog }) => lostLog !== undefined)
     } catch {
@@ -228,7 +228,7 @@ export class ReplicaProcess implements AsyncDisposable {
  * GETs JSON over a direct connection. `fetch` would honour proxy environment variables, which are meant for
  * remote hosts.
  */
-function ask(url: string): Promise<{ readonly status: number | undefined; readonly body: unknown }> {
+function getJson(url: string): Promise<{ readonly status: number | undefined; readonly body: unknown }> {
   return new Promise((resolve, reject) => {
     get(url, { agent: new Agent() }, (response) => {
       json(response).then((body) => resolve({ status: response.statusCode, body }), reject)
@@ -240,7 +240,7 @@ function ask(url: string): Promise<{ readonly status: number | undefined; readon
  * Parses a log line of the replica program. Returns undefined for other output, such as an actor's
  * `console.log`.
  */
-function lineOf(text: string): LogLine | undefined {
+function parseLogLine(text: string): LogLine | undefined {
   try {
     const line = JSON.parse(text) as Partial<LogLine> | null // may be any JSON
     return typeof line?.event === "string" ? (line as LogLine) : undefined // our lines have an event
@@ -260,7 +260,7 @@ const PROGRAM = fileURLToPath(
 )
 
 /** Converts settings to environment variables: `healthPort` becomes LOCKSTEP_HEALTH_PORT. */
-function variables(settings: ReplicaSettings): NodeJS.ProcessEnv {
+function environmentOf(settings: ReplicaSettings): NodeJS.ProcessEnv {
   return Object.fromEntries(
     Object.entries(settings).map(([name, value]) => [
       `LOCKSTEP_${name.replaceAll(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()}`,

@@ -1,7 +1,7 @@
 import "./node-version.ts"
-import { Converging, Kind, SITE, type Site } from "@lockstep/replication/crdt"
+import { Crdt, NodeKind, NODE_REF, type NodeRef } from "@lockstep/replication/crdt"
 import type { Doc } from "yjs"
-import { LiveDoc } from "./yjs/live-doc.ts"
+import { CachedYDoc } from "./yjs/cached-ydoc.ts"
 
 /**
  * A Yjs document as an actor field under `crdt()`, for collaboratively edited text and lists.
@@ -17,16 +17,16 @@ import { LiveDoc } from "./yjs/live-doc.ts"
  * page.doc.getText("body").insert(0, "Hello")
  * ```
  */
-export class YDoc extends Converging {
-  #live: LiveDoc | undefined
+export class YDoc extends Crdt {
+  #live: CachedYDoc | undefined
   /**
    * The node that `#live` was loaded from. It changes if a constructor reads `doc` before the field is bound
    * to its actor.
    */
-  #site: Site | undefined
+  #ref: NodeRef | undefined
 
   constructor() {
-    super(Kind.Updates)
+    super(NodeKind.Updates)
   }
 
   /**
@@ -34,8 +34,8 @@ export class YDoc extends Converging {
    * stored. Later calls reuse the document, so keep no reference to it and remove any observers that you add.
    */
   get doc(): Doc {
-    if (this.#live === undefined || this.#site !== this[SITE])
-      this.#live = LiveDoc.borrow((this.#site = this[SITE]))
+    if (this.#live === undefined || this.#ref !== this[NODE_REF])
+      this.#live = CachedYDoc.borrow((this.#ref = this[NODE_REF]))
     return this.#live.doc
   }
 }

@@ -1,7 +1,7 @@
 import { SessionExpired } from "@lockstep/core"
 import type { Client } from "@lockstep/runtime"
 import { describe, expect, it } from "vitest"
-import { Attempts } from "../src/attempts.ts"
+import { CommandAttempts } from "../src/command-attempts.ts"
 
 const client = {} as Client
 /** Where nobody retries. */
@@ -13,8 +13,8 @@ describe("a command of which nobody can know whether it was executed", () => {
     sent++
     return Promise.reject(new SessionExpired("test/Purse.put"))
   }
-  const attempts = (amount: number, idempotencyKey?: string): Attempts =>
-    new Attempts({ client, callee: ["Purse", "p", "put"], idempotencyKey, args: [amount], send })
+  const attempts = (amount: number, idempotencyKey?: string): CommandAttempts =>
+    new CommandAttempts({ client, callee: ["Purse", "p", "put"], idempotencyKey, args: [amount], send })
 
   it("is not sent again by a retry", async () => {
     const first = attempts(1)
@@ -49,7 +49,7 @@ describe("a command of which nobody can know whether it was executed", () => {
 describe("a command that was interrupted", () => {
   it("is gone on with by the attempts that follow, and by nothing that runs beside it", async () => {
     let sent = 0
-    const put = new Attempts({ client, callee: [], args: [], send: () => Promise.resolve(++sent) })
+    const put = new CommandAttempts({ client, callee: [], args: [], send: () => Promise.resolve(++sent) })
     const interrupt = (): void => put.interrupted(put.run(PLAIN))
     interrupt()
     interrupt()

@@ -65,7 +65,7 @@ const VALUES = {
     "truncateLogs",
     "upgradeSchema",
   ],
-  "lockstep/develop": ["develop", "developSites", "endWithUs", "startServer"],
+  "lockstep/develop": ["develop", "developSites", "endWithUs", "killOnParentExit", "startServer"],
   "lockstep/effect": ["ConnectError", "Lockstep", "connect", "fromEnvironment"],
   "lockstep/replica": ["ReplicaProcess"],
   "lockstep/testing": [
@@ -156,7 +156,7 @@ describe("the public door", () => {
     (path) => {
       const program = `
       import "${path}"
-      import { guard } from "@lockstep/actor"
+      import { determinismGuard as guard } from "@lockstep/actor"
       const { now } = Date
       guard.install() // as a host does, when the classes are loaded already
       guard.enter(() => "a command")

@@ -1,6 +1,6 @@
-import { defineAll, type Executed, Executor } from "@lockstep/actor"
+import { defineActors, type ExecutionResult, Executor } from "@lockstep/actor"
 import { encode, ReplicaId } from "@lockstep/core"
-import { Document, VersionVector, Writer } from "@lockstep/replication/crdt"
+import { CrdtDocument, VersionVector, WriterId } from "@lockstep/replication/crdt"
 import fc from "fast-check"
 import {
   ActorError,
@@ -50,7 +50,7 @@ class Board {
 type Batch = ReadonlyArray<readonly [unknown, boolean]>
 
 /** Executes the batches, and returns the outcome of a last command that reads everything. */
-function after(batches: ReadonlyArray<Batch>): Executed["outcomes"] | undefined {
+function after(batches: ReadonlyArray<Batch>): ExecutionResult["outcomes"] | undefined {
   const world = {
     clock: () => 0,
     random: () => 0,
@@ -58,13 +58,13 @@ function after(batches: ReadonlyArray<Batch>): Executed["outcomes"] | undefined 
     onUncaught: ({ error }: { error: unknown }) => expect.fail(String(error)),
   }
   const executor = new Executor({
-    definitions: defineAll([Board]),
+    definitions: defineActors([Board]),
     ...world,
     ...(mode.state && { state: mode.state }),
   })
-  const writer = Writer(ReplicaId("r0"), "a")
-  const [document, seen] = [Document.empty(), new VersionVector()]
-  let last: Executed | undefined
+  const writer = WriterId(ReplicaId("r0"), "a")
+  const [document, seen] = [CrdtDocument.empty(), new VersionVector()]
+  let last: ExecutionResult | undefined
   for (const batch of [...batches, [[[], false]]]) {
     const commands = batch.map((args) => ({ actor: 0, member: "edit", args: encode(args), trace: undefined }))
     const actors = [{ type: "Board", key: "a", id: "a", row: undefined, decoded: document.copy() }]

@@ -1,4 +1,4 @@
-import { convergingFields, Document } from "@lockstep/replication/crdt"
+import { crdtFields, CrdtDocument } from "@lockstep/replication/crdt"
 import { ReplicaId } from "@lockstep/core"
 import { Command, LWWRegister, ORMap, Query, Replicated } from "lockstep"
 import { YDoc } from "lockstep/yjs"
@@ -37,7 +37,7 @@ class Page {
   }
 }
 
-const replica = (name: string, life?: string): Peer<Page> => new Peer(name, convergingFields, Page, life)
+const replica = (name: string, life?: string): Peer<Page> => new Peer(name, crdtFields, Page, life)
 
 describe("a Yjs document in an actor", () => {
   it("keeps the runs whole of two people who type at one place (Weidner and Kleppmann: Fugue)", () => {
@@ -134,7 +134,7 @@ it("keeps two authors' updates in any order, across sites, restarts and compacti
       records.push(me.run((page) => applyUpdate(page.content.doc, update)))
       if (n % 7 === 0) for (const made of records) me.hear(made)
       if (n % 17 === 0) me.join(other)
-      if (n % 19 === 0) me.document = Document.decode(me.row)
+      if (n % 19 === 0) me.document = CrdtDocument.decode(me.row)
     }
     for (const peer of [a, b]) {
       for (const made of records) peer.hear(made)

@@ -3,10 +3,10 @@ import {
   type AppendResult,
   type Connection,
   createGroup,
-  type FoundLog,
-  openAppender,
+  type LogInfo,
+  openLogAppender,
   openConnection,
-  openTail,
+  openLogTail,
   type Server,
 } from "@lockstep/nats"
 import { jetstreamManager } from "@nats-io/jetstream"
@@ -48,7 +48,7 @@ export async function makeLog(
 /** Appends, and resolves with the log's answer. */
 export function appending({ connection, group, partition }: Log) {
   const waiting = new Map<number, (result: AppendResult) => void>()
-  const appender = openAppender(
+  const appender = openLogAppender(
     connection,
     { group, partition, writer: { client: ClientId("c") } },
     (token, result) => waiting.get(token)?.(result),
@@ -64,16 +64,16 @@ export function appending({ connection, group, partition }: Log) {
 /** A tail that remembers what it saw, and starts again where it was. */
 export function following({ connection, group, partition }: Log, from?: () => number) {
   const entries: Array<Entry> = []
-  const attached: Array<FoundLog> = []
+  const attached: Array<LogInfo> = []
   const away: Array<string> = []
   const pending: Array<readonly [seq: number, pending: number]> = []
-  const tail = openTail(
+  const tail = openLogTail(
     connection,
     { group, partition, from: from ?? (() => (entries.at(-1)?.seq ?? 0) + 1) },
     {
-      onFound: () => undefined,
+      onLogInfo: () => undefined,
       onAttached: (state) => attached.push(state),
-      onAway: (detail) => away.push(detail),
+      onUnavailable: (detail) => away.push(detail),
       onEntries: (batch) => {
         entries.push(...batch)
         pending.push([batch.at(-1)?.seq ?? 0, tail.pending])

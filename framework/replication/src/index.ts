@@ -1,6 +1,6 @@
 export { OrphanedReplica } from "./replica/orphaned-replica.ts"
 export * from "./protocol/contract.ts"
-export { StatedContracts } from "./protocol/stated-contracts.ts"
+export { ReplicaContracts } from "./protocol/replica-contracts.ts"
 export * from "./protocol/limits.ts"
 export * from "./protocol/mode.ts"
 export type { Decision, Dissent, LateVote } from "./protocol/decision.ts"
@@ -8,53 +8,62 @@ export * from "./protocol/event.ts"
 export type { ExecutionInput, ExecutionOutput } from "./protocol/execution.ts"
 export type { HaltReport } from "./protocol/halt.ts"
 export type { JournalInput, JournalOutput } from "./protocol/journal.ts"
-export type { Attached, LogInput, LogOutput } from "./protocol/log.ts"
+export type { LogAttached, LogInput, LogOutput } from "./protocol/log.ts"
 export * from "./protocol/status.ts"
 export * from "./protocol/term.ts"
 export {
   type Candidacy,
   decodeTermEntry,
-  type Life,
+  type Incarnation,
   type Renewal,
   type TermEntry,
 } from "./modes/primary-backup/term-entry.ts"
-export { LEAD_MS, Leave } from "./replica/leaving.ts"
+export { LEAVE_WAIT_MS_MAX, GracefulLeave } from "./replica/graceful-leave.ts"
 export type { RecordObservation, ShipmentObservation, ShipmentObserver } from "./protocol/shipment.ts"
-export { placeOf } from "./storage/bucket.ts"
+export { bucketOfRow } from "./storage/bucket.ts"
 export { type Coding, erasureCoded } from "./storage/erasure-coded.ts"
 export type {
   Checkpoint,
   CheckpointChanges,
   CheckpointInput,
   CheckpointOutput,
-  Shelf,
+  CheckpointReader,
   StagedBucket,
   StagedCheckpoint,
-  TransferAnswer,
+  TransferReply,
   TransferRequest,
-  Wanted,
+  BucketRequest,
 } from "./protocol/checkpoint.ts"
-export { together } from "./storage/overdue.ts"
-export { answersTo, type Library } from "./storage/reading.ts"
-export { Stage } from "./storage/stage.ts"
-export { type CheckpointHeader, decodeHeader, encodeHeader } from "./modes/state-machine/checkpoint.ts"
+export { mergeCheckpointDeltas } from "./storage/checkpoint-deltas.ts"
+export { transferRepliesTo, type TransferSource } from "./storage/transfer-replies.ts"
+export { InMemoryStaging } from "./storage/in-memory-staging.ts"
+export {
+  type CheckpointHeader,
+  decodeCheckpointHeader,
+  encodeCheckpointHeader,
+} from "./modes/state-machine/checkpoint.ts"
 export { multiMaster, type MultiMasterMode, type MultiMasterOptions } from "./modes/multi-master/mode.ts"
-export { type ClockOptions, type Conflicts, crdt, lastWriteWins } from "./crdt/rules.ts"
-export { decodeQuestion as decodeMultiMasterQuestion } from "./modes/multi-master/request.ts"
+export { type ClockOptions, type Conflicts, crdt, lastWriteWins } from "./crdt/conflicts.ts"
+export { decodeRequest as decodeMultiMasterRequest } from "./modes/multi-master/request.ts"
 export { decodeSnapshot as decodeMultiMasterSnapshot } from "./modes/multi-master/snapshot.ts"
-export { decodeJoin } from "./modes/multi-master/join.ts"
+export { decodeJoinEntry } from "./modes/multi-master/join-entry.ts"
 export { decodeRecord as decodeOperationRecord, type OperationRecord } from "./modes/multi-master/record.ts"
 export { leaderless, type LeaderlessMode } from "./modes/leaderless/mode.ts"
 export type { LeaderlessOptions } from "./modes/leaderless/rules.ts"
-export type { QuorumObserver, QuorumStatus, RoundEnd } from "./protocol/quorum.ts"
+export type { QuorumObserver, QuorumStatus, QuorumRoundResult } from "./protocol/quorum.ts"
 export { primaryBackup, type PrimaryBackupMode } from "./modes/primary-backup/mode.ts"
-export { type PrimaryBackupOptions, type Rules, rulesOf, type Timing } from "./modes/primary-backup/rules.ts"
-export { type Term, Terms } from "./modes/primary-backup/terms.ts"
+export {
+  type PrimaryBackupOptions,
+  type PrimaryBackupRules,
+  primaryBackupRulesOf,
+  type Timing,
+} from "./modes/primary-backup/rules.ts"
+export { type TermState, TermTracker } from "./modes/primary-backup/term-tracker.ts"
 export { decodeRecord, encodeRecord, type JournalRecord } from "./modes/primary-backup/record.ts"
-export { authentic } from "./replica/authentic.ts"
-export { StatedBuild } from "./modes/state-machine/stated-build.ts"
+export { authenticEnvelopeOf } from "./replica/authentic-envelope.ts"
+export { ActiveBuildTracker } from "./modes/state-machine/active-build-tracker.ts"
 export { stateMachine, type StateMachineMode, type StateMachineOptions } from "./modes/state-machine/mode.ts"
-export { compareStamps, type Stamp } from "./crdt/clock.ts"
+export { compareStamps, type HlcStamp } from "./crdt/clock.ts"
 export { EWFlag, LWWRegister, MVRegister, ORMap, ORSet, PNCounter } from "./crdt/index.ts"
-export type { Difference } from "./modes/state-machine/comparison.ts"
-export { Gate, type GateInput, type GateStatus } from "./modes/state-machine/gate.ts"
+export type { OutcomeDifference } from "./modes/state-machine/outcome-comparator.ts"
+export { BuildGate, type BuildGateInput, type BuildGateStatus } from "./modes/state-machine/build-gate.ts"

@@ -1,7 +1,7 @@
 import type { Digest, ReplicaId, Roster } from "@lockstep/core"
 import type {
   TermStatus,
-  Now,
+  ClockReading,
   ReplicaInput,
   ReplicaOptions,
   ReplicaOutput,
@@ -31,7 +31,7 @@ export class ScriptedReplica implements ReplicaProtocol {
     return this.inputs.filter(({ _tag }) => !["Tick", "Attached", "Entries"].includes(_tag))
   }
 
-  step(input: ReplicaInput, now?: Now): ReadonlyArray<ReplicaOutput> {
+  step(input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput> {
     this.inputs.push(input)
     this.times.push(now?.monotonicMs)
     return this.answer(input)

@@ -2,21 +2,26 @@ import {
   type ActorClass,
   type ActorClient,
   type ActorDefinition,
-  actorMethods,
+  createClientMethods,
   type Callee,
-  define,
+  defineActor,
 } from "@lockstep/actor"
-import { bytesOf, decode, type Slice } from "@lockstep/core"
+import { bytesOf, decode, type ByteSlice } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import { classModel } from "./checkers/class-model.ts"
 import type { Operation } from "./checkers/history.ts"
-import { drawScenario, SIMULATED_MODES } from "./modes/index.ts"
+import { generateScenario, SIMULATED_MODES } from "./modes/index.ts"
 import { Random } from "./simulator/random.ts"
-import { type Run, runScenario } from "./simulator/run.ts"
-import type { ScenarioLimits } from "./simulator/scenario.ts"
-import { shrink } from "./simulator/shrink.ts"
+import { type SimulationResult, runScenario } from "./simulator/run.ts"
+import type { ScenarioConstraints } from "./simulator/scenario.ts"
+import { shrinkScenario } from "./simulator/shrink.ts"
 import { Totals } from "./simulator/totals.ts"
-import { checkerFor, type HistoryChecker, type Workload, type WorkloadCall } from "./workloads/workload.ts"
+import {
+  linearizabilityCheckerFor,
+  type HistoryChecker,
+  type Workload,
+  type WorkloadCall,
+} from "./workloads/workload.ts"
 
 /**
  * Makes exactly one call on `actor`, for {@link simulate}. `random` generates arguments, and `withKey`
@@ -61,9 +66,9 @@ export interface SimulateOptions<Instance extends object> {
 export class SimulationFailed extends Error {
   override readonly name = "SimulationFailed"
   readonly seed: number
-  readonly run: Run
+  readonly run: SimulationResult
 
-  constructor(actorClass: string, seed: number, run: Run) {
+  constructor(actorClass: string, seed: number, run: SimulationResult) {
     const [first] = run.failures
     const { events, clients, callersPerClient } = run.scenario
     const faults = events.map(
@@ -122,14 +127,14 @@ export function simulate<Instance extends object>(
 ): Totals {
   const { seeds = 100, firstSeed = 0 } = options
   const workload = workloadOf(actorClass, options)
-  const limits = { ...limitsOf(actorClass), workload: workload.name, purpose: "survive" } as const
+  const limits = { ...modeConstraintsOf(actorClass), workload: workload.name, purpose: "survive" } as const
   const totals = new Totals()
   for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
-    const scenario = drawScenario(seed, { ...limits, oneBuild: true })
+    const scenario = generateScenario(seed, { ...limits, oneBuild: true })
     const spanMs = options.spanMs ?? new Random(`span ${seed}`).pick([scenario.durationMs, ...SPANS_MS])
     const run = runScenario({ ...scenario, timeRate: spanMs / scenario.durationMs }, workload)
     if (run.failures.length > 0)
-      throw new SimulationFailed(actorClass.name, seed, shrink(run, { workload, runsMax: 100 }))
+      throw new SimulationFailed(actorClass.name, seed, shrinkScenario(run, { workload, runsMax: 100 }))
     totals.add(run)
   }
   return totals
@@ -142,8 +147,8 @@ const SPANS_MS = [3_600_000, 30 * 24 * 3_600_000]
  * Returns the class's mode and mode options as scenario constraints. Throws TypeError if the class cannot be
  * simulated.
  */
-function limitsOf(actorClass: ActorClass): Pick<ScenarioLimits, "mode" | "rules"> {
-  const { mode, members } = define(actorClass)
+function modeConstraintsOf(actorClass: ActorClass): Pick<ScenarioConstraints, "mode" | "rules"> {
+  const { mode, members } = defineActor(actorClass)
   if (!SIMULATED_MODES.some(({ kind }) => kind === mode.kind))
     throw new TypeError(
       `Cannot simulate ${actorClass.name}: the simulator does not support its mode "${mode.kind}"`,
@@ -162,31 +167,31 @@ function workloadOf<Instance extends object>(
   options: SimulateOptions<Instance>,
 ): Workload {
   const { commands, keys = ["a", "b", "c"], invariants = {} } = options
-  const definition = define(actorClass)
+  const definition = defineActor(actorClass)
   if (commands.length === 0 || keys.length === 0)
     throw new TypeError(
       "simulate() needs at least one command and one key. Check the commands and keys options.",
     )
   // fail early on an invalid command
-  for (const command of commands) recorded(definition, "a", command, new Random(0))
+  for (const command of commands) recordCall(definition, "a", command, new Random(0))
   return {
     name: definition.type,
     actorClass,
     determinism: "checked",
-    next: (random) => recorded(definition, random.pick(keys), random.pick(commands), random),
+    next: (random) => recordCall(definition, random.pick(keys), random.pick(commands), random),
     checkHistory: historyChecker(definition),
     unmodelled: new Set(),
     invariants: new Map(
       Object.entries(invariants).map(([name, holds]) => [
         name,
-        (actor: object) => isKept(() => holds(actor as Instance)), // an instance of actorClass
+        (actor: object) => holdsWithoutThrowing(() => holds(actor as Instance)), // an instance of actorClass
       ]),
     ),
   }
 }
 
 /** Evaluates an invariant. An exception, such as a failed assertion, counts as a violation. */
-function isKept(holds: () => boolean): boolean {
+function holdsWithoutThrowing(holds: () => boolean): boolean {
   try {
     return holds()
   } catch {
@@ -206,30 +211,30 @@ const STEPS_MAX = 10_000
  * them.
  */
 function historyChecker(definition: ActorDefinition): HistoryChecker {
-  const check = checkerFor(classModel(definition))
-  const looksAtContext = ({ input }: Operation): boolean => {
+  const check = linearizabilityCheckerFor(classModel(definition))
+  const usesContext = ({ input }: Operation): boolean => {
     const [member, ...args] = input as readonly [string, ...ReadonlyArray<unknown>] // the simulator's input format
     const called = definition.members.get(member)
     return called !== undefined && (called.args ?? args).length < called.parameters
   }
   return (operations) =>
-    operations.some(looksAtContext) ? undefined : check(operations, { stepsMax: STEPS_MAX })
+    operations.some(usesContext) ? undefined : check(operations, { stepsMax: STEPS_MAX })
 }
 
 /**
  * Runs `command` against a stub actor and returns the call it made. Arguments are validated by the method's
  * schemas, as in production.
  */
-function recorded<Instance extends object>(
+function recordCall<Instance extends object>(
   definition: ActorDefinition,
   key: string,
   command: SimulatedCommand<Instance>,
   random: Random,
 ): WorkloadCall {
-  const calls: Array<readonly [Callee, Slice, string | undefined]> = []
+  const calls: Array<readonly [Callee, ByteSlice, string | undefined]> = []
   const never = new Promise<never>(() => undefined)
   const clientOf = (idempotencyKey?: string): ActorClient<Instance> => {
-    const methods = actorMethods(definition, key, (callee, args) => {
+    const methods = createClientMethods(definition, key, (callee, args) => {
       calls.push([callee, args, callee.member.kind === "query" ? undefined : idempotencyKey])
       return never
     })

@@ -2,7 +2,7 @@ import { type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
 import { ActorError } from "@lockstep/core"
 import { primaryBackup, stateMachine } from "@lockstep/replication"
 import {
-  drawScenario,
+  generateScenario,
   runScenario,
   runSeed,
   SIMULATED_MODES,
@@ -232,7 +232,7 @@ describe("what an asynchronous group may lose", () => {
 
 describe.each(SIMULATED_MODES)("a run of the $kind mode", ({ kind }) => {
   it("depends on nothing but its scenario, which can be written down, and is the same to the last event", () => {
-    const scenario = drawScenario(7, { mode: kind })
+    const scenario = generateScenario(7, { mode: kind })
     const again: typeof scenario = JSON.parse(JSON.stringify(scenario))
     const { traceHash } = runScenario(scenario)
     expect(runScenario(again).traceHash).toBe(traceHash)

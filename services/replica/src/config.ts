@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs"
 import { Config, ConfigProvider, Effect, Option, Schema } from "effect"
 import type { HostOptions } from "lockstep"
-import { textOf } from "./text.ts"
+import { decodeTextFile } from "./text.ts"
 
 /** A setting is missing or invalid. The message names the setting and is meant for the operator. */
 export class WrongSetting extends Error {
@@ -18,18 +18,18 @@ export type ReplicaConfig = Effect.Success<ReturnType<typeof readConfig>>
 export const readConfig = Effect.fnUntraced(function* (env: Environment) {
   const provider = yield* Effect.try({ try: () => settingsOf(env), catch: asWrongSetting })
   const read = <Value>(name: Name, config: Config.Config<Value>): Effect.Effect<Value, WrongSetting> =>
-    config.parse(provider).pipe(Effect.catch(() => complaint(name, provider)))
+    config.parse(provider).pipe(Effect.catch(() => invalidSetting(name, provider)))
   const optional = <Value>(name: Name, config: Config.Config<Value>) =>
     read(name, Config.option(config)).pipe(Effect.map(Option.getOrUndefined))
   return yield* Effect.all({
-    servers: read("SERVERS", texts("SERVERS")),
+    servers: read("SERVERS", commaSeparated("SERVERS")),
     group: read("GROUP", Config.String("GROUP").pipe(Config.withDefault("main"))),
     replica: read("REPLICA", Config.String("REPLICA")),
     module: read("MODULE", Config.String("MODULE")),
     healthHost: read("HEALTH_HOST", Config.String("HEALTH_HOST").pipe(Config.withDefault("127.0.0.1"))),
     healthPort: read("HEALTH_PORT", Config.schema(Port, "HEALTH_PORT").pipe(Config.withDefault(0))),
     standby: read("STANDBY", Config.Boolean("STANDBY").pipe(Config.withDefault(false))),
-    createReplicas: optional("CREATE_REPLICAS", texts("CREATE_REPLICAS")),
+    createReplicas: optional("CREATE_REPLICAS", commaSeparated("CREATE_REPLICAS")),
     createCheckpointEveryBatches: optional(
       "CREATE_CHECKPOINT_EVERY_BATCHES",
       Config.Int("CREATE_CHECKPOINT_EVERY_BATCHES"),
@@ -37,8 +37,8 @@ export const readConfig = Effect.fnUntraced(function* (env: Environment) {
     createCopies: optional("CREATE_COPIES", Config.schema(Copies, "CREATE_COPIES")),
     createPartitions: optional("CREATE_PARTITIONS", Config.Int("CREATE_PARTITIONS")),
     accept: read("ACCEPT", Config.Array(Acceptance, "ACCEPT").pipe(Config.withDefault([]))),
-    forgetLogs: optional("FORGET_LOGS", texts("FORGET_LOGS")),
-    acceptDataLoss: optional("ACCEPT_DATA_LOSS", texts("ACCEPT_DATA_LOSS")),
+    forgetLogs: optional("FORGET_LOGS", commaSeparated("FORGET_LOGS")),
+    acceptDataLoss: optional("ACCEPT_DATA_LOSS", commaSeparated("ACCEPT_DATA_LOSS")),
     dataDir: optional("DATA_DIR", Config.String("DATA_DIR")),
     actorBytesMax: optional("ACTOR_BYTES_MAX", Config.Int("ACTOR_BYTES_MAX")),
     truncateMarginEntries: optional(
@@ -117,12 +117,15 @@ const Natural = Schema.FiniteFromString.check(Schema.isInt(), Schema.isGreaterTh
 
 const Copies = Schema.FiniteFromString.pipe(Schema.decodeTo(Schema.Literals([1, 3, 5])))
 
-function texts(name: Name): Config.Config<ReadonlyArray<string>> {
+function commaSeparated(name: Name): Config.Config<ReadonlyArray<string>> {
   return Config.Array(Schema.Trim.check(Schema.isNonEmpty()), name)
 }
 
 /** Fails with a WrongSetting that gives the setting's current value and what is expected. */
-function complaint(name: Name, provider: ConfigProvider.ConfigProvider): Effect.Effect<never, WrongSetting> {
+function invalidSetting(
+  name: Name,
+  provider: ConfigProvider.ConfigProvider,
+): Effect.Effect<never, WrongSetting> {
   return Config.String(name)
     .parse(provider)
     .pipe(
@@ -137,7 +140,7 @@ function complaint(name: Name, provider: ConfigProvider.ConfigProvider): Effect.
 /** Returns a provider that reads the environment first, then the LOCKSTEP_CONFIG file. */
 function settingsOf(env: Environment): ConfigProvider.ConfigProvider {
   for (const name of Object.keys(SETTINGS))
-    if (env[`LOCKSTEP_${name}`]?.includes(UNREADABLE) === true)
+    if (env[`LOCKSTEP_${name}`]?.includes(REPLACEMENT_CHARACTER) === true)
       throw new WrongSetting(`LOCKSTEP_${name} is not valid UTF-8. Set it from a UTF-8 file or terminal.`)
   const fromEnv = ConfigProvider.fromEnvRecord({ ...env }).pipe(ConfigProvider.nested("LOCKSTEP"))
   const file = env["LOCKSTEP_CONFIG"] ?? ""
@@ -145,7 +148,7 @@ function settingsOf(env: Environment): ConfigProvider.ConfigProvider {
 }
 
 /** Node substitutes this character for invalid UTF-8 in environment variables. */
-const UNREADABLE = "\uFFFD"
+const REPLACEMENT_CHARACTER = "\uFFFD"
 
 /** Reads a JSON file with the settings in camel case: `{ "servers": ["…"], "healthPort": 8080 }`. */
 function fromFile(file: string): ConfigProvider.ConfigProvider {
@@ -176,7 +179,7 @@ function readSettings(file: string): unknown {
   } catch (cause) {
     throw new WrongSetting(`Cannot read config file ${file} (LOCKSTEP_CONFIG): ${messageOf(cause)}`)
   }
-  const text = textOf(bytes)
+  const text = decodeTextFile(bytes)
   if (text === undefined)
     throw new WrongSetting(
       `Config file ${file} (LOCKSTEP_CONFIG) is neither UTF-8 nor UTF-16. Save it as UTF-8.`,

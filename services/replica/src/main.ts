@@ -7,8 +7,8 @@ import { Cause, Effect, Exit, Fiber } from "effect"
 import { type ActorClass, guardProcess, host, type HostOptions } from "lockstep"
 import { readConfig, type ReplicaConfig } from "./config.ts"
 import { serveHealth } from "./health.ts"
-import { Log } from "./log.ts"
-import { Repeats } from "./repeats.ts"
+import { JsonLog } from "./json-log.ts"
+import { EventThrottle } from "./event-throttle.ts"
 import { startTelemetry } from "./telemetry.ts"
 
 /**
@@ -19,7 +19,8 @@ const program = Effect.gen(function* () {
   const config = yield* readConfig(process.env)
   yield* Effect.acquireRelease(
     Effect.tryPromise({ try: () => startTelemetry(process.env, config.replica), catch: asError }),
-    (telemetry) => Effect.promise(async () => telemetry && within(EXPORT_MS, telemetry.shutdown())),
+    (telemetry) =>
+      Effect.promise(async () => telemetry && waitAtMost(EXPORT_TIMEOUT_MS, telemetry.shutdown())),
   )
   guardProcess() // before loading the classes, so that globals they capture are guarded too
   const actors = yield* Effect.tryPromise({ try: () => loadActors(config.module), catch: asError })
@@ -53,7 +54,7 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
     standby,
     actors,
     accept,
-    onEvent: (event) => repeats.hear(event),
+    onEvent: (event) => throttle.handle(event),
     ...(dataDir === undefined ? {} : { dataDir }),
     ...(config.forgetLogs === undefined ? {} : { forgetLogs: config.forgetLogs }),
     ...(config.acceptDataLoss === undefined ? {} : { acceptDataLoss: config.acceptDataLoss }),
@@ -65,12 +66,12 @@ function hostOptions(config: ReplicaConfig, actors: ReadonlyArray<ActorClass>): 
     ...(config.drainMs === undefined ? {} : { drainMs: config.drainMs }),
     ...(config.build === undefined ? {} : { build: config.build }),
     ...(config.traceKeys === undefined ? {} : { traceKeys: config.traceKeys }),
-    ...loginOf(config),
+    ...credentialsOf(config),
     ...(replicas === undefined ? {} : { create: { replicas, partitions, log, ...checkpoints } }),
   }
 }
 
-function loginOf(config: ReplicaConfig): Pick<HostOptions, "user" | "password" | "keyFile" | "tls"> {
+function credentialsOf(config: ReplicaConfig): Pick<HostOptions, "user" | "password" | "keyFile" | "tls"> {
   const { user, password = "", keyFile, tlsCaFile, tlsCertFile, tlsKeyFile } = config
   const tls = {
     ...(tlsCaFile !== undefined && { caFile: tlsCaFile }),
@@ -119,25 +120,25 @@ function reasonOf(cause: unknown): string {
 }
 
 /** Time allowed at exit for exporting the remaining spans and metrics. */
-const EXPORT_MS = 5000
+const EXPORT_TIMEOUT_MS = 5000
 
 /**
  * Waits up to `timeoutMs` for `work`. Ignores failure, because the telemetry collector may already be gone.
  */
-async function within(patienceMs: number, work: Promise<void>): Promise<void> {
-  await Promise.race([work.catch(() => undefined), sleep(patienceMs)])
+async function waitAtMost(timeoutMs: number, work: Promise<void>): Promise<void> {
+  await Promise.race([work.catch(() => undefined), sleep(timeoutMs)])
 }
 
 /** Flushes the log and exits, even if the actors' module has left timers or sockets open. */
-async function end(code: 0 | 1): Promise<void> {
+async function flushAndExit(code: 0 | 1): Promise<void> {
   await log.flush()
   process.exit(code)
 }
 
 // All replicas use UTC, regardless of their machine's time zone.
 process.env["TZ"] = "UTC"
-const log = new Log(process.stdout)
-const repeats = new Repeats((event) => log.write(event))
+const log = new JsonLog(process.stdout)
+const throttle = new EventThrottle((event) => log.write(event))
 const fiber = Effect.runFork(Effect.scoped(program))
 for (const signal of ["SIGTERM", "SIGINT"] as const)
   process.once(signal, () => {
@@ -146,9 +147,9 @@ for (const signal of ["SIGTERM", "SIGINT"] as const)
   })
 // Shut down if stdout breaks or the parent process exits. A supervisor, if there is one, restarts the
 // replica.
-let isUnheard = false
+let isStdoutBroken = false
 process.stdout.on("error", () => {
-  isUnheard = true
+  isStdoutBroken = true
   Effect.runFork(Fiber.interrupt(fiber))
 })
 process.once("disconnect", () => {
@@ -157,7 +158,7 @@ process.once("disconnect", () => {
 })
 fiber.addObserver((exit) => {
   const failed = Exit.isFailure(exit) && !Cause.hasInterruptsOnly(exit.cause)
-  repeats.end()
+  throttle.close()
   log.write(failed ? { event: "failed", error: reasonOf(Cause.squash(exit.cause)) } : { event: "drained" })
-  void end(failed || isUnheard ? 1 : 0)
+  void flushAndExit(failed || isStdoutBroken ? 1 : 0)
 })

@@ -2,7 +2,7 @@
  * Decodes a text file in UTF-8 or UTF-16, with or without a byte-order mark. Returns undefined if the bytes
  * are valid in neither.
  */
-export function textOf(bytes: Uint8Array): string | undefined {
+export function decodeTextFile(bytes: Uint8Array): string | undefined {
   try {
     // TextDecoder strips the byte-order mark.
     return new TextDecoder(encodingOf(bytes), { fatal: true }).decode(bytes)

@@ -1,6 +1,6 @@
 import { Writable } from "node:stream"
 import { describe, expect, it } from "vitest"
-import { Log } from "../src/log.ts"
+import { JsonLog } from "../src/json-log.ts"
 
 /** Takes what is written only while it reads. */
 class Reader extends Writable {
@@ -23,7 +23,7 @@ class Reader extends Writable {
 describe("the log", () => {
   it("gathers a megabyte for one who stands still, and says later how many lines are lost", async () => {
     const reader = new Reader()
-    const log = new Log(reader)
+    const log = new JsonLog(reader)
     for (let i = 0; i < 3000; i++) log.write({ event: "said", i, text: "x".repeat(1000) })
     expect(reader.writableLength).toBeLessThan(1.1 * 1024 ** 2)
     reader.read()
@@ -36,7 +36,7 @@ describe("the log", () => {
 
   it("does not wait at its end for one who stands still", async () => {
     const reader = new Reader()
-    const log = new Log(reader)
+    const log = new JsonLog(reader)
     log.write({ event: "drained" })
     await log.flush(10)
     expect(reader.writableLength).toBeGreaterThan(0)

@@ -2,7 +2,7 @@ import { join } from "node:path"
 import { Etcd3, type IKeyValue } from "etcd3"
 import type { Peer } from "../contender.ts"
 import { combined } from "./gathering.ts"
-import { freePorts } from "@lockstep/nats"
+import { findFreePorts } from "@lockstep/nats"
 import { findProgram, startProgram, versionOf } from "./program.ts"
 
 const NODES = 3
@@ -23,7 +23,7 @@ class Cluster implements AsyncDisposable {
     const command = findProgram("etcd")
     const stack = new AsyncDisposableStack()
     try {
-      const urls = (await freePorts(2 * NODES)).map((port) => `http://127.0.0.1:${port}`)
+      const urls = (await findFreePorts(2 * NODES)).map((port) => `http://127.0.0.1:${port}`)
       const nodes = Array.from({ length: NODES }, (_, i) => ({
         name: `n${i}`,
         clients: urls[2 * i] ?? "",

@@ -3,7 +3,7 @@ import { chown, mkdir, realpath } from "node:fs/promises"
 import { dirname, join } from "node:path"
 import { Pool } from "pg"
 import type { Peer } from "../contender.ts"
-import { freePorts } from "@lockstep/nats"
+import { findFreePorts } from "@lockstep/nats"
 import { findProgram, startProgram, versionOf } from "./program.ts"
 
 const CONNECTIONS = 32
@@ -21,7 +21,7 @@ export async function startPostgres(folder: string): Promise<Peer> {
   await mkdir(dir)
   if (uid !== undefined) await chown(dir, uid, uid)
   initialize(join(dirname(command), "initdb"), dir, uid)
-  const [port = 0] = await freePorts(1)
+  const [port = 0] = await findFreePorts(1)
   const settings = {
     port,
     listen_addresses: "127.0.0.1",

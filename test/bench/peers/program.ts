@@ -4,7 +4,7 @@ import { chmod, mkdtemp } from "node:fs/promises"
 import { tmpdir } from "node:os"
 import { delimiter, join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
-import { endWithUs } from "lockstep/develop"
+import { killOnParentExit } from "lockstep/develop"
 
 /** What infra/scripts/get-peers.mjs has put somewhere. */
 export const PEERS_DIR = join(
@@ -85,7 +85,7 @@ export async function startProgram(options: ProgramOptions): Promise<AsyncDispos
     ...(cwd !== undefined && { cwd }),
     ...(uid !== undefined && { uid, gid: uid }),
   })
-  endWithUs(child)
+  killOnParentExit(child)
   let said = ""
   const listen = (chunk: Buffer): void => void (said = `${said}${chunk.toString()}`.slice(-4000))
   child.stdout.on("data", listen)
@@ -110,7 +110,7 @@ export async function startScript(
   const child = spawn(process.execPath, [...process.execArgv, join(import.meta.dirname, file), ...args], {
     stdio: ["ignore", "pipe", "inherit"],
   })
-  endWithUs(child)
+  killOnParentExit(child)
   const line = await new Promise<string>((resolve, reject) => {
     child.stdout.once("data", (chunk: Buffer) => resolve(chunk.toString().trim()))
     child.once("exit", () => reject(new Error(`${file} ended before it served`)))

@@ -3,7 +3,7 @@ import { join } from "node:path"
 import { Redis } from "ioredis"
 import type { Peer } from "../contender.ts"
 import { Gathering } from "./gathering.ts"
-import { freePorts } from "@lockstep/nats"
+import { findFreePorts } from "@lockstep/nats"
 import { findProgram, startProgram, versionOf } from "./program.ts"
 
 const GROUP_CALLS_MAX = 4096
@@ -25,7 +25,7 @@ class Trio implements AsyncDisposable {
     const command = findProgram("redis-server")
     const stack = new AsyncDisposableStack()
     try {
-      const [primary = 0, ...replicas] = await freePorts(3)
+      const [primary = 0, ...replicas] = await findFreePorts(3)
       for (const port of [primary, ...replicas]) {
         const dir = join(folder, `redis-${port}`)
         await mkdir(dir)

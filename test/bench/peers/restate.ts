@@ -1,4 +1,4 @@
-import { freePorts } from "@lockstep/nats"
+import { findFreePorts } from "@lockstep/nats"
 import { existsSync } from "node:fs"
 import { type ClientHttp2Session, connect } from "node:http2"
 import { join } from "node:path"
@@ -15,7 +15,7 @@ export async function startRestate(folder: string): Promise<Peer> {
   const stack = new AsyncDisposableStack()
   try {
     const service = stack.use(await startScript("restate-counter.ts", [SDK]))
-    const [ingress, admin, node] = await freePorts(3)
+    const [ingress, admin, node] = await findFreePorts(3)
     const server = await startProgram({
       command,
       args: ["--no-logo", "--base-dir", join(folder, "restate")],

@@ -1,7 +1,7 @@
 import { writeFile } from "node:fs/promises"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
-import { type Connection, openConnection, type Sites, startSites } from "@lockstep/nats"
+import { type Connection, openConnection, type SiteCluster, startSiteCluster } from "@lockstep/nats"
 import { Random } from "@lockstep/testing"
 import type { Client } from "lockstep"
 import { ProcessGroup } from "../../groups/processes.ts"
@@ -39,7 +39,7 @@ export interface Report {
 
 interface World {
   readonly mode: MergingMode
-  readonly sites: Sites
+  readonly sites: SiteCluster
   readonly group: ProcessGroup
   readonly workload: Workload
 }
@@ -47,7 +47,7 @@ interface World {
 /** Strikes three sites, each with a nats-server, a replica process and a caller, with one fault at a time. */
 export async function run(options: Options): Promise<Report> {
   const { mode } = options
-  await using sites = await startSites()
+  await using sites = await startSiteCluster()
   await using group = await ProcessGroup.start({
     module: new URL("actors.ts", import.meta.url),
     servers: sites.urls,
@@ -166,7 +166,7 @@ async function strike(
 }
 
 /** Resolves once every site reaches every other, so that the next fault comes alone. */
-async function joined({ urls }: Sites): Promise<void> {
+async function joined({ urls }: SiteCluster): Promise<void> {
   await using stack = new AsyncDisposableStack()
   const connections: Array<Connection> = []
   const heard = new Set<string>()

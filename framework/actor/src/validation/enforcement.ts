@@ -1,35 +1,37 @@
 import { isDeepStrictEqual } from "node:util"
 import { decode, encode, Unsupported } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
-import type { ActorDefinition, Member } from "../actor-class.ts"
-import { countProblem } from "../argument-bytes.ts"
-import { complaint, hintProblem } from "../arguments.ts"
-import { isToRemake, remake } from "../remade.ts"
-import type { Validator } from "./validator.ts"
+import type { ActorDefinition, ActorMethod } from "../actor-class.ts"
+import { argumentCountProblem } from "../argument-bytes.ts"
+import { formatSchemaIssues, argumentTypeProblem } from "../arguments.ts"
+import { hasRehydrationList, rehydrate } from "../rehydrate.ts"
+import type { ArgumentValidator } from "./validator.ts"
 import { validatorOf } from "./vendors.ts"
 
 /**
  * Validates a call's arguments against the replica's own class, and fills in defaults in place. Returns the
  * reason to refuse the call, if any.
  */
-export function enforceArguments(member: Member, args: Array<unknown>): string | undefined {
+export function enforceArguments(member: ActorMethod, args: Array<unknown>): string | undefined {
   const { args: schemas } = member
   if (schemas === undefined)
-    return countProblem(member, args) ?? contextProblem(member, args) ?? hintProblem(member, args)
-  const tooMany = args.length > schemas.length ? countProblem(member, args) : undefined
+    return (
+      argumentCountProblem(member, args) ?? contextProblem(member, args) ?? argumentTypeProblem(member, args)
+    )
+  const tooMany = args.length > schemas.length ? argumentCountProblem(member, args) : undefined
   if (tooMany !== undefined) return tooMany
-  const instances = isToRemake(schemas, args) ? (args.pop() as ReadonlyArray<number>) : undefined // checked by hasRehydrationList
+  const instances = hasRehydrationList(schemas, args) ? (args.pop() as ReadonlyArray<number>) : undefined // checked by hasRehydrationList
   const given = args.length
   const validators = validatorsOf(member, schemas)
   for (let i = 0; i < schemas.length; i++) {
     if (i >= given || instances?.includes(i) === true) {
       // The client did not send this schema's output, so run the full schema, including transforms.
-      const made = remake(schemas[i], args[i])
+      const made = rehydrate(schemas[i], args[i])
       if (made === undefined) return `argument ${i + 1} is ${i < given ? "refused by its schema" : "missing"}`
       args[i] = i < given ? made.value : unshared(made.value)
       continue
     }
-    const problem = validate(validators[i] as Validator, args, i) // one validator per schema
+    const problem = validate(validators[i] as ArgumentValidator, args, i) // one validator per schema
     if (problem !== undefined) return `argument ${i + 1}: ${problem.slice(0, PROBLEM_LENGTH_MAX)}`
   }
   return undefined
@@ -46,7 +48,7 @@ export function schemaWarnings({ members }: ActorDefinition): ReadonlyArray<stri
 
 const PROBLEM_LENGTH_MAX = 1000
 
-function validate(validator: Validator, args: Array<unknown>, index: number): string | undefined {
+function validate(validator: ArgumentValidator, args: Array<unknown>, index: number): string | undefined {
   try {
     const sent = args[index]
     const result = validator.validate(sent)
@@ -55,7 +57,7 @@ function validate(validator: Validator, args: Array<unknown>, index: number): st
       result.catch(() => undefined)
       return THREW
     }
-    if (result.issues !== undefined) return complaint(result.issues)
+    if (result.issues !== undefined) return formatSchemaIssues(result.issues)
     const isUsable = typeof sent !== "object" ? result.value === sent : isSameData(result.value, sent)
     if (!isUsable) args[index] = unshared(result.value)
     return undefined
@@ -88,7 +90,7 @@ function unshared(value: unknown): unknown {
  * schemas, only the argument count decides whether the last parameter gets the context.
  */
 function contextProblem(
-  { parameters, lastParameter }: Member,
+  { parameters, lastParameter }: ActorMethod,
   args: ReadonlyArray<unknown>,
 ): string | undefined {
   if (lastParameter === "argument" || lastParameter === "unknown")
@@ -103,10 +105,13 @@ function contextProblem(
     : undefined
 }
 
-const VALIDATORS = new WeakMap<Member, ReadonlyArray<Validator>>()
+const VALIDATORS = new WeakMap<ActorMethod, ReadonlyArray<ArgumentValidator>>()
 
 /** Returns the method's validators, creating them on first use because clients never need them. */
-function validatorsOf(member: Member, schemas: ReadonlyArray<StandardSchemaV1>): ReadonlyArray<Validator> {
+function validatorsOf(
+  member: ActorMethod,
+  schemas: ReadonlyArray<StandardSchemaV1>,
+): ReadonlyArray<ArgumentValidator> {
   const known = VALIDATORS.get(member)
   if (known !== undefined) return known
   const validators = schemas.map((schema, i) => {
@@ -120,6 +125,6 @@ function validatorsOf(member: Member, schemas: ReadonlyArray<StandardSchemaV1>):
   return validators
 }
 
-function warning({ target }: Member, index: number, gap: string): string {
+function warning({ target }: ActorMethod, index: number, gap: string): string {
   return `${target}, argument ${index + 1}: replicas cannot enforce ${gap}. Only clients built with this version of the class apply it. If it protects the actor's state, move it into the method.`
 }

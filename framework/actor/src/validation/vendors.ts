@@ -1,16 +1,24 @@
 import type { StandardSchemaV1 } from "@standard-schema/spec"
-import { attempt, type OnSkip, type Validated, type Validator } from "./validator.ts"
+import {
+  runUserCheck,
+  type OnCheckSkipped,
+  type ValidationResult,
+  type ArgumentValidator,
+} from "./validator.ts"
 import { isZod, zodValidator } from "./zod.ts"
 
 /**
  * Creates the replica-side validator for a schema. Standard Schema does not reveal transforms, so each
  * library is inspected separately.
  */
-export function validatorOf(schema: StandardSchemaV1, onSkip: OnSkip): Validator {
+export function validatorOf(schema: StandardSchemaV1, onSkip: OnCheckSkipped): ArgumentValidator {
   if (isZod(schema)) return zodValidator(schema, onSkip)
   const standard = schema["~standard"]
-  const checking = (check: typeof standard.validate, gaps: ReadonlyArray<string> = []): Validator => ({
-    validate: (value) => attempt(() => check(value), onSkip) ?? { value },
+  const checking = (
+    check: typeof standard.validate,
+    gaps: ReadonlyArray<string> = [],
+  ): ArgumentValidator => ({
+    validate: (value) => runUserCheck(() => check(value), onSkip) ?? { value },
     gaps,
   })
   const whole = checking((value) => standard.validate(value))
@@ -29,7 +37,7 @@ export function validatorOf(schema: StandardSchemaV1, onSkip: OnSkip): Validator
   )
 }
 
-function unchecked(gap: string): Validator {
+function unchecked(gap: string): ArgumentValidator {
   return { validate: (value) => ({ value }), gaps: [gap] }
 }
 
@@ -43,7 +51,7 @@ function isEffect(schema: StandardSchemaV1): schema is StandardSchemaV1 & Effect
   return schema["~standard"].vendor === "effect" && "ast" in schema && "make" in schema
 }
 
-function make(schema: EffectSchema, value: unknown): Validated {
+function make(schema: EffectSchema, value: unknown): ValidationResult {
   try {
     return { value: schema.make(value) }
   } catch (cause) {

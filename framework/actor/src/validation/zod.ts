@@ -1,8 +1,13 @@
 // oxlint-disable no-underscore-dangle -- `_zod` is the name that Zod chose
 import { isDeepStrictEqual } from "node:util"
-import { DEPTH_MAX } from "@lockstep/core"
+import { NESTING_DEPTH_MAX } from "@lockstep/core"
 import type { StandardSchemaV1 } from "@standard-schema/spec"
-import { attempt, type OnSkip, type Validated, type Validator } from "./validator.ts"
+import {
+  runUserCheck,
+  type OnCheckSkipped,
+  type ValidationResult,
+  type ArgumentValidator,
+} from "./validator.ts"
 
 /** The internals of a Zod 4 schema, as `zod/v4/core` describes them for library authors. */
 interface Zod extends StandardSchemaV1 {
@@ -42,11 +47,11 @@ export function isZod(value: unknown): value is Zod {
 }
 
 /** Creates a validator from a copy of the schema without its transforms and asynchronous checks. */
-export function zodValidator(schema: Zod, onSkip: OnSkip): Validator {
+export function zodValidator(schema: Zod, onSkip: OnCheckSkipped): ArgumentValidator {
   const outputs = new OutputSchemas(onSkip)
   const { validate } = outputs.of(schema, [])["~standard"]
   return {
-    validate: (value) => validate(value) as Validated, // the copy is synchronous
+    validate: (value) => validate(value) as ValidationResult, // the copy is synchronous
     gaps: [...new Set(outputs.gaps)],
   }
 }
@@ -64,19 +69,19 @@ type Path = ReadonlyArray<string>
 /** Derives schemas that accept every output of the original schema and leave it unchanged. */
 class OutputSchemas {
   readonly gaps: Array<string> = []
-  readonly #onSkip: OnSkip
+  readonly #onSkip: OnCheckSkipped
   /** Placeholders for the schemas being derived, for recursive references. */
   readonly #open = new Map<Zod, Zod>()
   #count = 0
 
-  constructor(onSkip: OnSkip) {
+  constructor(onSkip: OnCheckSkipped) {
     this.#onSkip = onSkip
   }
 
   of(schema: Zod, path: Path): Zod {
     const open = this.#open.get(schema)
     if (open !== undefined) return open
-    if (this.#open.size > DEPTH_MAX || ++this.#count > SCHEMAS_MAX)
+    if (this.#open.size > NESTING_DEPTH_MAX || ++this.#count > SCHEMAS_MAX)
       return this.#skip(schema, "the most deeply nested parts of the schema", [])
     this.#open.set(
       schema,
@@ -120,11 +125,11 @@ class OutputSchemas {
     if (type === "custom" && typeof fn === "function") {
       const tolerant = (value: unknown): unknown => {
         let isSkipped = false
-        const onSkip: OnSkip = (reason) => {
+        const onSkip: OnCheckSkipped = (reason) => {
           isSkipped = true
           this.#onSkip(reason)
         }
-        return attempt((): unknown => fn(value), onSkip) ?? isSkipped
+        return runUserCheck((): unknown => fn(value), onSkip) ?? isSkipped
       }
       return { fn: tolerant }
     }
@@ -149,7 +154,8 @@ class OutputSchemas {
       this.#note("an asynchronous check", path)
       return []
     }
-    const check = (payload: Payload): unknown => attempt(() => original._zod.check(payload), this.#onSkip)
+    const check = (payload: Payload): unknown =>
+      runUserCheck(() => original._zod.check(payload), this.#onSkip)
     return [{ _zod: { def, onattach: [], check } }]
   }
 

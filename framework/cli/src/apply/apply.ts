@@ -1,12 +1,12 @@
-import { Failure, reasonOf } from "../failure.ts"
-import { print, tell } from "../verb.ts"
+import { Failure, errorMessageOf } from "../failure.ts"
+import { print, printStderr } from "../subcommand.ts"
 import { Deployment } from "./deployment.ts"
-import { checkServers, creation, logSteps, staleCopies } from "./logs.ts"
-import { unready } from "./readiness.ts"
-import type { Step } from "./step.ts"
-import { voterSteps } from "./voters.ts"
+import { checkNoServerRemoved, planGroupCreation, planLogGrowth, describeStaleCopies } from "./logs.ts"
+import { describeUnreadyReplicas } from "./readiness.ts"
+import type { ApplyStep } from "./step.ts"
+import { planVoterChanges } from "./voters.ts"
 
-const AGAIN = "check lockstep status, then run the same command again"
+const RETRY_ADVICE = "check lockstep status, then run the same command again"
 
 /**
  * Runs `lockstep apply`. All checks run before the first change. No state is kept between runs: each run
@@ -21,27 +21,31 @@ export async function applyManifest(options: {
   const steps = await plan(deployment)
   if (options.dryRun) {
     for (const { text } of steps) print(text)
-    return tell(steps.length === 0 ? "There is nothing to change." : "Dry run: nothing was changed.")
+    return printStderr(steps.length === 0 ? "There is nothing to change." : "Dry run: nothing was changed.")
   }
   for (const { text, run } of steps) {
     await run().catch((cause: unknown) => {
-      throw new Failure("unfinished", `could not ${text}: ${reasonOf(cause)}`, AGAIN)
+      throw new Failure("unfinished", `could not ${text}: ${errorMessageOf(cause)}`, RETRY_ADVICE)
     })
     print(text)
   }
-  const left = await deployment.waitFor((survey) => [
-    ...unready(deployment.names, survey),
-    ...staleCopies(survey),
+  const obstacles = await deployment.waitFor((survey) => [
+    ...describeUnreadyReplicas(deployment.names, survey),
+    ...describeStaleCopies(survey),
   ])
-  if (left !== undefined)
-    throw new Failure("unfinished", `the manifest was applied, but the group is not ready: ${left}.`, AGAIN)
-  tell(`Group ${deployment.manifest.group} matches the manifest and is ready.`)
+  if (obstacles !== undefined)
+    throw new Failure(
+      "unfinished",
+      `the manifest was applied, but the group is not ready: ${obstacles}.`,
+      RETRY_ADVICE,
+    )
+  printStderr(`Group ${deployment.manifest.group} matches the manifest and is ready.`)
 }
 
-async function plan(deployment: Deployment): Promise<ReadonlyArray<Step>> {
-  const first = await creation(deployment)
+async function plan(deployment: Deployment): Promise<ReadonlyArray<ApplyStep>> {
+  const first = await planGroupCreation(deployment)
   if (first !== undefined) return [first]
   const survey = await deployment.survey()
-  checkServers(deployment, survey)
-  return [...logSteps(deployment, survey), ...(await voterSteps(deployment, survey))]
+  checkNoServerRemoved(deployment, survey)
+  return [...planLogGrowth(deployment, survey), ...(await planVoterChanges(deployment, survey))]
 }

@@ -1,11 +1,11 @@
 import { Command } from "effect/cli"
-import { handler, manifestFlag } from "../verb.ts"
+import { toCommandHandler, manifestFlag } from "../subcommand.ts"
 import { dryRunFlag, timeoutFlag } from "./flags.ts"
 
-export const apply = Command.make(
+export const applyCommand = Command.make(
   "apply",
   { manifest: manifestFlag, timeout: timeoutFlag, dryRun: dryRunFlag },
-  handler(async ({ timeout, ...flags }) => {
+  toCommandHandler(async ({ timeout, ...flags }) => {
     const { applyManifest } = await import("./apply.ts")
     await applyManifest({ ...flags, timeoutMs: 1000 * timeout })
   }),

@@ -1,44 +1,44 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { type Connection, LogUnavailable, openConnection } from "@lockstep/nats"
-import { operatorOf } from "../keys/operator.ts"
-import { type Classes, loadClasses, weaknesses } from "../manifest/classes.ts"
+import { operatorConnectionOf } from "../keys/operator.ts"
+import { type LoadedClasses, loadClasses, findFaultToleranceGaps } from "../manifest/classes.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { readManifest, refuse } from "../manifest/read.ts"
-import { type Survey, surveyOver } from "../status/survey.ts"
-import { tell } from "../verb.ts"
+import { readManifest, throwIfManifestErrors } from "../manifest/read.ts"
+import { type GroupSurvey, surveyGroup } from "../status/survey.ts"
+import { printStderr } from "../subcommand.ts"
 
-const LOOK_AGAIN_MS = 200
+const POLL_INTERVAL_MS = 200
 /** A wait that lasts longer than this prints its reason. */
-const QUIET_MS = 3000
+const WAIT_NOTICE_AFTER_MS = 3000
 /** Timeout for a replica's status reply. Long enough for a healthy but busy replica. */
-const SILENT_MS = 4000
+const REPLICA_TIMEOUT_MS = 4000
 /** Time allowed for servers that were just started to begin accepting connections. */
-const START_MS = 10_000
+const CONNECT_TIMEOUT_MS = 10_000
 
-type Wanted = Pick<Deployment, "manifest" | "classes">
+type DesiredState = Pick<Deployment, "manifest" | "classes">
 
 /** A manifest that was validated against its actor classes, plus the operator's connection to its servers. */
 export class Deployment implements AsyncDisposable {
   readonly manifest: Manifest
-  readonly classes: Classes
+  readonly classes: LoadedClasses
   readonly connection: Connection
   /** NATS subjects for which the servers have denied the operator permission so far. */
   readonly forbidden: ReadonlySet<string>
   /** Timeout for each step. */
   readonly timeoutMs: number
 
-  static async read(file: string): Promise<Wanted> {
+  static async read(file: string): Promise<DesiredState> {
     const manifest = readManifest(file)
     const classes = await loadClasses(manifest)
-    refuse(weaknesses(manifest, classes))
+    throwIfManifestErrors(findFaultToleranceGaps(manifest, classes))
     return { manifest, classes }
   }
 
-  static async open({ manifest, classes }: Wanted, timeoutMs: number): Promise<Deployment> {
+  static async open({ manifest, classes }: DesiredState, timeoutMs: number): Promise<Deployment> {
     const forbidden = new Set<string>()
-    const connection = await reach(
+    const connection = await connectWithRetry(
       manifest,
-      Math.min(timeoutMs, START_MS),
+      Math.min(timeoutMs, CONNECT_TIMEOUT_MS),
       (_, subject) => void forbidden.add(subject),
     )
     return new Deployment({ manifest, classes, connection, forbidden, timeoutMs })
@@ -59,11 +59,11 @@ export class Deployment implements AsyncDisposable {
     return this.manifest.replicas.map(({ name }) => name)
   }
 
-  survey(): Promise<Survey> {
-    return surveyOver(this.connection, {
+  survey(): Promise<GroupSurvey> {
+    return surveyGroup(this.connection, {
       group: this.manifest.group,
       expected: this.names,
-      patienceMs: SILENT_MS,
+      patienceMs: REPLICA_TIMEOUT_MS,
     })
   }
 
@@ -71,19 +71,19 @@ export class Deployment implements AsyncDisposable {
    * Polls the group until `obstaclesIn` returns an empty list. Returns undefined on success, or a description
    * of the remaining obstacles on timeout.
    */
-  async waitFor(obstaclesIn: (survey: Survey) => ReadonlyArray<string>): Promise<string | undefined> {
-    const beganMs = performance.now()
-    for (let hasTold = false; ; await sleep(LOOK_AGAIN_MS)) {
+  async waitFor(obstaclesIn: (survey: GroupSurvey) => ReadonlyArray<string>): Promise<string | undefined> {
+    const startMs = performance.now()
+    for (let hasPrinted = false; ; await sleep(POLL_INTERVAL_MS)) {
       const obstacles = await this.survey().then(obstaclesIn, (cause: unknown) => {
         if (cause instanceof LogUnavailable) return [cause.detail]
         throw cause
       })
       if (obstacles.length === 0) return undefined
-      const waitedMs = performance.now() - beganMs
+      const waitedMs = performance.now() - startMs
       if (waitedMs >= this.timeoutMs) return obstacles.join("; ")
-      if (hasTold || waitedMs < QUIET_MS) continue
-      tell(`Waiting: ${obstacles.join("; ")}`)
-      hasTold = true
+      if (hasPrinted || waitedMs < WAIT_NOTICE_AFTER_MS) continue
+      printStderr(`Waiting: ${obstacles.join("; ")}`)
+      hasPrinted = true
     }
   }
 
@@ -92,14 +92,17 @@ export class Deployment implements AsyncDisposable {
   }
 }
 
-async function reach(
+async function connectWithRetry(
   manifest: Manifest,
-  patienceMs: number,
+  timeoutMs: number,
   onForbidden: Parameters<typeof openConnection>[1],
 ): Promise<Connection> {
-  for (const deadlineMs = performance.now() + patienceMs; ; await sleep(LOOK_AGAIN_MS))
+  for (const deadlineMs = performance.now() + timeoutMs; ; await sleep(POLL_INTERVAL_MS))
     try {
-      return await openConnection({ ...operatorOf(manifest), name: "lockstep-operator" }, onForbidden)
+      return await openConnection(
+        { ...operatorConnectionOf(manifest), name: "lockstep-operator" },
+        onForbidden,
+      )
     } catch (cause) {
       if (!(cause instanceof LogUnavailable) || performance.now() >= deadlineMs) throw cause
     }

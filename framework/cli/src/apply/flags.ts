@@ -5,19 +5,19 @@ export const dryRunFlag = Flag.Boolean("dry-run").pipe(
   Flag.withDefault(false),
 )
 
-export const timeoutFlag = count("timeout", "Seconds to wait for each step", 120)
+export const timeoutFlag = wholeNumberFlag("timeout", "Seconds to wait for each step", 120)
 
 /**
  * Defines an integer flag from 0 to 1,000,000. The maximum is small enough to use as a timer's duration in
  * seconds.
  */
-export function count(name: string, description: string, otherwise: number): Flag.Flag<number> {
+export function wholeNumberFlag(name: string, description: string, defaultValue: number): Flag.Flag<number> {
   return Flag.Int(name).pipe(
-    Flag.withDescription(`${description} (default: ${otherwise})`),
+    Flag.withDescription(`${description} (default: ${defaultValue})`),
     Flag.filter(
       (value) => value >= 0 && value <= 1_000_000,
       () => "a whole number from 0 to 1000000",
     ),
-    Flag.withDefault(otherwise),
+    Flag.withDefault(defaultValue),
   )
 }

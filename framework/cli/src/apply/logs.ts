@@ -2,21 +2,25 @@ import { GroupName } from "@lockstep/core"
 import { describeGroup, GroupMismatch, UnknownGroup, UnsafeSetting } from "@lockstep/nats"
 import { createGroup, type CreateGroupOptions } from "@lockstep/runtime"
 import { Failure } from "../failure.ts"
-import { operatorOf } from "../keys/operator.ts"
+import { operatorConnectionOf } from "../keys/operator.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { askReplicas, type Survey } from "../status/survey.ts"
+import { requestReplicaReports, type GroupSurvey } from "../status/survey.ts"
 import type { Deployment } from "./deployment.ts"
-import type { Step } from "./step.ts"
+import type { ApplyStep } from "./step.ts"
 
 const ENTRY_BYTES_MAX = 1024 * 1024
 /** Accepts a single-copy log: manifest validation has already rejected one if a class needs more copies. */
-const SAFETY = { environment: "production", accept: ["single-copy-log"] } as const
+const SAFETY_OPTIONS = { environment: "production", accept: ["single-copy-log"] } as const
 
 /** Returns the step that creates the group, or undefined if the group and all its logs exist. */
-export async function creation({ connection, manifest, names }: Deployment): Promise<Step | undefined> {
+export async function planGroupCreation({
+  connection,
+  manifest,
+  names,
+}: Deployment): Promise<ApplyStep | undefined> {
   const { group, partitions, log } = manifest
   try {
-    await describeGroup(connection, GroupName(group), SAFETY)
+    await describeGroup(connection, GroupName(group), SAFETY_OPTIONS)
     return undefined
   } catch (cause) {
     if (cause instanceof UnsafeSetting)
@@ -24,7 +28,7 @@ export async function creation({ connection, manifest, names }: Deployment): Pro
     // a log can be missing because an earlier run was interrupted
     if (!(cause instanceof UnknownGroup || cause instanceof GroupMismatch)) throw cause
   }
-  const [survivor] = (await askReplicas(connection, group, names, 500)).replicas
+  const [survivor] = (await requestReplicaReports(connection, group, names, 500)).replicas
   if (survivor !== undefined)
     throw new Failure(
       "refused",
@@ -42,7 +46,10 @@ export async function creation({ connection, manifest, names }: Deployment): Pro
  * by name until the system account removes it, and nobody has a key for that account. A replacement that
  * reuses the name gets its data from the other servers.
  */
-export function checkServers({ manifest: { log, placeOf } }: Deployment, { logs }: Survey): void {
+export function checkNoServerRemoved(
+  { manifest: { log, placeOf } }: Deployment,
+  { logs }: GroupSurvey,
+): void {
   // for a server that it has not seen since it started, the leader reports a sentence instead of a name
   const gone = logs
     .flatMap(({ copies }) => copies)
@@ -59,7 +66,10 @@ export function checkServers({ manifest: { log, placeOf } }: Deployment, { logs 
  * Returns the step, if any, that raises the logs' `copies` and `maxBytes` to the manifest's values. Throws a
  * `Failure` if the manifest lowers either one or changes the number of partitions.
  */
-export function logSteps({ connection, manifest }: Deployment, { logs }: Survey): ReadonlyArray<Step> {
+export function planLogGrowth(
+  { connection, manifest }: Deployment,
+  { logs }: GroupSurvey,
+): ReadonlyArray<ApplyStep> {
   const { group, partitions, log, placeOf } = manifest
   if (logs.length !== partitions)
     throw new Failure(
@@ -86,7 +96,7 @@ export function logSteps({ connection, manifest }: Deployment, { logs }: Survey)
 }
 
 /** Returns one message for each log that has fewer up-to-date copies than configured. */
-export function staleCopies({ logs }: Survey): ReadonlyArray<string> {
+export function describeStaleCopies({ logs }: GroupSurvey): ReadonlyArray<string> {
   return logs.flatMap(({ partition, copies, copiesWanted }) => {
     const { length } = copies.filter(({ isCurrent }) => isCurrent)
     return length < copiesWanted
@@ -102,8 +112,8 @@ async function ensureLogs(
 ): Promise<void> {
   const { group, partitions, log } = manifest
   const { differences } = await createGroup({
-    ...operatorOf(manifest),
-    ...SAFETY,
+    ...operatorConnectionOf(manifest),
+    ...SAFETY_OPTIONS,
     group,
     partitions,
     ...origin,

@@ -1,7 +1,7 @@
 import type { PartitionReport } from "@lockstep/runtime"
-import type { Survey, Surveyed } from "../status/survey.ts"
+import type { GroupSurvey, SurveyedReplica } from "../status/survey.ts"
 
-export function reportBy(name: string, { replicas }: Survey): Surveyed | undefined {
+export function findReplicaReport(name: string, { replicas }: GroupSurvey): SurveyedReplica | undefined {
   return replicas.find(({ replica }) => replica === name)
 }
 
@@ -9,17 +9,20 @@ export function reportBy(name: string, { replicas }: Survey): Surveyed | undefin
  * Returns one message for each named replica that is not ready. Stricter than the `/ready` endpoint, which
  * sees only its own replica.
  */
-export function unready(names: ReadonlyArray<string>, survey: Survey): ReadonlyArray<string> {
+export function describeUnreadyReplicas(
+  names: ReadonlyArray<string>,
+  survey: GroupSurvey,
+): ReadonlyArray<string> {
   return names.flatMap((name) => {
-    const report = reportBy(name, survey)
+    const report = findReplicaReport(name, survey)
     if (report === undefined) return `${name} does not respond`
-    const [why] = report.partitions.flatMap((partition) => faultIn(name, partition, survey) ?? [])
+    const [why] = report.partitions.flatMap((partition) => unreadyReasonOf(name, partition, survey) ?? [])
     if (why !== undefined) return `${name} ${why}`
     return report.live ? [] : `${name} has failed`
   })
 }
 
-function faultIn(name: string, own: PartitionReport, survey: Survey): string | undefined {
+function unreadyReasonOf(name: string, own: PartitionReport, survey: GroupSurvey): string | undefined {
   const { halted, onProbation, caughtUp, waits, log, build, term, role, partition } = own
   if (halted !== undefined) return `has halted: ${halted.detail}`
   if (onProbation) return "is on probation"
@@ -36,7 +39,10 @@ function faultIn(name: string, own: PartitionReport, survey: Survey): string | u
 }
 
 /** Whether the voters of every partition are exactly `names`. */
-export function areVoters(names: ReadonlyArray<string>, { rosters }: Pick<Survey, "rosters">): boolean {
+export function votersMatch(
+  names: ReadonlyArray<string>,
+  { rosters }: Pick<GroupSurvey, "rosters">,
+): boolean {
   return rosters.every(({ voters }) => voters.toSorted().join() === names.toSorted().join())
 }
 
@@ -44,7 +50,7 @@ export function areVoters(names: ReadonlyArray<string>, { rosters }: Pick<Survey
  * Returns the active builds as reported by the caught-up voters: the build recorded in the log, or the
  * voter's own build if the log records none.
  */
-export function executingBuilds({ replicas }: Survey): ReadonlySet<string> {
+export function executingBuilds({ replicas }: GroupSurvey): ReadonlySet<string> {
   return new Set(
     replicas.flatMap(({ partitions, build: own }) =>
       partitions.flatMap(({ role, caughtUp, build }) =>

@@ -1,21 +1,24 @@
 import { changeMembership } from "@lockstep/runtime"
 import { Failure } from "../failure.ts"
-import { operatorOf } from "../keys/operator.ts"
-import type { Survey } from "../status/survey.ts"
+import { operatorConnectionOf } from "../keys/operator.ts"
+import type { GroupSurvey } from "../status/survey.ts"
 import type { Deployment } from "./deployment.ts"
-import { areVoters, executingBuilds, reportBy, unready } from "./readiness.ts"
-import type { Step } from "./step.ts"
+import { votersMatch, executingBuilds, findReplicaReport, describeUnreadyReplicas } from "./readiness.ts"
+import type { ApplyStep } from "./step.ts"
 
 /**
  * Returns the step, if any, that makes the manifest's replicas the voters. A new replica runs as a standby
  * and becomes a voter only once it is ready, so a misconfigured replica cannot block the group.
  */
-export async function voterSteps(deployment: Deployment, survey: Survey): Promise<ReadonlyArray<Step>> {
+export async function planVoterChanges(
+  deployment: Deployment,
+  survey: GroupSurvey,
+): Promise<ReadonlyArray<ApplyStep>> {
   const { manifest, names, classes, timeoutMs: deadlineMs } = deployment
   const { rosters } = survey
   const run = async (): Promise<void> => {
     await changeMembership({
-      ...operatorOf(manifest),
+      ...operatorConnectionOf(manifest),
       group: manifest.group,
       mode: classes.mode,
       voters: names,
@@ -24,16 +27,16 @@ export async function voterSteps(deployment: Deployment, survey: Survey): Promis
   }
   const listed = new Set(rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys]))
   const removed = [...listed].filter((name) => !names.includes(name))
-  if (areVoters(names, survey) && removed.length === 0)
-    return isChanging(survey) ? [{ text: "finish the previous membership change", run }] : []
+  if (votersMatch(names, survey) && removed.length === 0)
+    return isMembershipChanging(survey) ? [{ text: "finish the previous membership change", run }] : []
   const added = names.filter((name) => rosters.some(({ voters }) => !voters.some((voter) => voter === name)))
-  const left = await deployment.waitFor((now) => {
-    const [wrong] = added.flatMap((name) => misconfigured(name, now, deployment) ?? [])
+  const obstacles = await deployment.waitFor((now) => {
+    const [wrong] = added.flatMap((name) => describeMisconfiguration(name, now, deployment) ?? [])
     if (wrong !== undefined) throw refusal(wrong)
-    const absent = unready(names, now)
-    return names.length - absent.length < classes.mode.quorum ? absent : unready(added, now)
+    const absent = describeUnreadyReplicas(names, now)
+    return names.length - absent.length < classes.mode.quorum ? absent : describeUnreadyReplicas(added, now)
   })
-  if (left !== undefined) throw refusal(left)
+  if (obstacles !== undefined) throw refusal(obstacles)
   const changes = [...added.map((name) => `add ${name}`), ...removed.map((name) => `remove ${name}`)]
   return [{ text: `change the voters: ${changes.join(", ")}`, run }]
 }
@@ -42,7 +45,7 @@ export async function voterSteps(deployment: Deployment, survey: Survey): Promis
  * Whether a membership change is unfinished: replicas have read a roster that is not yet published to
  * callers, or actors are still moving to their new owners.
  */
-function isChanging({ replicas, rosters }: Survey): boolean {
+function isMembershipChanging({ replicas, rosters }: GroupSurvey): boolean {
   return replicas
     .flatMap(({ partitions }) => partitions)
     .some(({ partition, epoch, role, quorums }) => {
@@ -54,8 +57,12 @@ function isChanging({ replicas, rosters }: Survey): boolean {
 }
 
 /** Describes a configuration error of the replica that waiting cannot fix, if there is one. */
-function misconfigured(name: string, survey: Survey, { classes }: Deployment): string | undefined {
-  const report = reportBy(name, survey)
+function describeMisconfiguration(
+  name: string,
+  survey: GroupSurvey,
+  { classes }: Deployment,
+): string | undefined {
+  const report = findReplicaReport(name, survey)
   if (report === undefined) return undefined
   const builds = executingBuilds(survey)
   if (report.mode.kind !== classes.mode.kind)

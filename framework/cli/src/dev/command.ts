@@ -1,8 +1,8 @@
 import { Argument, Command, Flag } from "effect/cli"
 import { portFlag } from "../page/port.ts"
-import { handler } from "../verb.ts"
+import { toCommandHandler } from "../subcommand.ts"
 
-export const dev = Command.make(
+export const devCommand = Command.make(
   "dev",
   {
     file: Argument.String("file").pipe(
@@ -15,5 +15,5 @@ export const dev = Command.make(
     port: portFlag("port", "Port that clients connect to (default: the previous port, or a free one)"),
     pagePort: portFlag("page-port", "Port of the status page (default: the previous port, or a free one)"),
   },
-  handler(async (options) => (await import("./dev.ts")).runDev(options)),
+  toCommandHandler(async (options) => (await import("./dev.ts")).runDev(options)),
 ).pipe(Command.withDescription("Run a group on this machine, and reload it when the code changes."))

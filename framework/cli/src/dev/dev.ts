@@ -4,14 +4,14 @@ import { type AddressInfo, createServer } from "node:net"
 import { relative, resolve, sep } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { type Server, startServer } from "@lockstep/nats"
-import { Failure, reasonOf } from "../failure.ts"
-import { servePage } from "../page/server.ts"
-import { observe, type Overview } from "../status/observer.ts"
-import { interruption, print, tell } from "../verb.ts"
-import { Folder } from "./folder.ts"
-import type { Needs } from "./probe.ts"
-import { ACCEPTED, CANDIDATE, Reloader } from "./reloader.ts"
-import { Replicas } from "./replicas.ts"
+import { Failure, errorMessageOf } from "../failure.ts"
+import { serveStatusPage } from "../page/server.ts"
+import { observeGroup, type GroupOverview } from "../status/observer.ts"
+import { shutdownSignal, print, printStderr } from "../subcommand.ts"
+import { DevStateFolder } from "./folder.ts"
+import type { GroupRequirements } from "./probe.ts"
+import { ACCEPTED_MODULE, CANDIDATE_MODULE, Reloader } from "./reloader.ts"
+import { DevReplicas } from "./replicas.ts"
 
 interface DevOptions {
   readonly file: string
@@ -24,9 +24,9 @@ interface DevOptions {
  * Interval between checks for changed sources. Exited processes are restarted less often
  * (`RESTART_INTERVAL_MS`), so that a developer who kills one can see the effect.
  */
-const WATCH_MS = 100
-const REVIVE_MS = 3000
-const AGAIN = "fix the error, then run the same command again"
+const WATCH_INTERVAL_MS = 100
+const RESTART_INTERVAL_MS = 3000
+const RETRY_ADVICE = "fix the error, then run the same command again"
 
 /** Runs `lockstep dev` until SIGINT or SIGTERM. */
 export async function runDev(options: DevOptions): Promise<void> {
@@ -40,56 +40,59 @@ export async function runDev(options: DevOptions): Promise<void> {
   for (const name of Object.keys(process.env))
     if (/^LOCKSTEP_(?!CACHE_DIR|NATS_|DETERMINISM|TRACE_KEYS)/.test(name))
       Reflect.deleteProperty(process.env, name)
-  const signal = interruption()
+  const signal = shutdownSignal()
   await serve(options, signal).catch((cause: unknown) => {
     if (!signal.aborted)
-      throw cause instanceof Failure ? cause : new Failure("failed", reasonOf(cause), AGAIN)
+      throw cause instanceof Failure ? cause : new Failure("failed", errorMessageOf(cause), RETRY_ADVICE)
   })
 }
 
 async function serve(options: DevOptions, signal: AbortSignal): Promise<never> {
   const { file } = options
-  using folder = new Folder(resolve(file))
+  using folder = new DevStateFolder(resolve(file))
   const reloader = new Reloader(resolve(file), folder, signal)
   const needs = await reloader.prepare().catch((cause: unknown) => {
-    throw new Failure("usage", `${file} cannot be loaded: ${reasonOf(cause)}`, AGAIN)
+    throw new Failure("usage", `${file} cannot be loaded: ${errorMessageOf(cause)}`, RETRY_ADVICE)
   })
   const port = await choosePort(folder, "port", options.port)
   const pagePort = await choosePort(folder, "page-port", options.pagePort)
-  if (options.fresh) folder.clear(["port", "page-port", CANDIDATE])
+  if (options.fresh) folder.clear(["port", "page-port", CANDIDATE_MODULE])
   await using server = await startServer({ storeDir: folder.path("log"), port, config: "server_name: dev" })
-  await using observer = await observe({ servers: server.url, group: "main", patienceMs: 1000 })
-  using page = await servePage({ look: async () => withProblem(await observer.look(), reloader) }, pagePort)
-  await using replicas = new Replicas(server.url, folder, needs.replicas, signal)
+  await using observer = await observeGroup({ servers: server.url, group: "main", patienceMs: 1000 })
+  using page = await serveStatusPage(
+    { look: async () => withProblem(await observer.look(), reloader) },
+    pagePort,
+  )
+  await using replicas = new DevReplicas(server.url, folder, needs.replicas, signal)
   await reloader.start(replicas, needs).catch((cause: unknown) => {
     throw new Failure(
       "failed",
-      reasonOf(cause),
+      errorMessageOf(cause),
       `fix the error, or delete the saved state: lockstep dev ${file} --fresh`,
     )
   })
   await observer.look() // the first poll subscribes to votes
-  print(greeting({ servers: server.url, page: page.url, folder, needs }))
-  tell(`Ready in ${process.uptime().toFixed(1)} s. Watching ${file}; press Ctrl-C to stop.`)
-  for (let waitedMs = WATCH_MS; ; waitedMs += WATCH_MS) {
-    await sleep(WATCH_MS, undefined, { signal })
+  print(formatBanner({ servers: server.url, page: page.url, folder, needs }))
+  printStderr(`Ready in ${process.uptime().toFixed(1)} s. Watching ${file}; press Ctrl-C to stop.`)
+  for (let waitedMs = WATCH_INTERVAL_MS; ; waitedMs += WATCH_INTERVAL_MS) {
+    await sleep(WATCH_INTERVAL_MS, undefined, { signal })
     await reloader.reload(replicas)
-    if (waitedMs % REVIVE_MS !== 0) continue
-    await revive(server)
-    await replicas.revive(ACCEPTED)
+    if (waitedMs % RESTART_INTERVAL_MS !== 0) continue
+    await restartIfExited(server)
+    await replicas.restartExited(ACCEPTED_MODULE)
   }
 }
 
-async function revive(server: Server): Promise<void> {
+async function restartIfExited(server: Server): Promise<void> {
   try {
     process.kill(server.pid, 0)
   } catch {
-    tell("nats-server exited. Restarting it.")
+    printStderr("nats-server exited. Restarting it.")
     await server.restart()
   }
 }
 
-function withProblem(overview: Overview, { problem }: Reloader): Overview {
+function withProblem(overview: GroupOverview, { problem }: Reloader): GroupOverview {
   return problem === undefined ? overview : { ...overview, problems: [problem, ...overview.problems] }
 }
 
@@ -97,12 +100,12 @@ function withProblem(overview: Overview, { problem }: Reloader): Overview {
  * Returns the requested port. If none was requested, reuses the previous run's port when it is free, so that
  * clients and an open status page keep working.
  */
-async function choosePort(folder: Folder, flag: string, wanted: number): Promise<number> {
+async function choosePort(folder: DevStateFolder, flag: string, wanted: number): Promise<number> {
   const port = await tryPort(wanted || Number(folder.read(flag) ?? 0)).catch((cause: unknown) => {
     if (wanted === 0) return tryPort(0)
     throw new Failure(
       "refused",
-      `port ${wanted} cannot be used: ${reasonOf(cause)}`,
+      `port ${wanted} cannot be used: ${errorMessageOf(cause)}`,
       `choose another port with --${flag}`,
     )
   })
@@ -118,7 +121,7 @@ async function tryPort(port: number): Promise<number> {
   return address.port
 }
 
-function greeting({
+function formatBanner({
   servers,
   page,
   folder,
@@ -126,10 +129,10 @@ function greeting({
 }: {
   readonly servers: string
   readonly page: string
-  readonly folder: Folder
-  readonly needs: Needs
+  readonly folder: DevStateFolder
+  readonly needs: GroupRequirements
 }): string {
-  const module = `./${relative(".", folder.path(ACCEPTED)).replaceAll(sep, "/")}`
+  const module = `./${relative(".", folder.path(ACCEPTED_MODULE)).replaceAll(sep, "/")}`
   return [
     `group    main: ${needs.mode} on ${needs.replicas} replicas`,
     `servers  ${servers}`,

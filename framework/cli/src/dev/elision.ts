@@ -5,7 +5,7 @@ import { parseSync, transformSync } from "rolldown/utils"
  * Bundler plugin that adds `type` to imports that are used only as types. Unlike `tsc`, the bundler sees one
  * file at a time, so decorator metadata would otherwise import `ActorContext` at run time.
  */
-export const ELISION: Plugin = {
+export const TYPE_IMPORT_PLUGIN: Plugin = {
   name: "elision",
   transform(source, file) {
     if (!/\.[mc]?tsx?$/.test(file)) return null

@@ -6,26 +6,26 @@ import { Failure } from "../failure.ts"
  * The folder in which `lockstep dev` stores its state for one actors module, locked by one process at a time.
  * The folder is inside the project, so that the compiled code can import the project's packages.
  */
-export class Folder implements Disposable {
+export class DevStateFolder implements Disposable {
   readonly root: string
 
   constructor(file: string) {
-    const project = projectOf(dirname(file)) ?? dirname(file)
+    const project = findProjectRoot(dirname(file)) ?? dirname(file)
     const name = relative(project, file)
       .replace(/(?<=\w)\.\w+$/, "")
       .replaceAll(/[\\/]/g, "+")
     this.root = join(project, ".lockstep", name)
     mkdirSync(this.root, { recursive: true, mode: 0o700 })
     writeFileSync(this.path("../.gitignore"), "*\n")
-    const holder = this.read(LOCK)
-    if (holder !== undefined && isAnother(Number(holder)))
+    const holder = this.read(LOCK_FILE)
+    if (holder !== undefined && isOtherLiveProcess(Number(holder)))
       throw new Failure(
         "refused",
         `lockstep dev is already running this file as process ${holder}. Nothing was changed.`,
-        `stop that process; if it is not lockstep dev, delete ${this.path(LOCK)}`,
+        `stop that process; if it is not lockstep dev, delete ${this.path(LOCK_FILE)}`,
       )
-    if (holder !== undefined) rmSync(this.path(LOCK))
-    writeFileSync(this.path(LOCK), String(process.pid), { flag: "wx" })
+    if (holder !== undefined) rmSync(this.path(LOCK_FILE))
+    writeFileSync(this.path(LOCK_FILE), String(process.pid), { flag: "wx" })
   }
 
   path(name: string): string {
@@ -44,22 +44,22 @@ export class Folder implements Disposable {
 
   clear(spared: ReadonlyArray<string>): void {
     for (const name of readdirSync(this.root))
-      if (name !== LOCK && !spared.includes(name)) rmSync(this.path(name), { recursive: true })
+      if (name !== LOCK_FILE && !spared.includes(name)) rmSync(this.path(name), { recursive: true })
   }
 
   [Symbol.dispose](): void {
-    rmSync(this.path(LOCK), { force: true })
+    rmSync(this.path(LOCK_FILE), { force: true })
   }
 }
 
-const LOCK = "pid"
+const LOCK_FILE = "pid"
 
-function projectOf(folder: string): string | undefined {
+function findProjectRoot(folder: string): string | undefined {
   if (existsSync(join(folder, "package.json"))) return folder
-  return dirname(folder) === folder ? undefined : projectOf(dirname(folder))
+  return dirname(folder) === folder ? undefined : findProjectRoot(dirname(folder))
 }
 
-function isAnother(pid: number): boolean {
+function isOtherLiveProcess(pid: number): boolean {
   try {
     return pid > 0 && pid !== process.pid && process.kill(pid, 0)
   } catch {

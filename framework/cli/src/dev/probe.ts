@@ -2,10 +2,10 @@
 // stays a separate file in the bundle.
 import { pathToFileURL } from "node:url"
 import { parentPort, Worker, workerData } from "node:worker_threads"
-import { type ActorClass, define } from "@lockstep/actor"
+import { type ActorClass, defineActor } from "@lockstep/actor"
 
 /** The mode and number of replicas that a module's actor classes require. */
-export interface Needs {
+export interface GroupRequirements {
   readonly mode: string
   readonly replicas: number
   /** Export names of the actor classes. */
@@ -18,9 +18,9 @@ const LOAD_MS_MAX = 20_000
  * Loads an actors module and returns its requirements. Uses a worker thread, because the module may throw,
  * exit or hang.
  */
-export function probe(module: string, signal: AbortSignal): Promise<Needs> {
+export function probeModule(module: string, signal: AbortSignal): Promise<GroupRequirements> {
   const worker = new Worker(new URL(import.meta.url), { workerData: module, stdout: true })
-  const { promise, resolve, reject } = Promise.withResolvers<Needs>()
+  const { promise, resolve, reject } = Promise.withResolvers<GroupRequirements>()
   const timer = setTimeout(
     () => reject(new Error(`the module did not finish loading within ${LOAD_MS_MAX / 1000} s`)),
     LOAD_MS_MAX,
@@ -37,10 +37,10 @@ export function probe(module: string, signal: AbortSignal): Promise<Needs> {
   })
 }
 
-async function needsOf(module: string): Promise<Needs> {
+async function loadRequirements(module: string): Promise<GroupRequirements> {
   const all = (await import(pathToFileURL(module).href)) as Record<string, unknown> // a module is an object
   const actors: ReadonlyArray<ActorClass> = Array.isArray(all["actors"]) ? all["actors"] : []
-  const modes = actors.map((actorClass) => define(actorClass).mode)
+  const modes = actors.map((actorClass) => defineActor(actorClass).mode)
   if (modes[0] === undefined)
     throw new Error(
       "the module does not export an `actors` array of classes. Add: export const actors = [YourClass]",
@@ -54,4 +54,5 @@ async function needsOf(module: string): Promise<Needs> {
   }
 }
 
-if (parentPort !== null) void needsOf(String(workerData)).then((needs) => parentPort?.postMessage(needs, []))
+if (parentPort !== null)
+  void loadRequirements(String(workerData)).then((needs) => parentPort?.postMessage(needs, []))

@@ -1,18 +1,18 @@
-import { Failure, reasonOf } from "../failure.ts"
-import { tell } from "../verb.ts"
-import type { Folder } from "./folder.ts"
-import type { Needs } from "./probe.ts"
-import type { Replicas } from "./replicas.ts"
-import { Sources } from "./sources.ts"
+import { Failure, errorMessageOf } from "../failure.ts"
+import { printStderr } from "../subcommand.ts"
+import type { DevStateFolder } from "./folder.ts"
+import type { GroupRequirements } from "./probe.ts"
+import type { DevReplicas } from "./replicas.ts"
+import { SourceBundler } from "./sources.ts"
 
 /**
  * File in the state folder with the last code that the replicas accepted. `CANDIDATE_MODULE` holds the code
  * to try next.
  */
-export const ACCEPTED = "actors.mjs"
-export const CANDIDATE = "candidate.mjs"
+export const ACCEPTED_MODULE = "actors.mjs"
+export const CANDIDATE_MODULE = "candidate.mjs"
 /** File that records the mode and number of replicas that the saved state belongs to. */
-const SHAPE = "shape"
+const SHAPE_FILE = "shape"
 
 /**
  * Recompiles the actors module when it changes and restarts the replicas with it. Keeps the old code running
@@ -21,8 +21,8 @@ const SHAPE = "shape"
 export class Reloader {
   /** Why the last reload failed. Undefined while the running code matches the sources. */
   problem: string | undefined
-  readonly #sources: Sources
-  readonly #folder: Folder
+  readonly #sources: SourceBundler
+  readonly #folder: DevStateFolder
   readonly #signal: AbortSignal
   #code = ""
   /**
@@ -31,85 +31,85 @@ export class Reloader {
    */
   #refused: { readonly code: string; readonly cause: unknown } | undefined
 
-  constructor(file: string, folder: Folder, signal: AbortSignal) {
-    this.#sources = new Sources(file)
+  constructor(file: string, folder: DevStateFolder, signal: AbortSignal) {
+    this.#sources = new SourceBundler(file)
     this.#folder = folder
     this.#signal = signal
   }
 
   /** Compiles the module and returns its requirements. Call this before starting any process. */
-  async prepare(): Promise<Needs> {
+  async prepare(): Promise<GroupRequirements> {
     await this.#compile()
     return this.#probe()
   }
 
   /** Starts the replicas with the code that `prepare()` compiled. */
-  async start(replicas: Replicas, needs: Needs): Promise<void> {
+  async start(replicas: DevReplicas, needs: GroupRequirements): Promise<void> {
     this.#checkShape(needs)
-    const before = this.#folder.read(ACCEPTED)
+    const before = this.#folder.read(ACCEPTED_MODULE)
     // run the old code first so that it takes a checkpoint; otherwise the new code would re-execute completed
     // calls
     if (before !== undefined && before !== this.#code)
-      await replicas.run(ACCEPTED).catch((cause: unknown) => {
+      await replicas.run(ACCEPTED_MODULE).catch((cause: unknown) => {
         this.#signal.throwIfAborted()
-        tell(
-          `The previous run's code failed to start, so the new code will re-execute the calls since the last checkpoint: ${reasonOf(cause)}`,
+        printStderr(
+          `The previous run's code failed to start, so the new code will re-execute the calls since the last checkpoint: ${errorMessageOf(cause)}`,
         )
       })
-    await replicas.run(CANDIDATE)
-    this.#folder.write(SHAPE, shapeOf(needs))
-    this.#folder.write(ACCEPTED, this.#code)
+    await replicas.run(CANDIDATE_MODULE)
+    this.#folder.write(SHAPE_FILE, shapeOf(needs))
+    this.#folder.write(ACCEPTED_MODULE, this.#code)
   }
 
   /** Recompiles and restarts the replicas if a source file has changed. */
-  async reload(replicas: Replicas): Promise<void> {
+  async reload(replicas: DevReplicas): Promise<void> {
     if (!this.#sources.haveChanged) return
     try {
       await this.#compile()
-      if (this.#code !== this.#folder.read(ACCEPTED)) await this.#replace(replicas)
-      else if (this.problem !== undefined) tell("The sources match the running code again.")
+      if (this.#code !== this.#folder.read(ACCEPTED_MODULE)) await this.#replace(replicas)
+      else if (this.problem !== undefined) printStderr("The sources match the running code again.")
       this.problem = undefined
     } catch (cause) {
       if (this.#signal.aborted || cause instanceof Failure) throw cause
-      const problem = `Reload failed; the old code is still running: ${reasonOf(cause)}`
-      if (problem !== this.problem) tell(problem)
+      const problem = `Reload failed; the old code is still running: ${errorMessageOf(cause)}`
+      if (problem !== this.problem) printStderr(problem)
       this.problem = problem
     }
   }
 
-  async #replace(replicas: Replicas): Promise<void> {
+  async #replace(replicas: DevReplicas): Promise<void> {
     if (this.#code === this.#refused?.code) throw this.#refused.cause
     const startMs = performance.now()
     this.#checkShape(await this.#probe())
     await replicas.stop()
-    tell("Reloading: the next call will run the new code.")
+    printStderr("Reloading: the next call will run the new code.")
     try {
-      await replicas.run(CANDIDATE)
+      await replicas.run(CANDIDATE_MODULE)
     } catch (cause) {
       this.#refused = { code: this.#code, cause }
-      await replicas.run(ACCEPTED).catch((again: unknown) => {
-        const message = `the new code failed to start (${reasonOf(cause)}), and so did the old code (${reasonOf(again)}).`
+      await replicas.run(ACCEPTED_MODULE).catch((rollbackError: unknown) => {
+        const message = `the new code failed to start (${errorMessageOf(cause)}), and so did the old code (${errorMessageOf(rollbackError)}).`
         throw new Failure("failed", message, "fix the error, then run the same command again")
       })
       throw cause
     }
-    this.#folder.write(ACCEPTED, this.#code)
+    this.#folder.write(ACCEPTED_MODULE, this.#code)
     this.#refused = undefined
-    tell(`Reloaded in ${((performance.now() - startMs) / 1000).toFixed(1)} s.`)
+    printStderr(`Reloaded in ${((performance.now() - startMs) / 1000).toFixed(1)} s.`)
   }
 
   async #compile(): Promise<void> {
-    this.#code = await this.#sources.compile(this.#folder.path(ACCEPTED))
+    this.#code = await this.#sources.compile(this.#folder.path(ACCEPTED_MODULE))
   }
 
-  async #probe(): Promise<Needs> {
-    this.#folder.write(CANDIDATE, this.#code)
-    const { probe } = await import("./probe.ts")
-    return probe(this.#folder.path(CANDIDATE), this.#signal)
+  async #probe(): Promise<GroupRequirements> {
+    this.#folder.write(CANDIDATE_MODULE, this.#code)
+    const { probeModule } = await import("./probe.ts")
+    return probeModule(this.#folder.path(CANDIDATE_MODULE), this.#signal)
   }
 
-  #checkShape(needs: Needs): void {
-    const kept = this.#folder.read(SHAPE) ?? shapeOf(needs)
+  #checkShape(needs: GroupRequirements): void {
+    const kept = this.#folder.read(SHAPE_FILE) ?? shapeOf(needs)
     if (kept !== shapeOf(needs))
       throw new Error(
         `the saved state is for ${kept}, but the classes need ${shapeOf(needs)}. Restart with --fresh to delete the state.`,
@@ -117,6 +117,6 @@ export class Reloader {
   }
 }
 
-function shapeOf({ mode, replicas }: Needs): string {
+function shapeOf({ mode, replicas }: GroupRequirements): string {
   return `${mode} on ${replicas} replicas`
 }

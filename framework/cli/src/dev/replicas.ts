@@ -1,24 +1,24 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { type LogLine, ReplicaProcess } from "lockstep/replica"
-import { tell } from "../verb.ts"
-import type { Folder } from "./folder.ts"
+import { printStderr } from "../subcommand.ts"
+import type { DevStateFolder } from "./folder.ts"
 
 const START_MS_MAX = 60_000
 const STOP_MS_MAX = 10_000
 /** Short, because nothing depends on a clean stop at exit, and Ctrl-C has already stopped the server. */
-const END_MS_MAX = 1000
+const SHUTDOWN_MS_MAX = 1000
 
 /** Starts and stops the replica processes of `lockstep dev`. */
-export class Replicas implements AsyncDisposable {
+export class DevReplicas implements AsyncDisposable {
   readonly names: ReadonlyArray<string>
   readonly #servers: string
-  readonly #folder: Folder
+  readonly #folder: DevStateFolder
   readonly #signal: AbortSignal
   readonly #processes = new Map<string, ReplicaProcess>()
   /** Recently printed messages, so that a message that every replica logs is printed only once. */
-  #told: ReadonlyArray<string> = []
+  #printed: ReadonlyArray<string> = []
 
-  constructor(servers: string, folder: Folder, count: number, signal: AbortSignal) {
+  constructor(servers: string, folder: DevStateFolder, count: number, signal: AbortSignal) {
     this.names = Array.from({ length: count }, (_, i) => `r${i}`)
     this.#servers = servers
     this.#folder = folder
@@ -36,16 +36,16 @@ export class Replicas implements AsyncDisposable {
   }
 
   /** Restarts replicas that have exited or were killed. */
-  async revive(module: string): Promise<void> {
+  async restartExited(module: string): Promise<void> {
     for (const { replica, running } of this.#processes.values()) {
       if (running) continue
-      tell(`Replica ${replica} exited. Restarting it.`)
-      await this.#make(replica, module).spawn()
+      printStderr(`Replica ${replica} exited. Restarting it.`)
+      await this.#createProcess(replica, module).spawn()
     }
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.stop(END_MS_MAX)
+    return this.stop(SHUTDOWN_MS_MAX)
   }
 
   async #start(name: string, module: string): Promise<void> {
@@ -55,12 +55,12 @@ export class Replicas implements AsyncDisposable {
     const late = sleep(START_MS_MAX, undefined, { signal }).then(() =>
       Promise.reject(new Error(`replica ${name} did not become ready within ${START_MS_MAX / 1000} s`)),
     )
-    await Promise.race([this.#make(name, module, reject).start(), halted, late]).finally(() =>
+    await Promise.race([this.#createProcess(name, module, reject).start(), halted, late]).finally(() =>
       settled.abort(),
     )
   }
 
-  #make(replica: string, module: string, onHalt?: (error: Error) => void): ReplicaProcess {
+  #createProcess(replica: string, module: string, onHalt?: (error: Error) => void): ReplicaProcess {
     const settings = {
       servers: this.#servers,
       replica,
@@ -78,27 +78,27 @@ export class Replicas implements AsyncDisposable {
       if (line.event === "halted") onHalt?.(new Error(String(line["detail"])))
       // a startup failure is reported by the code that awaits the start
       if (line.event !== "failed" || onHalt === undefined || made.health !== undefined)
-        this.#hear(replica, line)
+        this.#handleLogLine(replica, line)
       made.log.splice(0, made.log.length - LINES_MAX)
     })
     this.#processes.set(replica, made)
     return made
   }
 
-  #hear(replica: string, { event, error, detail, target, seq }: LogLine): void {
-    if (error === undefined && !NOTABLE.has(event)) return
+  #handleLogLine(replica: string, { event, error, detail, target, seq }: LogLine): void {
+    if (error === undefined && !PRINTED_EVENTS.has(event)) return
     const what = event === "actor-threw" ? `${String(target)} threw at entry ${String(seq)}` : event
     const text = [what, error ?? detail].filter((part) => typeof part === "string").join(": ")
-    if (this.#told.includes(text)) return
-    this.#told = [...this.#told.slice(-LINES_MAX), text]
-    tell(`${replica}: ${text}`)
+    if (this.#printed.includes(text)) return
+    this.#printed = [...this.#printed.slice(-LINES_MAX), text]
+    printStderr(`${replica}: ${text}`)
   }
 
-  async stop(patienceMs = STOP_MS_MAX): Promise<void> {
+  async stop(timeoutMs = STOP_MS_MAX): Promise<void> {
     const all = [...this.#processes.values()]
     await Promise.race([
       Promise.all(all.map((one) => one.stop())),
-      sleep(patienceMs, undefined, { ref: false }),
+      sleep(timeoutMs, undefined, { ref: false }),
     ])
     await Promise.all(all.map((one) => one.kill()))
   }
@@ -106,7 +106,7 @@ export class Replicas implements AsyncDisposable {
 
 const LINES_MAX = 100
 /** Log events that are shown to the developer, in addition to errors. */
-const NOTABLE: ReadonlySet<string> = new Set([
+const PRINTED_EVENTS: ReadonlySet<string> = new Set([
   "halted",
   "rejoining",
   "mode-warning",

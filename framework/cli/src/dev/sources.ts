@@ -2,11 +2,11 @@ import { statSync } from "node:fs"
 import { dirname, isAbsolute } from "node:path"
 import { stripVTControlCharacters } from "node:util"
 import { build, type Plugin } from "rolldown"
-import { reasonOf } from "../failure.ts"
-import { ELISION } from "./elision.ts"
+import { errorMessageOf } from "../failure.ts"
+import { TYPE_IMPORT_PLUGIN } from "./elision.ts"
 
 /** Bundles an actors module with the project files that it imports, and detects changes to those files. */
-export class Sources {
+export class SourceBundler {
   readonly #file: string
   /**
    * Inode, size and ctime of each path when it was read. Polling these works with every editor and file
@@ -26,7 +26,7 @@ export class Sources {
   /** Returns the bundled code, which the caller writes to `target`. Does not check types. */
   async compile(target: string): Promise<string> {
     this.#stamps.clear()
-    this.#note(this.#file)
+    this.#watch(this.#file)
     try {
       const { output } = await build({
         input: this.#file,
@@ -38,18 +38,22 @@ export class Sources {
           target: `node${process.versions.node}`,
           decorator: { legacy: true, emitDecoratorMetadata: true },
         },
-        plugins: [PACKAGES, ELISION, { name: "stamps", load: (id) => this.#note(id) }],
+        plugins: [
+          EXTERNAL_PACKAGES_PLUGIN,
+          TYPE_IMPORT_PLUGIN,
+          { name: "stamps", load: (id) => this.#watch(id) },
+        ],
         write: false,
         output: { file: target, format: "esm", codeSplitting: false, keepNames: true, sourcemap: "inline" },
       })
       return output[0].code
     } catch (cause) {
-      throw new Error(stripVTControlCharacters(reasonOf(cause)).trim(), { cause })
+      throw new Error(stripVTControlCharacters(errorMessageOf(cause)).trim(), { cause })
     }
   }
 
   /** Tracks a file and its folder, because a missing import may appear in that folder later. */
-  #note(file: string): undefined {
+  #watch(file: string): undefined {
     if (!isAbsolute(file)) return
     for (const path of [file, dirname(file)])
       if (!this.#stamps.has(path)) this.#stamps.set(path, stampOf(path))
@@ -57,7 +61,7 @@ export class Sources {
 }
 
 /** Leaves installed packages for Node to load. Aliases and the project's own workspaces are bundled. */
-const PACKAGES: Plugin = {
+const EXTERNAL_PACKAGES_PLUGIN: Plugin = {
   name: "packages",
   async resolveId(id, importer, { kind }) {
     if (/^[.#]|^@oxc-project\/runtime/.test(id) || isAbsolute(id)) return null

@@ -1,9 +1,9 @@
 import { Command, Flag } from "effect/cli"
 import { Failure } from "../failure.ts"
-import { handler, manifestFlag, print } from "../verb.ts"
-import { inWords } from "./finding.ts"
+import { toCommandHandler, manifestFlag, print } from "../subcommand.ts"
+import { formatCheck } from "./finding.ts"
 
-export const doctor = Command.make(
+export const doctorCommand = Command.make(
   "doctor",
   {
     manifest: manifestFlag,
@@ -16,11 +16,11 @@ export const doctor = Command.make(
       Flag.withDefault(false),
     ),
   },
-  handler(async ({ manifest, out, json }) => {
+  toCommandHandler(async ({ manifest, out, json }) => {
     const { readManifest } = await import("../manifest/read.ts")
-    const { examine } = await import("./examination.ts")
-    const checks = await examine(readManifest(manifest), out)
-    print(json ? JSON.stringify(checks) : checks.map(inWords).join("\n"))
+    const { runDoctorChecks } = await import("./run-checks.ts")
+    const checks = await runDoctorChecks(readManifest(manifest), out)
+    print(json ? JSON.stringify(checks) : checks.map(formatCheck).join("\n"))
     const failed = checks.filter(({ result }) => result === "failed").map(({ check }) => check)
     if (failed.length > 0)
       throw new Failure(

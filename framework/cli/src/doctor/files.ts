@@ -1,17 +1,17 @@
 import { X509Certificate } from "node:crypto"
 import { existsSync, globSync, readFileSync, statSync } from "node:fs"
 import { resolve } from "node:path"
-import { reasonOf } from "../failure.ts"
-import { authorityFile, keyFile, type Manifest } from "../manifest/manifest.ts"
-import { isFor } from "../render/credentials.ts"
-import { killSeconds } from "../render/replica.ts"
-import type { Finding } from "./finding.ts"
+import { errorMessageOf } from "../failure.ts"
+import { caCertificatePath, keyFile, type Manifest } from "../manifest/manifest.ts"
+import { isCertificateForHost } from "../render/credentials.ts"
+import { gracePeriodSeconds } from "../render/replica.ts"
+import type { DoctorFinding } from "./finding.ts"
 
 const DAY_MS = 86_400_000
-const NOTICE_DAYS = 30
+const EXPIRY_WARNING_DAYS = 30
 
 /** Reports secret keys, including their rendered copies, that other users can access. */
-export function* keyModes({ folder, keys }: Manifest, out: string): Generator<Finding> {
+export function* checkKeyPermissions({ folder, keys }: Manifest, out: string): Generator<DoctorFinding> {
   for (const file of [...filesIn(resolve(folder, keys), "*.key"), ...filesIn(out, "**/*.key")]) {
     const { mode, uid } = statSync(file)
     // Kubernetes mounts a secret as owned by root and readable by the pod's group
@@ -24,11 +24,11 @@ export function* keyModes({ folder, keys }: Manifest, out: string): Generator<Fi
   }
 }
 
-export function* certificates(manifest: Manifest, nowMs: number): Generator<Finding> {
-  const authority = authorityFile(manifest)
+export function* checkCertificates(manifest: Manifest, nowMs: number): Generator<DoctorFinding> {
+  const authority = caCertificatePath(manifest)
   if (authority === undefined) return
   const renewal = "run `lockstep keys`, render again, and reload the servers"
-  const fault = faultOf(authority, nowMs)
+  const fault = certificateProblemOf(authority, nowMs)
   if (fault !== undefined)
     yield {
       found: `${authority} ${fault}`,
@@ -38,7 +38,7 @@ export function* certificates(manifest: Manifest, nowMs: number): Generator<Find
     }
   for (const { name, host } of manifest.log.servers) {
     const file = keyFile(manifest, `server-${name}`, "pem")
-    const own = faultOf(file, nowMs, host)
+    const own = certificateProblemOf(file, nowMs, host)
     if (own !== undefined)
       yield {
         found: `${file} ${own}`,
@@ -49,15 +49,17 @@ export function* certificates(manifest: Manifest, nowMs: number): Generator<Find
   }
 }
 
-function faultOf(file: string, nowMs: number, host?: string): string | undefined {
+function certificateProblemOf(file: string, nowMs: number, host?: string): string | undefined {
   try {
     const certificate = new X509Certificate(readFileSync(file))
     const end = certificate.validToDate
-    if (end.getTime() - nowMs < NOTICE_DAYS * DAY_MS)
+    if (end.getTime() - nowMs < EXPIRY_WARNING_DAYS * DAY_MS)
       return `${end.getTime() < nowMs ? "ended" : "ends"} on ${end.toISOString().slice(0, 10)}`
-    return host === undefined || isFor(certificate, host) ? undefined : `is not valid for host ${host}`
+    return host === undefined || isCertificateForHost(certificate, host)
+      ? undefined
+      : `is not valid for host ${host}`
   } catch (cause) {
-    return `cannot be read: ${reasonOf(cause)}`
+    return `cannot be read: ${errorMessageOf(cause)}`
   }
 }
 
@@ -65,7 +67,7 @@ function faultOf(file: string, nowMs: number, host?: string): string | undefined
  * Returns the time between SIGTERM and SIGKILL for a replica: the shortest value in the rendered files, or
  * the value derived from the manifest if there are none.
  */
-export function killMs(manifest: Manifest, out: string): number {
+export function killTimeoutMsOf(manifest: Manifest, out: string): number {
   const settings = [
     [`*/lockstep-${manifest.group}-replica-*.service`, /^TimeoutStopSec=(\d+)s?$/gm],
     ["compose/compose.yaml", /^ {2}replica-.*?stop_grace_period: (\d+)s$/gms],
@@ -76,7 +78,7 @@ export function killMs(manifest: Manifest, out: string): number {
       filesIn(out, pattern).flatMap((file) => Array.from(readFileSync(file, "utf8").matchAll(setting))),
     )
     .map(([, number]) => Number(number))
-  return 1000 * (seconds.length === 0 ? killSeconds(manifest) : Math.min(...seconds))
+  return 1000 * (seconds.length === 0 ? gracePeriodSeconds(manifest) : Math.min(...seconds))
 }
 
 function filesIn(cwd: string, pattern: string): ReadonlyArray<string> {

@@ -1,23 +1,23 @@
 /** A current or imminent problem that `lockstep doctor` found, and how to fix it. */
-export interface Finding {
+export interface DoctorFinding {
   readonly found: string
   readonly remedy: string
 }
 
 /** The result of one `lockstep doctor` check. `unknown` means that the check could not run. */
-export interface Check {
+export interface DoctorCheck {
   readonly check: string
   readonly result: "ok" | "failed" | "unknown"
-  readonly findings: ReadonlyArray<Finding>
+  readonly findings: ReadonlyArray<DoctorFinding>
 }
 
-export function checked(check: string, found: Iterable<Finding> | undefined): Check {
+export function toDoctorCheck(check: string, found: Iterable<DoctorFinding> | undefined): DoctorCheck {
   if (found === undefined) return { check, result: "unknown", findings: [] }
   const findings = [...found]
   return { check, result: findings.length === 0 ? "ok" : "failed", findings }
 }
 
-export function inWords({ check, result, findings }: Check): string {
+export function formatCheck({ check, result, findings }: DoctorCheck): string {
   const lines = findings.flatMap(({ found, remedy }) => [found, `  Remedy: ${remedy}`])
   // parts of the text come from replicas and servers, so strip terminal control characters
   return [

@@ -1,7 +1,7 @@
 import type { PartitionReport } from "@lockstep/runtime"
 import type { Manifest } from "../manifest/manifest.ts"
-import type { Survey } from "../status/survey.ts"
-import type { Finding } from "./finding.ts"
+import type { GroupSurvey } from "../status/survey.ts"
+import type { DoctorFinding } from "./finding.ts"
 import type { ServerReport } from "./servers.ts"
 
 const SKEW_MS_MAX = 1000
@@ -10,7 +10,10 @@ const MARGIN_MS = 5000
 const FREE_BYTES_MIN = 256 * 1024 ** 2
 const LOG_USED_MAX = 0.75
 
-export function* copies({ log }: Manifest, { logs, replicas }: Survey): Generator<Finding> {
+export function* checkLogCopies(
+  { log }: Manifest,
+  { logs, replicas }: GroupSurvey,
+): Generator<DoctorFinding> {
   for (const { partition, copiesWanted, copies: all } of logs) {
     const current = all.filter(({ isCurrent }) => isCurrent).map(({ server }) => server)
     if (copiesWanted < log.copies)
@@ -33,7 +36,7 @@ export function* copies({ log }: Manifest, { logs, replicas }: Survey): Generato
   }
 }
 
-export function* voters({ replicas, silent, rosters }: Survey): Generator<Finding> {
+export function* checkReplicaHealth({ replicas, silent, rosters }: GroupSurvey): Generator<DoctorFinding> {
   for (const name of silent)
     yield {
       found: `replica ${name} does not respond`,
@@ -46,17 +49,17 @@ export function* voters({ replicas, silent, rosters }: Survey): Generator<Findin
         remedy: "run lockstep apply, or stop the replica if it was replaced",
       }
     for (const report of partitions) {
-      const trouble = troubleOf(replica, report)
+      const trouble = partitionFindingOf(replica, report)
       if (trouble !== undefined)
         yield { ...trouble, found: `in partition ${report.partition}, replica ${replica} ${trouble.found}` }
     }
   }
 }
 
-function troubleOf(
+function partitionFindingOf(
   replica: string,
   { halted, onProbation, caughtUp, waits, term }: PartitionReport,
-): Finding | undefined {
+): DoctorFinding | undefined {
   const remedy =
     "do not restart another replica until this one has recovered; follow it with lockstep status --watch"
   if (halted !== undefined)
@@ -71,11 +74,11 @@ function troubleOf(
     : { found: "is not in sync", remedy }
 }
 
-export function* disks(
+export function* checkDiskSpace(
   manifest: Manifest,
   servers: ReadonlyArray<ServerReport>,
-  survey?: Survey,
-): Generator<Finding> {
+  survey?: GroupSurvey,
+): Generator<DoctorFinding> {
   const { log, partitions } = manifest
   const { logs = [], replicas = [] } = survey ?? {}
   const remedy = "use a larger disk, or a smaller log.maxBytes"
@@ -83,7 +86,7 @@ export function* disks(
   for (const { name, storeBytesMax } of servers)
     if (storeBytesMax < bound)
       yield {
-        found: `server ${name} can store ${size(storeBytesMax)}, but its logs may grow to ${size(bound)}`,
+        found: `server ${name} can store ${formatBytes(storeBytesMax)}, but its logs may grow to ${formatBytes(bound)}`,
         remedy,
       }
   // servers do not report free disk space, but a replica on the same host has its data folder next to theirs
@@ -97,20 +100,23 @@ export function* disks(
       .reduce((sum, bytes) => sum + bytes, FREE_BYTES_MIN)
     if (disk !== undefined && disk.freeBytes < needed)
       yield {
-        found: `the disk of replica ${replica} has ${size(disk.freeBytes)} free, but the checkpoints and logs on it need ${size(needed)}`,
+        found: `the disk of replica ${replica} has ${formatBytes(disk.freeBytes)} free, but the checkpoints and logs on it need ${formatBytes(needed)}`,
         remedy,
       }
   }
   for (const { partition, bytes, bytesMax } of logs)
     if (bytes > LOG_USED_MAX * bytesMax)
       yield {
-        found: `log ${partition} uses ${size(bytes)} of ${size(bytesMax)}; calls will be rejected when it is full`,
+        found: `log ${partition} uses ${formatBytes(bytes)} of ${formatBytes(bytesMax)}; calls will be rejected when it is full`,
         remedy:
           'raise log.maxBytes, run `lockstep apply`, and find out why the log is not being truncated (docs/operating/replica.md, "A log that fills up")',
       }
 }
 
-export function* clocks(servers: ReadonlyArray<ServerReport>, survey?: Survey): Generator<Finding> {
+export function* checkClockSkew(
+  servers: ReadonlyArray<ServerReport>,
+  survey?: GroupSurvey,
+): Generator<DoctorFinding> {
   const all = [
     ...servers.map(({ name, clockAheadMs }) => [`server ${name}`, clockAheadMs] as const),
     ...(survey?.replicas ?? []).map(
@@ -125,7 +131,7 @@ export function* clocks(servers: ReadonlyArray<ServerReport>, survey?: Survey): 
       }
 }
 
-export function* drainTimes({ replicas }: Survey, killMs: number): Generator<Finding> {
+export function* checkDrainTimes({ replicas }: GroupSurvey, killMs: number): Generator<DoctorFinding> {
   for (const { replica, drainMs } of replicas)
     if (drainMs + MARGIN_MS > killMs)
       yield {
@@ -134,6 +140,6 @@ export function* drainTimes({ replicas }: Survey, killMs: number): Generator<Fin
       }
 }
 
-function size(bytes: number): string {
+function formatBytes(bytes: number): string {
   return bytes < 1024 ** 3 ? `${Math.round(bytes / 1024 ** 2)} MiB` : `${(bytes / 1024 ** 3).toFixed(1)} GiB`
 }

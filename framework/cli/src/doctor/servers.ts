@@ -1,7 +1,7 @@
-import { type Connection, isNewEnough, SERVER_VERSION_MIN } from "@lockstep/nats"
+import { type Connection, isSupportedServerVersion, SERVER_VERSION_MIN } from "@lockstep/nats"
 import * as z from "zod"
 import type { Manifest } from "../manifest/manifest.ts"
-import type { Finding } from "./finding.ts"
+import type { DoctorFinding } from "./finding.ts"
 
 /** The version and JetStream settings that a NATS server reports. */
 export interface ServerReport {
@@ -16,22 +16,22 @@ export interface ServerReport {
   readonly clockAheadMs: number
 }
 
-const Answer = z.object({
+const ServerReplySchema = z.object({
   server: z.object({ name: z.string(), ver: z.string(), time: z.string().transform(Date.parse) }),
   data: z.object({ config: z.object({ max_storage: z.number(), sync_always: z.boolean().default(false) }) }),
 })
 
-export async function askServers(
+export async function requestServerReports(
   { nats }: Connection,
   { log }: Manifest,
 ): Promise<ReadonlyArray<ServerReport>> {
   const reports: Array<ServerReport> = []
-  const [askedMs, silent] = [Date.now(), new Set(log.servers.map(({ name }) => name))]
+  const [requestedAtMs, silent] = [Date.now(), new Set(log.servers.map(({ name }) => name))]
   for await (const answer of await nats.requestMany("lockstep.settings", "{}", { maxWait: 2000 })) {
-    const { data: said } = Answer.safeParse(answer.json())
+    const { data: said } = ServerReplySchema.safeParse(answer.json())
     if (said === undefined) continue
     const [{ name, ver: version, time }, { config }] = [said.server, said.data]
-    const clockAheadMs = Math.max(0, time - Date.now()) + Math.min(0, time - askedMs)
+    const clockAheadMs = Math.max(0, time - Date.now()) + Math.min(0, time - requestedAtMs)
     reports.push({
       name,
       version,
@@ -44,24 +44,30 @@ export async function askServers(
   return reports
 }
 
-export function* silentServers({ log }: Manifest, heard: ReadonlyArray<ServerReport>): Generator<Finding> {
+export function* checkServersReplied(
+  { log }: Manifest,
+  reports: ReadonlyArray<ServerReport>,
+): Generator<DoctorFinding> {
   for (const { name, host } of log.servers)
-    if (!heard.some((one) => one.name === name))
+    if (!reports.some((one) => one.name === name))
       yield {
         found: `server ${name} does not respond`,
         remedy: `start the server on ${host}, and make sure the other servers can reach its routePort`,
       }
 }
 
-export const UPGRADE = `install nats-server ${SERVER_VERSION_MIN} or newer, one server at a time`
+export const SERVER_UPGRADE_REMEDY = `install nats-server ${SERVER_VERSION_MIN} or newer, one server at a time`
 
-export function* versions(servers: ReadonlyArray<ServerReport>): Generator<Finding> {
+export function* checkServerVersions(servers: ReadonlyArray<ServerReport>): Generator<DoctorFinding> {
   for (const { name, version } of servers)
-    if (!isNewEnough(version))
-      yield { found: `server ${name} runs nats-server ${version}, which can lose streams`, remedy: UPGRADE }
+    if (!isSupportedServerVersion(version))
+      yield {
+        found: `server ${name} runs nats-server ${version}, which can lose streams`,
+        remedy: SERVER_UPGRADE_REMEDY,
+      }
 }
 
-export function* fsync(servers: ReadonlyArray<ServerReport>): Generator<Finding> {
+export function* checkFsync(servers: ReadonlyArray<ServerReport>): Generator<DoctorFinding> {
   for (const { name, syncsAlways } of servers)
     if (!syncsAlways)
       yield {

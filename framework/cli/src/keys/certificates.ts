@@ -2,59 +2,67 @@ import { createPrivateKey, X509Certificate } from "node:crypto"
 import { existsSync } from "node:fs"
 import { isIP } from "node:net"
 import { Failure } from "../failure.ts"
-import { authorityFile, type Holder, keyFile, type Manifest, type Server } from "../manifest/manifest.ts"
-import { inKeys, type KeyFile, missing, readKeyFile } from "./files.ts"
-import type { Certified } from "./x509.ts"
+import {
+  caCertificatePath,
+  type KeyHolder,
+  keyFile,
+  type Manifest,
+  type ManifestServer,
+} from "../manifest/manifest.ts"
+import { pathInKeysFolder, type KeyFile, missingKeyFailure, readKeyFile } from "./files.ts"
+import type { KeyAndCertificate } from "./x509.ts"
 
 /** Returns the files to write so that every server has a certificate for its host. */
 export async function planCertificates(
   manifest: Manifest,
-  rotate: Holder | undefined,
+  rotate: KeyHolder | undefined,
 ): Promise<ReadonlyArray<KeyFile>> {
-  const [caFile, caKeyFile] = [authorityFile(manifest), inKeys(manifest, "ca.key")]
+  const [caFile, caKeyFile] = [caCertificatePath(manifest), pathInKeysFolder(manifest, "ca.key")]
   if (caFile === undefined) return []
   const { servers } = manifest.log
-  const pemOf = ({ name }: Server): string => keyFile(manifest, `server-${name}`, "pem")
+  const pemOf = ({ name }: ManifestServer): string => keyFile(manifest, `server-${name}`, "pem")
   const isFirst = !existsSync(caFile)
   if (isFirst && servers.some((server) => existsSync(pemOf(server))))
     throw new Failure(
       "refused",
-      missing(caFile).message,
+      missingKeyFailure(caFile).message,
       "put the certificate of the CA that signed the server certificates at that path",
     )
-  const lacking = servers.filter((one) => rotate === `server-${one.name}` || !isCertified(one, pemOf(one)))
-  if (lacking.length === 0) return []
-  const { makeAuthority, certifyServer } = await import("./x509.ts")
-  const ca = isFirst ? await makeAuthority(manifest.group) : readAuthority(caFile, caKeyFile)
+  const uncertified = servers.filter(
+    (one) => rotate === `server-${one.name}` || !isCertified(one, pemOf(one)),
+  )
+  if (uncertified.length === 0) return []
+  const { createCertificateAuthority, issueServerCertificate } = await import("./x509.ts")
+  const ca = isFirst ? await createCertificateAuthority(manifest.group) : readAuthority(caFile, caKeyFile)
   if (ca === undefined)
     throw new Failure(
       "refused",
       `cannot issue server certificates: ${caKeyFile} is missing or is not the P-256 key of ${caFile}. Nothing was changed.`,
-      `have your CA issue ${lacking.map(pemOf).join(", ")} for server and client authentication, and put each .key file next to its certificate`,
+      `have your CA issue ${uncertified.map(pemOf).join(", ")} for server and client authentication, and put each .key file next to its certificate`,
     )
   const files = isFirst ? filesOf(ca, caKeyFile, caFile) : []
-  for (const server of lacking) {
+  for (const server of uncertified) {
     const key = keyFile(manifest, `server-${server.name}`, "key")
-    files.push(...filesOf(await certifyServer(ca, server), key, pemOf(server)))
+    files.push(...filesOf(await issueServerCertificate(ca, server), key, pemOf(server)))
   }
   return files
 }
 
-function isCertified({ host }: Server, file: string): boolean {
+function isCertified({ host }: ManifestServer, file: string): boolean {
   const certificate = readKeyFile(file, (text) => new X509Certificate(text))
   const key = readKeyFile(file.replace(/pem$/, "key"), createPrivateKey)
   if (certificate === undefined || (key !== undefined && !certificate.checkPrivateKey(key))) return false
   return (isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)) !== undefined
 }
 
-function readAuthority(caFile: string, caKeyFile: string): Certified | undefined {
+function readAuthority(caFile: string, caKeyFile: string): KeyAndCertificate | undefined {
   const certificate = readKeyFile(caFile, (text) => new X509Certificate(text))
   const key = readKeyFile(caKeyFile, createPrivateKey)
   if (key?.asymmetricKeyDetails?.namedCurve !== "prime256v1") return undefined
   return certificate?.checkPrivateKey(key) ? { key, pem: certificate.toString() } : undefined
 }
 
-function filesOf({ key, pem }: Certified, keyPath: string, pemPath: string): Array<KeyFile> {
+function filesOf({ key, pem }: KeyAndCertificate, keyPath: string, pemPath: string): Array<KeyFile> {
   return [
     { path: keyPath, text: key.export({ format: "pem", type: "pkcs8" }).toString() },
     { path: pemPath, text: `${pem}\n` },

@@ -1,5 +1,5 @@
 import { Command, Flag } from "effect/cli"
-import { handler, manifestFlag } from "../verb.ts"
+import { toCommandHandler, manifestFlag } from "../subcommand.ts"
 
 const rotate = Flag.String("rotate").pipe(
   Flag.withDescription(
@@ -12,8 +12,8 @@ const retire = Flag.String("retire").pipe(
   Flag.withDefault(undefined),
 )
 
-export const keys = Command.make(
+export const keysCommand = Command.make(
   "keys",
   { manifest: manifestFlag, rotate, retire },
-  handler(async (flags) => (await import("./keys.ts")).keys(flags)),
+  toCommandHandler(async (flags) => (await import("./keys.ts")).runKeys(flags)),
 ).pipe(Command.withDescription("Generate any missing keys and certificates for the manifest."))

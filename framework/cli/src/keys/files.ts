@@ -9,7 +9,7 @@ import {
   writeFileSync,
 } from "node:fs"
 import { dirname, resolve } from "node:path"
-import { Failure, reasonOf } from "../failure.ts"
+import { Failure, errorMessageOf } from "../failure.ts"
 import type { Manifest } from "../manifest/manifest.ts"
 
 /** A key or certificate file to write. Files that end in `.key` are secret. */
@@ -18,7 +18,7 @@ export interface KeyFile {
   readonly text: string
 }
 
-export function inKeys({ folder, keys }: Manifest, name: string): string {
+export function pathInKeysFolder({ folder, keys }: Manifest, name: string): string {
   return resolve(folder, keys, name)
 }
 
@@ -30,12 +30,12 @@ export function readKeyFile<Value>(path: string, parse: (text: string) => Value)
   try {
     return existsSync(path) ? parse(readFileSync(path, "utf8")) : undefined
   } catch (cause) {
-    const message = `${path} cannot be used: ${reasonOf(cause)}. Nothing was changed.`
+    const message = `${path} cannot be used: ${errorMessageOf(cause)}. Nothing was changed.`
     throw new Failure("refused", message, "restore it from your backup")
   }
 }
 
-export function missing(path: string): Failure {
+export function missingKeyFailure(path: string): Failure {
   return new Failure("refused", `${path} does not exist. Nothing was changed.`, "lockstep keys")
 }
 
@@ -44,7 +44,7 @@ export function missing(path: string): Failure {
  * only by their owner.
  */
 export function writeKeyFiles(manifest: Manifest, files: ReadonlyArray<KeyFile>): void {
-  const [folder, ignore] = [inKeys(manifest, "."), inKeys(manifest, ".gitignore")]
+  const [folder, ignore] = [pathInKeysFolder(manifest, "."), pathInKeysFolder(manifest, ".gitignore")]
   mkdirSync(folder, { recursive: true, mode: 0o700 })
   const ignored = readKeyFile(ignore, String) ?? ""
   if (!/^\*\.key\*$/m.test(ignored)) writeFileSync(ignore, `${ignored}\n*.key*\n`.trimStart())
@@ -54,6 +54,6 @@ export function writeKeyFiles(manifest: Manifest, files: ReadonlyArray<KeyFile>)
     writeFileSync(draft, text, { mode: path.endsWith(".key") ? 0o600 : 0o644, flush: true })
     renameSync(draft, path)
   }
-  for (const path of globSync("*.key", { cwd: folder }).map((name) => inKeys(manifest, name)))
+  for (const path of globSync("*.key", { cwd: folder }).map((name) => pathInKeysFolder(manifest, name)))
     if ((statSync(path).mode & 0o077) !== 0) chmodSync(path, 0o600)
 }

@@ -1,37 +1,43 @@
 import { relative } from "node:path"
 import { Failure } from "../failure.ts"
-import type { Holder, Manifest } from "../manifest/manifest.ts"
+import type { KeyHolder, Manifest } from "../manifest/manifest.ts"
 import { readManifest } from "../manifest/read.ts"
-import { print, tell } from "../verb.ts"
+import { print, printStderr } from "../subcommand.ts"
 import { planCertificates } from "./certificates.ts"
 import { writeKeyFiles } from "./files.ts"
 import { planNkeys } from "./nkeys.ts"
 import { permissionsOf } from "./permissions.ts"
 
 /** Values of `--rotate` and `--retire`, as the user typed them. */
-interface Changes {
+interface KeyChanges {
   readonly rotate?: string | undefined
   readonly retire?: string | undefined
 }
 
 /** Runs `lockstep keys` and prints the paths of the files written. */
-export async function keys({ manifest, ...changes }: Changes & { readonly manifest: string }): Promise<void> {
+export async function runKeys({
+  manifest,
+  ...changes
+}: KeyChanges & { readonly manifest: string }): Promise<void> {
   const written = await makeKeys(readManifest(manifest), changes)
   for (const file of written) print(relative(".", file))
-  if (written.length === 0) return tell("All keys already exist. Nothing was changed.")
-  tell("Next: run lockstep render, and reload any running servers (SIGHUP).")
+  if (written.length === 0) return printStderr("All keys already exist. Nothing was changed.")
+  printStderr("Next: run lockstep render, and reload any running servers (SIGHUP).")
   if (changes.rotate !== undefined && !changes.retire && written.some((file) => file.endsWith(".pub")))
-    tell(`Then distribute the new key, and run: lockstep keys --retire ${changes.rotate}`)
+    printStderr(`Then distribute the new key, and run: lockstep keys --retire ${changes.rotate}`)
 }
 
 /**
  * Generates missing keys and certificates, and returns the paths written. Any `Failure` is thrown before the
  * first write.
  */
-export async function makeKeys(manifest: Manifest, changes: Changes = {}): Promise<ReadonlyArray<string>> {
+export async function makeKeys(manifest: Manifest, changes: KeyChanges = {}): Promise<ReadonlyArray<string>> {
   const users = [...permissionsOf(manifest).keys()]
   const servers = manifest.tls ? manifest.log.servers.map(({ name }) => `server-${name}` as const) : []
-  const [rotate, retire] = [named(changes.rotate, [...users, ...servers]), named(changes.retire, users)]
+  const [rotate, retire] = [
+    resolveHolder(changes.rotate, [...users, ...servers]),
+    resolveHolder(changes.retire, users),
+  ]
   const files = [
     ...planNkeys(manifest, users, { rotate, retire }),
     ...(await planCertificates(manifest, rotate)),
@@ -41,7 +47,7 @@ export async function makeKeys(manifest: Manifest, changes: Changes = {}): Promi
 }
 
 /** Resolves a name from the command line to a key holder. `shop` is short for `caller-shop`. */
-function named(name: string | undefined, holders: ReadonlyArray<Holder>): Holder | undefined {
+function resolveHolder(name: string | undefined, holders: ReadonlyArray<KeyHolder>): KeyHolder | undefined {
   if (name === undefined) return undefined
   const exact = holders.find((holder) => holder === name)
   const found = exact ? [exact] : holders.filter((holder) => holder.slice(holder.indexOf("-") + 1) === name)

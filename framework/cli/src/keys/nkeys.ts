@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs"
-import { type Key, makeKey, parseKey } from "@lockstep/nats"
+import { type NatsKey, generateKeyFileText, parseKey } from "@lockstep/nats"
 import { Failure } from "../failure.ts"
-import { type Holder, keyFile, type Manifest } from "../manifest/manifest.ts"
-import { inKeys, type KeyFile, readKeyFile } from "./files.ts"
+import { type KeyHolder, keyFile, type Manifest } from "../manifest/manifest.ts"
+import { pathInKeysFolder, type KeyFile, readKeyFile } from "./files.ts"
 
 /**
  * Yields the files to write so that every holder has an nkey. A secret key that was moved to its host is not
@@ -10,17 +10,17 @@ import { inKeys, type KeyFile, readKeyFile } from "./files.ts"
  */
 export function* planNkeys(
   manifest: Manifest,
-  holders: ReadonlyArray<Holder>,
-  { rotate, retire }: Readonly<Record<"rotate" | "retire", Holder | undefined>>,
+  holders: ReadonlyArray<KeyHolder>,
+  { rotate, retire }: Readonly<Record<"rotate" | "retire", KeyHolder | undefined>>,
 ): Generator<KeyFile> {
-  let authority: Key | undefined
+  let authority: NatsKey | undefined
   for (const holder of holders) {
     const path = keyFile(manifest, holder, "key")
     const known = publicKeysOf(manifest, holder)
     let current = holder === rotate ? undefined : (readKeyFile(path, parseKey)?.nkey ?? known[0])
     if (current === undefined) {
       authority ??= yield* planAuthority(manifest, holders)
-      const text = makeKey({ by: authority, holder })
+      const text = generateKeyFileText({ by: authority, holder })
       current = parseKey(text).nkey
       yield { path, text }
     }
@@ -30,7 +30,7 @@ export function* planNkeys(
 }
 
 /** Returns a holder's public keys: the current key first, then older keys that are not yet retired. */
-export function publicKeysOf(manifest: Manifest, holder: Holder): ReadonlyArray<string> {
+export function publicKeysOf(manifest: Manifest, holder: KeyHolder): ReadonlyArray<string> {
   const found = readKeyFile(keyFile(manifest, holder, "pub"), (text) => {
     const lines = text.trim().split(/\s+/)
     if (lines.every((line) => /^U[A-Z2-7]{55}$/.test(line))) return lines
@@ -43,8 +43,8 @@ export function publicKeysOf(manifest: Manifest, holder: Holder): ReadonlyArray<
  * Returns the authority key, which issues all other keys. A group trusts one authority permanently, so one is
  * generated only if no other key exists yet.
  */
-function* planAuthority(manifest: Manifest, holders: ReadonlyArray<Holder>): Generator<KeyFile, Key> {
-  const path = inKeys(manifest, "authority.key")
+function* planAuthority(manifest: Manifest, holders: ReadonlyArray<KeyHolder>): Generator<KeyFile, NatsKey> {
+  const path = pathInKeysFolder(manifest, "authority.key")
   const found = readKeyFile(path, parseKey)
   if (found !== undefined) return found
   const files = holders.flatMap((one) => [keyFile(manifest, one, "key"), keyFile(manifest, one, "pub")])
@@ -54,7 +54,7 @@ function* planAuthority(manifest: Manifest, holders: ReadonlyArray<Holder>): Gen
       `${path} does not exist. It issued the existing keys and is required to issue new ones. Nothing was changed.`,
       "restore that file, then run the same command again",
     )
-  const text = makeKey()
+  const text = generateKeyFileText()
   yield { path, text }
   return parseKey(text)
 }

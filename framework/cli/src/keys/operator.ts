@@ -1,9 +1,9 @@
 import { existsSync } from "node:fs"
-import { authorityFile, keyFile, type Manifest, urlOf } from "../manifest/manifest.ts"
-import { missing } from "./files.ts"
+import { caCertificatePath, keyFile, type Manifest, urlOf } from "../manifest/manifest.ts"
+import { missingKeyFailure } from "./files.ts"
 
 /** Server addresses and credentials for connecting as the operator. */
-export interface Operator {
+export interface OperatorConnectionOptions {
   readonly servers: ReadonlyArray<string>
   readonly keyFile: string
   readonly tls?: { readonly caFile: string }
@@ -13,9 +13,9 @@ export interface Operator {
  * Returns the operator's connection options. Throws a `Failure` if the operator's key or the CA certificate
  * is missing.
  */
-export function operatorOf(manifest: Manifest): Operator {
-  const [key, caFile] = [keyFile(manifest, "operator", "key"), authorityFile(manifest)]
-  for (const file of [key, caFile]) if (file !== undefined && !existsSync(file)) throw missing(file)
+export function operatorConnectionOf(manifest: Manifest): OperatorConnectionOptions {
+  const [key, caFile] = [keyFile(manifest, "operator", "key"), caCertificatePath(manifest)]
+  for (const file of [key, caFile]) if (file !== undefined && !existsSync(file)) throw missingKeyFailure(file)
   const servers = manifest.log.servers.map(urlOf)
   return { servers, keyFile: key, ...(caFile !== undefined && { tls: { caFile } }) }
 }

@@ -1,7 +1,7 @@
-import { inboxOf } from "@lockstep/nats"
-import { type Holder, keyFile, type Manifest } from "../manifest/manifest.ts"
-import { refuse } from "../manifest/read.ts"
-import { missing } from "./files.ts"
+import { inboxPrefixOf } from "@lockstep/nats"
+import { type KeyHolder, keyFile, type Manifest } from "../manifest/manifest.ts"
+import { throwIfManifestErrors } from "../manifest/read.ts"
+import { missingKeyFailure } from "./files.ts"
 import { publicKeysOf } from "./nkeys.ts"
 
 /** The NATS subjects that a user may use. All others are denied, except the user's own inbox. */
@@ -11,7 +11,7 @@ interface Permissions {
 }
 
 /** Replica name under which the operator fetches checkpoints during an upgrade. */
-const GATE = "gate"
+const GATE_NAME = "gate"
 const SETTINGS = { asked: "lockstep.settings", served: "$SYS.REQ.SERVER.PING.JSZ" }
 const DESCRIBE = ["$JS.API.STREAM.INFO.*", "$JS.API.STREAM.NAMES"]
 const READ = [
@@ -26,16 +26,16 @@ const READ = [
  * Returns the accounts section of a NATS server's configuration, which contains only public keys. Throws a
  * `Failure` if a public key is missing.
  */
-export function accountsOf(manifest: Manifest): {
+export function natsAccountsOf(manifest: Manifest): {
   readonly accounts: Readonly<Record<string, object>>
   readonly system_account: string
 } {
   const users = [...permissionsOf(manifest)].flatMap(([holder, { publish, subscribe }]) => {
     const nkeys = publicKeysOf(manifest, holder)
-    if (nkeys.length === 0) throw missing(keyFile(manifest, holder, "pub"))
+    if (nkeys.length === 0) throw missingKeyFailure(keyFile(manifest, holder, "pub"))
     const permissions = {
       publish: { allow: publish },
-      subscribe: { allow: [...subscribe, `${inboxOf(holder)}.>`] },
+      subscribe: { allow: [...subscribe, `${inboxPrefixOf(holder)}.>`] },
     }
     return nkeys.map((nkey) => ({ nkey, permissions }))
   })
@@ -57,27 +57,27 @@ export function permissionsOf({
   replicas,
   callers,
   placeOf,
-}: Manifest): ReadonlyMap<Holder, Permissions> {
-  const gate = replicas.findIndex(({ name }) => name === GATE)
+}: Manifest): ReadonlyMap<KeyHolder, Permissions> {
+  const gate = replicas.findIndex(({ name }) => name === GATE_NAME)
   if (gate >= 0)
-    refuse([
-      `${placeOf("replicas", gate, "name")}: the replica name "${GATE}" is reserved for lockstep upgrade`,
+    throwIfManifestErrors([
+      `${placeOf("replicas", gate, "name")}: the replica name "${GATE_NAME}" is reserved for lockstep upgrade`,
     ])
-  return new Map<Holder, Permissions>([
-    ["operator", ofOperator(group)],
-    ...replicas.map(({ name }) => [`replica-${name}`, ofReplica(group, name)] as const),
-    ...callers.map((name) => [`caller-${name}`, ofCaller(group, name)] as const),
+  return new Map<KeyHolder, Permissions>([
+    ["operator", operatorPermissions(group)],
+    ...replicas.map(({ name }) => [`replica-${name}`, replicaPermissions(group, name)] as const),
+    ...callers.map((name) => [`caller-${name}`, callerPermissions(group, name)] as const),
   ])
 }
 
 /** The operator can neither call actors nor vote. */
-function ofOperator(group: string): Permissions {
+function operatorPermissions(group: string): Permissions {
   return {
     publish: [
       `cmd.${group}.*.operator`,
       `operator.${group}.*`,
       `status.${group}`,
-      `transfer.${group}.*.*.${GATE}`,
+      `transfer.${group}.*.*.${GATE_NAME}`,
       ...["CREATE", "UPDATE", "PURGE", "MSG.GET"].map((verb) => `$JS.API.STREAM.${verb}.*`),
       ...READ,
     ],
@@ -85,7 +85,7 @@ function ofOperator(group: string): Permissions {
       `peer.${group}.*.*`,
       `reign.${group}.*.*`,
       `status.${group}.*`,
-      `transfer.${group}.*.${GATE}.*`,
+      `transfer.${group}.*.${GATE_NAME}.*`,
       // for the upgrade gate and for showing dissents; the operator could compute the votes from the log and
       // checkpoints anyway
       `vote.${group}.>`,
@@ -95,7 +95,7 @@ function ofOperator(group: string): Permissions {
 }
 
 /** A replica can publish only under its own name, which authenticates its votes. */
-function ofReplica(group: string, name: string): Permissions {
+function replicaPermissions(group: string, name: string): Permissions {
   return {
     publish: [
       `vote.${group}.${name}.*`,
@@ -125,7 +125,7 @@ function ofReplica(group: string, name: string): Permissions {
  * In a signed group the subject of a vote includes the caller's name, so each caller receives only its own
  * results.
  */
-function ofCaller(group: string, name: string): Permissions {
+function callerPermissions(group: string, name: string): Permissions {
   return {
     publish: [
       `cmd.${group}.*.client.*`,

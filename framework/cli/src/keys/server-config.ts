@@ -1,6 +1,6 @@
 import { isIP } from "node:net"
-import { isLoopback, type Manifest, type Server, urlOf } from "../manifest/manifest.ts"
-import { accountsOf } from "./permissions.ts"
+import { isLoopback, type Manifest, type ManifestServer, urlOf } from "../manifest/manifest.ts"
+import { natsAccountsOf } from "./permissions.ts"
 
 /** File paths on a NATS server's host. Without TLS only `store` is needed. */
 export interface ServerPaths {
@@ -14,7 +14,7 @@ export interface ServerPaths {
  * Returns a nats-server configuration as JSON. It contains no secrets. Throws a `Failure` if a public key is
  * missing.
  */
-export function serverConfig(manifest: Manifest, server: Server, paths: ServerPaths): string {
+export function serverConfig(manifest: Manifest, server: ManifestServer, paths: ServerPaths): string {
   const { servers } = manifest.log
   const tls = manifest.tls && { ca_file: paths.ca, cert_file: paths.cert, key_file: paths.key, timeout: 5 }
   const host = isLoopback(server.host) ? server.host : "0.0.0.0"
@@ -40,7 +40,7 @@ export function serverConfig(manifest: Manifest, server: Server, paths: ServerPa
     ...(servers.length > 1 && { cluster }),
     max_payload: 1024 ** 2,
     write_timeout: "retry",
-    ...accountsOf(manifest),
+    ...natsAccountsOf(manifest),
   }
   return `${JSON.stringify(config, undefined, 2)}\n`
 }

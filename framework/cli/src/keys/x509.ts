@@ -1,12 +1,12 @@
 import { KeyObject, subtle } from "node:crypto"
 import { isIP } from "node:net"
-import type { Server } from "../manifest/manifest.ts"
+import type { ManifestServer } from "../manifest/manifest.ts"
 
 await import("reflect-metadata") // must load before @peculiar/x509
 const x509 = await import("@peculiar/x509")
 
 /** A private key and its PEM-encoded certificate. */
-export interface Certified {
+export interface KeyAndCertificate {
   readonly key: KeyObject
   readonly pem: string
 }
@@ -15,10 +15,10 @@ const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" }
 const DAY_MS = 86_400_000
 
 /** Creates a self-signed CA that is valid for ten years. */
-export async function makeAuthority(group: string): Promise<Certified> {
+export async function createCertificateAuthority(group: string): Promise<KeyAndCertificate> {
   const keys = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"])
   const certificate = await x509.X509CertificateGenerator.createSelfSigned({
-    ...termsFor(3650),
+    ...validityFor(3650),
     name: `CN=Lockstep ${group}`,
     keys,
     extensions: [
@@ -34,11 +34,14 @@ export async function makeAuthority(group: string): Promise<Certified> {
  * Issues a server certificate that is valid for two years. It also allows client authentication, which
  * cluster routes need.
  */
-export async function certifyServer(ca: Certified, { name, host }: Server): Promise<Certified> {
+export async function issueServerCertificate(
+  ca: KeyAndCertificate,
+  { name, host }: ManifestServer,
+): Promise<KeyAndCertificate> {
   const { publicKey, privateKey } = await subtle.generateKey(ALGORITHM, true, ["sign", "verify"])
   const issuer = new x509.X509Certificate(ca.pem)
   const certificate = await x509.X509CertificateGenerator.create({
-    ...termsFor(730),
+    ...validityFor(730),
     subject: `CN=Lockstep server ${name}`,
     issuer: issuer.subjectName,
     publicKey,
@@ -58,7 +61,7 @@ export async function certifyServer(ca: Certified, { name, host }: Server): Prom
 }
 
 /** Validity starts one day in the past to allow for clock skew. */
-function termsFor(days: number) {
+function validityFor(days: number) {
   const [notBefore, notAfter] = [new Date(Date.now() - DAY_MS), new Date(Date.now() + days * DAY_MS)]
   return { notBefore, notAfter, signingAlgorithm: ALGORITHM }
 }

@@ -1,13 +1,13 @@
 import { resolve } from "node:path"
 import { pathToFileURL } from "node:url"
-import { type ActorClass, define } from "@lockstep/actor"
+import { type ActorClass, defineActor } from "@lockstep/actor"
 import type { ReplicationMode } from "@lockstep/replication"
 import { guardProcess } from "lockstep"
-import { Failure, reasonOf } from "../failure.ts"
-import { type Manifest, type Replica, type Server, zoneOf } from "./manifest.ts"
+import { Failure, errorMessageOf } from "../failure.ts"
+import { type Manifest, type ManifestReplica, type ManifestServer, zoneOf } from "./manifest.ts"
 
 /** The actor classes exported by the manifest's `actors` module. */
-export interface Classes {
+export interface LoadedClasses {
   readonly actors: ReadonlyArray<ActorClass>
   /** The mode with the largest quorum among the classes. */
   readonly mode: ReplicationMode
@@ -16,14 +16,14 @@ export interface Classes {
 /**
  * Imports the manifest's `actors` module. Throws a `Failure` if it cannot be loaded or exports no classes.
  */
-export async function loadClasses({ folder, actors: module, placeOf }: Manifest): Promise<Classes> {
+export async function loadClasses({ folder, actors: module, placeOf }: Manifest): Promise<LoadedClasses> {
   guardProcess() // install the guard before the classes load, as a replica does
   try {
-    const { actors } = (await import(pathToFileURL(resolve(folder, module)).href)) as Partial<Classes> // `define` checks each
+    const { actors } = (await import(pathToFileURL(resolve(folder, module)).href)) as Partial<LoadedClasses> // `define` checks each
     const [mode] = (Array.isArray(actors) ? actors : []).map(modeOf).toSorted((a, b) => b.quorum - a.quorum)
     if (actors !== undefined && mode !== undefined) return { actors, mode }
   } catch (cause) {
-    const message = `${placeOf("actors")}: ${module} cannot be loaded: ${reasonOf(cause)}`
+    const message = `${placeOf("actors")}: ${module} cannot be loaded: ${errorMessageOf(cause)}`
     throw new Failure("usage", message, "build your project, then run the same command again")
   }
   const message = `${placeOf("actors")}: ${module} does not export an \`actors\` array of classes.`
@@ -34,7 +34,10 @@ export async function loadClasses({ folder, actors: module, placeOf }: Manifest)
  * Returns one message for each case in which the manifest's replicas, zones or log copies tolerate fewer
  * faults than a class declares.
  */
-export function weaknesses({ replicas, log, placeOf }: Manifest, { actors }: Classes): ReadonlyArray<string> {
+export function findFaultToleranceGaps(
+  { replicas, log, placeOf }: Manifest,
+  { actors }: LoadedClasses,
+): ReadonlyArray<string> {
   return actors.flatMap((actorClass) => {
     const [{ name }, mode] = [actorClass, modeOf(actorClass)]
     const faults = faultsOf(mode)
@@ -70,11 +73,14 @@ function faultsOf({ traits, replicas, quorum, holders }: ReplicationMode): numbe
   return traits.decides === "primary" ? replicas - 1 : holders - 1
 }
 
-function largestZone(all: ReadonlyArray<Server | Replica>): { readonly zone: string; readonly size: number } {
+function largestZone(all: ReadonlyArray<ManifestServer | ManifestReplica>): {
+  readonly zone: string
+  readonly size: number
+} {
   const zones = [...Map.groupBy(all, zoneOf)].map(([zone, { length }]) => ({ zone, size: length }))
   return zones.reduce((largest, other) => (other.size > largest.size ? other : largest))
 }
 
 function modeOf(actorClass: ActorClass): ReplicationMode {
-  return define(actorClass).mode as ReplicationMode // a host rejects any other mode
+  return defineActor(actorClass).mode as ReplicationMode // a host rejects any other mode
 }

@@ -12,27 +12,27 @@ export type Manifest = z.output<typeof ManifestSchema> & {
   readonly placeOf: (...path: ReadonlyArray<PropertyKey>) => string
 }
 
-export type Server = Manifest["log"]["servers"][number]
-export type Replica = Manifest["replicas"][number]
+export type ManifestServer = Manifest["log"]["servers"][number]
+export type ManifestReplica = Manifest["replicas"][number]
 
 /** The owner of a key or certificate. Also the base name of its files. */
-export type Holder = "operator" | `replica-${string}` | `caller-${string}` | `server-${string}`
+export type KeyHolder = "operator" | `replica-${string}` | `caller-${string}` | `server-${string}`
 
 /** Returns the path of a holder's secret key (`key`), public nkeys (`pub`) or server certificate (`pem`). */
-export function keyFile({ folder, keys }: Manifest, holder: Holder, kind: "key" | "pub" | "pem"): string {
+export function keyFile({ folder, keys }: Manifest, holder: KeyHolder, kind: "key" | "pub" | "pem"): string {
   return join(resolve(folder, keys), `${holder}.${kind}`)
 }
 
 /** Returns the path of the CA certificate, or undefined if the manifest does not use TLS. */
-export function authorityFile({ folder, tls }: Manifest): string | undefined {
+export function caCertificatePath({ folder, tls }: Manifest): string | undefined {
   return tls && resolve(folder, tls.ca)
 }
 
-export function urlOf({ host, port }: Pick<Server, "host" | "port">): string {
+export function urlOf({ host, port }: Pick<ManifestServer, "host" | "port">): string {
   return `nats://${isIPv6(host) ? `[${host}]` : host}:${port}`
 }
 
-export function zoneOf({ zone, host }: Server | Replica): string {
+export function zoneOf({ zone, host }: ManifestServer | ManifestReplica): string {
   return zone ?? host
 }
 

@@ -1,9 +1,9 @@
 import { readFileSync, statSync } from "node:fs"
 import { dirname, resolve } from "node:path"
-import { textOf } from "@lockstep/replica-service/text"
+import { decodeTextFile } from "@lockstep/replica-service/text"
 import { type Document, isMap, isNode, isScalar, isSeq, LineCounter, parseDocument } from "yaml"
 import type * as z from "zod"
-import { Failure, reasonOf } from "../failure.ts"
+import { Failure, errorMessageOf } from "../failure.ts"
 import { isLoopback, type Manifest } from "./manifest.ts"
 import { jsonSchema, ManifestSchema } from "./schema.ts"
 
@@ -15,39 +15,45 @@ const BYTES_MAX = 256 * 1024
  */
 export function readManifest(file: string): Manifest {
   const lineCounter = new LineCounter()
-  const document = parseDocument(textIn(file), { schema: "failsafe", lineCounter, prettyErrors: false })
+  const document = parseDocument(readManifestText(file), {
+    schema: "failsafe",
+    lineCounter,
+    prettyErrors: false,
+  })
   const at = (offset = 0): string => {
     const { line, col } = lineCounter.linePos(offset)
     return `${file}:${line}:${col}`
   }
-  refuse(document.errors.slice(0, 1).map(({ pos, message }) => `${at(pos[0])}: ${message}`))
-  refuse(
-    [...respell(document.contents, jsonSchema())].map(([offset, problem]) => `${at(offset)}: ${problem}`),
+  throwIfManifestErrors(document.errors.slice(0, 1).map(({ pos, message }) => `${at(pos[0])}: ${message}`))
+  throwIfManifestErrors(
+    [...normalizeKeys(document.contents, jsonSchema())].map(
+      ([offset, problem]) => `${at(offset)}: ${problem}`,
+    ),
   )
   const placeOf: Manifest["placeOf"] = (...path) => at(offsetOf(document, path))
-  const { data, error } = ManifestSchema.safeParse(valueOf(document, file), { error: inWords })
+  const { data, error } = ManifestSchema.safeParse(valueOf(document, file), { error: describeTypeIssue })
   if (error !== undefined)
-    throw wrong(
+    throw invalidManifest(
       error.issues.map(
         ({ path, message }) => `${placeOf(...path)}: ${path.join(".") || "the manifest"} ${message}`,
       ),
     )
   const manifest = { ...data, folder: dirname(resolve(file)), placeOf }
-  refuse([...contradictions(manifest)])
+  throwIfManifestErrors([...findInconsistencies(manifest)])
   return manifest
 }
 
 /** Throws a `Failure` that lists `mistakes`, unless the list is empty. */
-export function refuse(mistakes: ReadonlyArray<string>): void {
-  if (mistakes.length > 0) throw wrong(mistakes)
+export function throwIfManifestErrors(mistakes: ReadonlyArray<string>): void {
+  if (mistakes.length > 0) throw invalidManifest(mistakes)
 }
 
-function wrong(mistakes: ReadonlyArray<string>): Failure {
+function invalidManifest(mistakes: ReadonlyArray<string>): Failure {
   const message = ["the manifest is invalid. Nothing was changed.", ...mistakes].join("\n  ")
   return new Failure("usage", message, "fix the manifest, then run the same command again")
 }
 
-function textIn(file: string): string {
+function readManifestText(file: string): string {
   const found = statSync(file, { throwIfNoEntry: false })
   if (found?.isFile() !== true)
     throw new Failure(
@@ -56,12 +62,12 @@ function textIn(file: string): string {
       "create it (docs/operating/deploy.md), or pass another path with --manifest",
     )
   if (found.size > BYTES_MAX)
-    throw wrong([`${file}: the file has ${found.size} bytes; the maximum is ${BYTES_MAX}`])
-  const text = textOf(readFileSync(file))
+    throw invalidManifest([`${file}: the file has ${found.size} bytes; the maximum is ${BYTES_MAX}`])
+  const text = decodeTextFile(readFileSync(file))
   if (text === undefined)
-    throw wrong([`${file}: the encoding is neither UTF-8 nor UTF-16: save the file as UTF-8`])
+    throw invalidManifest([`${file}: the encoding is neither UTF-8 nor UTF-16: save the file as UTF-8`])
   if (text.startsWith("```"))
-    throw wrong([`${file}:1:1: remove the Markdown fence (\`\`\`) around the manifest`])
+    throw invalidManifest([`${file}:1:1: remove the Markdown fence (\`\`\`) around the manifest`])
   return text.replaceAll(/\r\n?/g, "\n").replaceAll("\u00A0", " ")
 }
 
@@ -69,7 +75,7 @@ function valueOf(document: Document, file: string): unknown {
   try {
     return document.toJS()
   } catch (cause) {
-    throw wrong([`${file}: ${reasonOf(cause)}`]) // an undefined YAML alias, or too many aliases
+    throw invalidManifest([`${file}: ${errorMessageOf(cause)}`]) // an undefined YAML alias, or too many aliases
   }
 }
 
@@ -77,12 +83,12 @@ function valueOf(document: Document, file: string): unknown {
  * Rewrites keys such as `max_bytes` and `MaxBytes` to the schema's spelling, in place. Yields an error for
  * each unknown or duplicate key.
  */
-function* respell(
+function* normalizeKeys(
   node: unknown,
   schema: unknown,
 ): Generator<readonly [offset: number | undefined, problem: string]> {
   const { properties, items } = (schema ?? {}) as z.core.JSONSchema.BaseSchema // part of our own schema
-  if (isSeq(node)) for (const item of node.items) yield* respell(item, items)
+  if (isSeq(node)) for (const item of node.items) yield* normalizeKeys(item, items)
   if (!isMap(node) || properties === undefined) return
   const [names, seen] = [Object.keys(properties), new Set<string>()]
   for (const { key, value } of node.items) {
@@ -97,7 +103,7 @@ function* respell(
     else if (seen.has(name)) yield [key.range?.[0], `${name} is set twice`]
     else {
       seen.add((key.value = name))
-      yield* respell(value, properties[name])
+      yield* normalizeKeys(value, properties[name])
     }
   }
 }
@@ -108,7 +114,7 @@ function offsetOf(document: Document, path: ReadonlyArray<PropertyKey>): number 
   return path.length === 0 ? 0 : offsetOf(document, path.slice(0, -1))
 }
 
-function inWords(issue: z.core.$ZodRawIssue): string | undefined {
+function describeTypeIssue(issue: z.core.$ZodRawIssue): string | undefined {
   if (issue.code !== "invalid_type") return undefined
   if (issue.input === undefined) return "is missing"
   if (issue.expected === "array") return "must be a list, such as [a, b]"
@@ -118,7 +124,7 @@ function inWords(issue: z.core.$ZodRawIssue): string | undefined {
 }
 
 /** Yields the cross-field errors that can be found without loading the actor classes. */
-function* contradictions({ log, replicas, callers, tls, placeOf }: Manifest): Generator<string> {
+function* findInconsistencies({ log, replicas, callers, tls, placeOf }: Manifest): Generator<string> {
   const { servers, copies } = log
   const addresses = [
     ...servers.flatMap(({ host, port, routePort }) => [`${host} port ${port}`, `${host} port ${routePort}`]),
@@ -126,12 +132,12 @@ function* contradictions({ log, replicas, callers, tls, placeOf }: Manifest): Ge
       healthPort === undefined ? [] : `${host} port ${healthPort}`,
     ),
   ]
-  for (const name of repeated(servers.map((one) => one.name)))
+  for (const name of duplicatesOf(servers.map((one) => one.name)))
     yield `${placeOf("log", "servers")}: two servers are named ${name}`
-  for (const name of repeated(replicas.map((one) => one.name)))
+  for (const name of duplicatesOf(replicas.map((one) => one.name)))
     yield `${placeOf("replicas")}: two replicas are named ${name}`
-  for (const name of repeated(callers)) yield `${placeOf("callers")}: two callers are named ${name}`
-  for (const address of repeated(addresses))
+  for (const name of duplicatesOf(callers)) yield `${placeOf("callers")}: two callers are named ${name}`
+  for (const address of duplicatesOf(addresses))
     yield `${placeOf("log", "servers")}: ${address} is used twice: each port, routePort and healthPort on a host must be unique`
   if (copies > servers.length)
     yield `${placeOf("log", "copies")}: ${copies} copies need ${copies} servers, but the manifest lists ${servers.length}`
@@ -141,6 +147,6 @@ function* contradictions({ log, replicas, callers, tls, placeOf }: Manifest): Ge
 }
 
 /** Ignores case, because names become file names and some file systems are case-insensitive. */
-function repeated(names: ReadonlyArray<string>): ReadonlySet<string> {
+function duplicatesOf(names: ReadonlyArray<string>): ReadonlySet<string> {
   return new Set(names.map((name) => name.toLowerCase()).filter((name, i, all) => all.indexOf(name) < i))
 }

@@ -22,12 +22,12 @@ const namespace = z
 const line = z.string().regex(/^[^\p{Cc}]+$/u, "must be one line of text")
 const zone = line.toLowerCase().describe("Failure domain, such as a rack or a building. Default: the host.")
 
-function whole(min: number, max: number): z.ZodType<number> {
+function wholeNumber(min: number, max: number): z.ZodType<number> {
   const error = `must be a whole number from ${min} to ${max}`
-  return z.preprocess(numberIn, z.int(error).min(min, error).max(max, error))
+  return z.preprocess(parseNumber, z.int(error).min(min, error).max(max, error))
 }
 
-function numberIn(text: unknown): unknown {
+function parseNumber(text: unknown): unknown {
   return typeof text === "string" && /^\s*\d[\d_]*\s*$/.test(text) ? Number(text.replaceAll("_", "")) : text
 }
 
@@ -42,7 +42,7 @@ const size = z
   })
   .refine((bytes) => bytes >= 1024 ** 2 && Number.isSafeInteger(bytes), SIZE_ERROR)
 
-const port = whole(1, 65_535)
+const port = wholeNumber(1, 65_535)
 
 const server = z.strictObject({
   name,
@@ -63,9 +63,9 @@ const replica = z.strictObject({
 export const ManifestSchema = z.strictObject({
   group: name,
   actors: line.describe("Path of the module that exports `actors`, relative to the manifest's folder."),
-  partitions: whole(1, 256).default(1),
+  partitions: wholeNumber(1, 256).default(1),
   log: z.strictObject({
-    copies: z.preprocess(numberIn, z.literal([1, 3, 5], "must be 1, 3 or 5")).default(3),
+    copies: z.preprocess(parseNumber, z.literal([1, 3, 5], "must be 1, 3 or 5")).default(3),
     maxBytes: size
       .prefault("10GiB")
       .describe("Maximum size of each partition's log, on each server that holds a copy."),
@@ -89,7 +89,7 @@ export const ManifestSchema = z.strictObject({
     .url({ protocol: /^https?$/, error: "must be an http or https URL" })
     .optional()
     .describe("OTLP endpoint that replicas export telemetry to."),
-  drainMs: whole(0, 3_600_000)
+  drainMs: wholeNumber(0, 3_600_000)
     .default(10_000)
     .describe("How long a stopping replica waits for running commands, in milliseconds."),
   kubernetes: z

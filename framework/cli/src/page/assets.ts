@@ -2,7 +2,7 @@
  * The status page's script. It refetches the page every second and replaces only the changed nodes, which
  * preserves focus, selection and a screen reader's position.
  */
-export const SCRIPT = `
+export const PAGE_SCRIPT = `
 function update(node, next) {
   if (!node.cloneNode().isEqualNode(next.cloneNode())) return node.replaceWith(next)
   const [before, after] = [[...node.childNodes], [...next.childNodes]]
@@ -30,7 +30,7 @@ setTimeout(async function poll() {
 }, 1000)
 `
 
-export const STYLE = `
+export const PAGE_STYLE = `
 :root {
   color-scheme: light dark;
   --card: light-dark(#fff, #181c23);

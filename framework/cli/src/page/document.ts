@@ -1,10 +1,10 @@
-import type { Overview } from "../status/observer.ts"
-import { type Cell, figuresOf, type Table, tablesOf } from "../status/tables.ts"
+import type { GroupOverview } from "../status/observer.ts"
+import { type TableCell, summaryFiguresOf, type StatusTable, statusTablesOf } from "../status/tables.ts"
 
 /** Renders the status page as HTML. The page is complete without JavaScript; its script only refreshes it. */
-export function documentOf(overview: Overview): string {
+export function renderStatusPage(overview: GroupOverview): string {
   const { group, health, problems } = overview
-  const figures = figuresOf(overview).map(
+  const figures = summaryFiguresOf(overview).map(
     ([name, value]) => markup`<div><dt>${name}</dt><dd>${value}</dd></div>`,
   )
   return markup`<!doctype html>
@@ -26,14 +26,14 @@ export function documentOf(overview: Overview): string {
   <main>
     <ul aria-label="Problems">${problems.map((problem) => markup`<li>${problem}</li>`)}</ul>
     <dl>${figures}</dl>
-    ${tablesOf(overview).map(sectionOf)}
+    ${statusTablesOf(overview).map(sectionOf)}
   </main>
 </body>
 </html>`.source
 }
 
 /** The section is focusable, so that keyboard users can scroll it on a narrow screen. */
-function sectionOf({ title, columns, rows, empty }: Table): Markup {
+function sectionOf({ title, columns, rows, empty }: StatusTable): Markup {
   const head = columns.map((column) => markup`<th scope="col">${column}</th>`)
   const body = rows.map((row) => markup`<tr>${row.map(cellOf)}</tr>`)
   const table = markup`<table aria-labelledby="${title}"><thead><tr>${head}</tr></thead><tbody>${body}</tbody></table>`
@@ -41,7 +41,7 @@ function sectionOf({ title, columns, rows, empty }: Table): Markup {
   return markup`<section tabindex="0" aria-labelledby="${title}"><h2 id="${title}">${title}</h2>${content}</section>`
 }
 
-function cellOf(cell: Cell, column: number): Markup {
+function cellOf(cell: TableCell, column: number): Markup {
   if (typeof cell === "string")
     return column === 0 ? markup`<th scope="row">${cell}</th>` : markup`<td>${cell}</td>`
   if (cell.tone === "code") return markup`<td><code>${cell.text}</code></td>`

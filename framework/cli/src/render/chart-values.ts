@@ -1,32 +1,36 @@
 import { SERVER_VERSION_MIN } from "@lockstep/nats"
-import { accountsOf } from "../keys/permissions.ts"
+import { natsAccountsOf } from "../keys/permissions.ts"
 import { type Manifest, urlOf } from "../manifest/manifest.ts"
-import { AUTHORITY } from "./credentials.ts"
+import { CA_FILE_NAME } from "./credentials.ts"
 import {
-  CONFINED_CONTAINER,
-  CONFINED_POD,
+  HARDENED_CONTAINER_SPEC,
+  HARDENED_POD_SPEC,
   labelsOf,
-  nameOf,
+  resourceNameOf,
   namespaceOf,
-  numbering,
-  PATIENT,
-  placement,
+  podNumberingOf,
+  STARTUP_PROBE_TIMING,
+  podPlacement,
   POD_INDEX,
-  quantity,
+  toKubernetesQuantity,
 } from "./pods.ts"
-import { serverReadiness } from "./server-readiness.ts"
+import { serverReadinessCommand } from "./server-readiness.ts"
 
 /**
  * Returns the values for the official NATS Helm chart. The chart writes `<< … >>` into the server
  * configuration without quotes.
  */
-export function chartValues(manifest: Manifest): object {
+export function natsChartValues(manifest: Manifest): object {
   const { servers } = manifest.log
-  const [name, labels, { own }] = [nameOf(manifest, "nats"), labelsOf(manifest, "nats"), numbering(servers)]
+  const [name, labels, { own }] = [
+    resourceNameOf(manifest, "nats"),
+    labelsOf(manifest, "nats"),
+    podNumberingOf(servers),
+  ]
   return {
     fullnameOverride: name,
     namespaceOverride: namespaceOf(manifest),
-    tlsCA: { enabled: true, secretName: name, key: AUTHORITY, dir: CERTIFICATES },
+    tlsCA: { enabled: true, secretName: name, key: CA_FILE_NAME, dir: CERTIFICATES_DIR },
     config: config(manifest),
     container: {
       image: { tag: `${SERVER_VERSION_MIN}-alpine` },
@@ -35,33 +39,33 @@ export function chartValues(manifest: Manifest): object {
       env: {
         POD_INDEX,
         SELF: `"${own}"`,
-        SELF_CERT: `"${CERTIFICATES}/server-${own}.pem"`,
-        SELF_KEY: `"${CERTIFICATES}/server-${own}.key"`,
+        SELF_CERT: `"${CERTIFICATES_DIR}/server-${own}.pem"`,
+        SELF_KEY: `"${CERTIFICATES_DIR}/server-${own}.key"`,
       },
       merge: {
-        ...CONFINED_CONTAINER,
+        ...HARDENED_CONTAINER_SPEC,
         // the chart's default probes would kill a server during a long catch-up, and report it ready while
         // its copies are behind
-        startupProbe: { httpGet: { path: "/healthz?js-enabled-only=true" }, ...PATIENT },
+        startupProbe: { httpGet: { path: "/healthz?js-enabled-only=true" }, ...STARTUP_PROBE_TIMING },
       },
       // use a patch, because a merge would keep the chart's `httpGet` next to `exec`
       patch: [
         {
           op: "replace",
           path: "/readinessProbe",
-          value: { exec: { command: serverReadiness() }, timeoutSeconds: 10 },
+          value: { exec: { command: serverReadinessCommand() }, timeoutSeconds: 10 },
         },
       ],
     },
-    reloader: { merge: { ...CONFINED_CONTAINER, args: reloaderArguments(manifest) } },
+    reloader: { merge: { ...HARDENED_CONTAINER_SPEC, args: reloaderArguments(manifest) } },
     podTemplate: {
-      merge: { metadata: { labels }, spec: { ...CONFINED_POD, ...placement(servers, labels) } },
+      merge: { metadata: { labels }, spec: { ...HARDENED_POD_SPEC, ...podPlacement(servers, labels) } },
     },
     natsBox: { enabled: false },
   }
 }
 
-const CERTIFICATES = "/etc/nats-certs"
+const CERTIFICATES_DIR = "/etc/nats-certs"
 /** Disk space for the server's Raft state, in addition to the logs. */
 const SPARE_BYTES = 1024 ** 3
 
@@ -70,8 +74,8 @@ const SPARE_BYTES = 1024 ** 3
  * `$SELF_KEY` as file names.
  */
 function reloaderArguments({ log }: Manifest): ReadonlyArray<string> {
-  const certificates = [AUTHORITY, ...log.servers.map(({ name }) => `server-${name}.pem`)]
-  const watched = ["/etc/nats-config/nats.conf", ...certificates.map((file) => `${CERTIFICATES}/${file}`)]
+  const certificates = [CA_FILE_NAME, ...log.servers.map(({ name }) => `server-${name}.pem`)]
+  const watched = ["/etc/nats-config/nats.conf", ...certificates.map((file) => `${CERTIFICATES_DIR}/${file}`)]
   return ["-pid", "/var/run/nats/nats.pid", ...watched.flatMap((file) => ["-config", file])]
 }
 
@@ -90,9 +94,9 @@ function config(manifest: Manifest): object {
     },
     jetstream: {
       enabled: true,
-      fileStore: { pvc: { size: quantity(1.25 * manifest.partitions * maxBytes + SPARE_BYTES) } },
+      fileStore: { pvc: { size: toKubernetesQuantity(1.25 * manifest.partitions * maxBytes + SPARE_BYTES) } },
       merge: { sync_interval: "always" },
     },
-    merge: { server_name: "<< $SELF >>", write_timeout: "retry", ...accountsOf(manifest) },
+    merge: { server_name: "<< $SELF >>", write_timeout: "retry", ...natsAccountsOf(manifest) },
   }
 }

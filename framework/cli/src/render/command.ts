@@ -1,7 +1,7 @@
 import { resolve } from "node:path"
 import { Option } from "effect"
 import { Argument, Command, Flag } from "effect/cli"
-import { handler, interruption, manifestFlag, print, tell } from "../verb.ts"
+import { toCommandHandler, shutdownSignal, manifestFlag, print, printStderr } from "../subcommand.ts"
 
 const TARGETS = {
   systemd: () => import("./systemd.ts"),
@@ -9,7 +9,7 @@ const TARGETS = {
   kubernetes: () => import("./kubernetes.ts"),
 }
 
-export const render = Command.make(
+export const renderCommand = Command.make(
   "render",
   {
     target: Argument.Literals("target", ["systemd", "compose", "kubernetes"]).pipe(
@@ -27,26 +27,26 @@ export const render = Command.make(
       Flag.optional,
     ),
   },
-  handler(async ({ target, manifest: file, out, root }) => {
-    const { readManifest, refuse } = await import("../manifest/read.ts")
-    const { loadClasses, weaknesses } = await import("../manifest/classes.ts")
-    const { writeFiles } = await import("./files.ts")
+  toCommandHandler(async ({ target, manifest: file, out, root }) => {
+    const { readManifest, throwIfManifestErrors } = await import("../manifest/read.ts")
+    const { loadClasses, findFaultToleranceGaps } = await import("../manifest/classes.ts")
+    const { writeRenderedFiles } = await import("./files.ts")
     const manifest = readManifest(file)
-    refuse(weaknesses(manifest, await loadClasses(manifest)))
+    throwIfManifestErrors(findFaultToleranceGaps(manifest, await loadClasses(manifest)))
     const places = { out: resolve(out), root: resolve(Option.getOrElse(root, () => manifest.folder)) }
     const { files, next } = (await TARGETS[target]()).render(manifest, places)
-    for (const written of writeFiles(files, { out, target })) print(written)
-    tell(next)
+    for (const written of writeRenderedFiles(files, { out, target })) print(written)
+    printStderr(next)
   }),
 ).pipe(Command.withDescription("Generate ready-to-start deployment files from the manifest."))
 
 /** Hidden subcommand that the rendered services run. Not meant to be run by hand. */
-export const truncate = Command.make(
+export const truncateCommand = Command.make(
   "truncate",
   { manifest: manifestFlag },
-  handler(async ({ manifest }) => {
+  toCommandHandler(async ({ manifest }) => {
     const { readManifest } = await import("../manifest/read.ts")
-    const { keepTruncating } = await import("./truncation.ts")
-    await keepTruncating(readManifest(manifest), interruption())
+    const { runTruncationLoop } = await import("./truncation.ts")
+    await runTruncationLoop(readManifest(manifest), shutdownSignal())
   }),
 ).pipe(Command.withDescription("Continuously truncate log entries that checkpoints cover."), Command.unlisted)

@@ -2,20 +2,41 @@ import { isIP } from "node:net"
 import { join, relative } from "node:path"
 import { SERVER_VERSION_MIN } from "@lockstep/nats"
 import { serverConfig } from "../keys/server-config.ts"
-import { isLoopback, type Manifest, type Replica, type Server } from "../manifest/manifest.ts"
-import { refuse } from "../manifest/read.ts"
-import { authority, certificateOf, keyOf, operatorFiles, tlsPaths } from "./credentials.ts"
-import { type File, inFolder, NOTICE, type Places, type Rendered, yamlFile } from "./files.ts"
-import { containerEnvironment, imageFiles, INSIDE, LOCKSTEP, moduleOf, READINESS, USER_ID } from "./image.ts"
-import { killSeconds } from "./replica.ts"
-import { MONITOR, serverReadiness } from "./server-readiness.ts"
+import { isLoopback, type Manifest, type ManifestReplica, type ManifestServer } from "../manifest/manifest.ts"
+import { throwIfManifestErrors } from "../manifest/read.ts"
+import {
+  caCertificateFiles,
+  serverCertificateFiles,
+  copyOfKey,
+  operatorFiles,
+  tlsPaths,
+} from "./credentials.ts"
+import {
+  type RenderedFile,
+  inFolder,
+  GENERATED_NOTICE,
+  type RenderPaths,
+  type RenderResult,
+  yamlFile,
+} from "./files.ts"
+import {
+  containerEnvironment,
+  imageFiles,
+  CONTAINER_PATHS,
+  CLI_COMMAND,
+  containerModulePath,
+  REPLICA_READINESS_COMMAND,
+  CONTAINER_USER_ID,
+} from "./image.ts"
+import { gracePeriodSeconds } from "./replica.ts"
+import { MONITOR_ADDRESS, serverReadinessCommand } from "./server-readiness.ts"
 
 const SERVER_IMAGE = `nats:${SERVER_VERSION_MIN}-alpine`
 /**
  * Containers run as the user who ran `lockstep render`, because only that user can read the keys. They never
  * run as root.
  */
-const OWNER = process.getuid?.() || USER_ID
+const OWNER = process.getuid?.() || CONTAINER_USER_ID
 
 const CONFINED = {
   user: `${OWNER}:${OWNER}`,
@@ -29,23 +50,23 @@ const CONFINED = {
  * Renders a Docker Compose project that runs the whole group on one machine. The manifest's server host names
  * become network aliases. Each service gets its own folder.
  */
-export function render(manifest: Manifest, { out }: Places): Rendered {
-  refuse([...misfits(manifest)])
+export function render(manifest: Manifest, { out }: RenderPaths): RenderResult {
+  throwIfManifestErrors([...findManifestErrors(manifest)])
   const folder = join(out, "compose")
   const build = {
     context: relative(folder, manifest.folder),
     dockerfile: relative(manifest.folder, join(folder, "Containerfile")),
   }
-  const lasting = [
+  const members = [
     ...manifest.log.servers.map((server) => serverService(manifest, server)),
     ...manifest.replicas.map((replica) => replicaService(manifest, replica, build)),
   ]
-  const all = [...lasting, operatorService(manifest, build)]
-  const names = lasting.map(({ name }) => name)
+  const all = [...members, operatorService(manifest, build)]
+  const names = members.map(({ name }) => name)
   const compose = yamlFile("compose.yaml", {
     services: {
       ...Object.fromEntries(all.map(({ name, settings }) => [name, settings])),
-      volumes: givingVolumes(names),
+      volumes: chownVolumesService(names),
     },
     volumes: Object.fromEntries(names.map((name) => [name, {}])),
     networks: { default: { name: `lockstep-${manifest.group}` } },
@@ -53,10 +74,10 @@ export function render(manifest: Manifest, { out }: Places): Rendered {
   const files = inFolder("compose", [
     { ...compose, text: compose.text.replaceAll("$", "$$$$") }, // escape `$`, which Compose would interpolate
     { path: ".env", text: `COMPOSE_PROJECT_NAME=lockstep-${manifest.group.toLowerCase()}\n` },
-    rollout(names),
+    rolloutScript(names),
     ...imageFiles(manifest, out),
     ...all.flatMap(({ name, files: own }) =>
-      [...own, ...authority(manifest)].map(({ path, text }) => ({
+      [...own, ...caCertificateFiles(manifest)].map(({ path, text }) => ({
         path: join(name, path),
         text,
         owner: OWNER,
@@ -69,7 +90,7 @@ Later, for a rolling restart: sh rollout.sh`
   return { files, next }
 }
 
-function* misfits({ log: { servers }, placeOf }: Manifest): Generator<string> {
+function* findManifestErrors({ log: { servers }, placeOf }: Manifest): Generator<string> {
   for (const [i, { name, host }] of servers.entries())
     if (isLoopback(host) || isIP(host) !== 0 || servers.findIndex((one) => one.host === host) < i)
       yield `${placeOf("log", "servers", i, "host")}: with Compose, server ${name} needs a unique host name, such as nats-${i}, and a certificate for that name`
@@ -78,38 +99,48 @@ function* misfits({ log: { servers }, placeOf }: Manifest): Generator<string> {
 interface Service {
   readonly name: string
   readonly settings: object
-  readonly files: ReadonlyArray<File>
+  readonly files: ReadonlyArray<RenderedFile>
 }
 
-function serverService(manifest: Manifest, server: Server): Service {
+function serverService(manifest: Manifest, server: ManifestServer): Service {
   const name = `server-${server.name.toLowerCase()}`
-  const config = serverConfig(manifest, server, { store: INSIDE.data, ...tlsPaths(server, INSIDE.keys) })
+  const config = serverConfig(manifest, server, {
+    store: CONTAINER_PATHS.data,
+    ...tlsPaths(server, CONTAINER_PATHS.keys),
+  })
   const settings = {
     image: SERVER_IMAGE,
-    command: ["nats-server", "-c", `${INSIDE.keys}/server.conf`],
+    command: ["nats-server", "-c", `${CONTAINER_PATHS.keys}/server.conf`],
     networks: { default: { aliases: [server.host] } },
     stop_grace_period: "60s",
-    ...supervised(name, serverReadiness()),
+    ...supervisionSettings(name, serverReadinessCommand()),
   }
   return {
     name,
     settings,
     files: [
-      { path: "server.conf", text: JSON.stringify({ ...JSON.parse(config), http: MONITOR }, undefined, 2) },
-      ...certificateOf(manifest, server),
+      {
+        path: "server.conf",
+        text: JSON.stringify({ ...JSON.parse(config), http: MONITOR_ADDRESS }, undefined, 2),
+      },
+      ...serverCertificateFiles(manifest, server),
     ],
   }
 }
 
-function replicaService(manifest: Manifest, replica: Replica, build: object): Service {
+function replicaService(manifest: Manifest, replica: ManifestReplica, build: object): Service {
   const name = `replica-${replica.name.toLowerCase()}`
   const settings = {
     build,
     environment: containerEnvironment(manifest, replica.name),
-    stop_grace_period: `${killSeconds(manifest)}s`,
-    ...supervised(name, READINESS),
+    stop_grace_period: `${gracePeriodSeconds(manifest)}s`,
+    ...supervisionSettings(name, REPLICA_READINESS_COMMAND),
   }
-  return { name, settings, files: [{ ...keyOf(manifest, `replica-${replica.name}`), path: "replica.key" }] }
+  return {
+    name,
+    settings,
+    files: [{ ...copyOfKey(manifest, `replica-${replica.name}`), path: "replica.key" }],
+  }
 }
 
 /**
@@ -120,25 +151,25 @@ function operatorService(manifest: Manifest, build: object): Service {
   const settings = {
     build,
     restart: "unless-stopped",
-    entrypoint: LOCKSTEP,
+    entrypoint: CLI_COMMAND,
     command: ["truncate"],
-    working_dir: INSIDE.keys,
-    volumes: [`./operator:${INSIDE.keys}:ro`],
+    working_dir: CONTAINER_PATHS.keys,
+    volumes: [`./operator:${CONTAINER_PATHS.keys}:ro`],
     ...CONFINED,
   }
-  return { name: "operator", settings, files: operatorFiles(manifest, moduleOf(manifest)) }
+  return { name: "operator", settings, files: operatorFiles(manifest, containerModulePath(manifest)) }
 }
 
 /**
  * No service waits for another to be healthy, because health requires a quorum. Compose restarts a service
  * that exits, but never one that is only unhealthy.
  */
-function supervised(name: string, readiness: ReadonlyArray<string>): object {
+function supervisionSettings(name: string, readiness: ReadonlyArray<string>): object {
   return {
     ...CONFINED,
     restart: "unless-stopped",
     depends_on: { volumes: { condition: "service_completed_successfully" } },
-    volumes: [`${name}:${INSIDE.data}`, `./${name}:${INSIDE.keys}:ro`],
+    volumes: [`${name}:${CONTAINER_PATHS.data}`, `./${name}:${CONTAINER_PATHS.keys}:ro`],
     healthcheck: { test: ["CMD", ...readiness], interval: "5s", timeout: "10s", start_period: "1h" },
   }
 }
@@ -146,7 +177,7 @@ function supervised(name: string, readiness: ReadonlyArray<string>): object {
 /**
  * A one-shot service that gives the containers' user ownership of the volumes. New volumes are owned by root.
  */
-function givingVolumes(names: ReadonlyArray<string>): object {
+function chownVolumesService(names: ReadonlyArray<string>): object {
   return {
     image: SERVER_IMAGE,
     entrypoint: ["chown", CONFINED.user, ...names.map((name) => `/volumes/${name}`)],
@@ -155,8 +186,8 @@ function givingVolumes(names: ReadonlyArray<string>): object {
   }
 }
 
-function rollout(names: ReadonlyArray<string>): File {
-  const text = `${NOTICE}
+function rolloutScript(names: ReadonlyArray<string>): RenderedFile {
+  const text = `${GENERATED_NOTICE}
 # \`docker compose up\` restarts all changed services at once. This script restarts one at a time, while all are healthy.
 set -eu
 cd "$(dirname "$0")"

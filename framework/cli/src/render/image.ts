@@ -1,41 +1,41 @@
 import { posix, relative, resolve } from "node:path"
 import type { Manifest } from "../manifest/manifest.ts"
-import { refuse } from "../manifest/read.ts"
-import { AUTHORITY } from "./credentials.ts"
-import { type File, NOTICE } from "./files.ts"
+import { throwIfManifestErrors } from "../manifest/read.ts"
+import { CA_FILE_NAME } from "./credentials.ts"
+import { type RenderedFile, GENERATED_NOTICE } from "./files.ts"
 import { CLI_PROGRAM, REPLICA_PROGRAM, replicaEnvironment } from "./replica.ts"
 
 /** Directories inside a container. */
-export const INSIDE = { project: "/app", keys: "/etc/lockstep", data: "/data" } as const
-export const USER_ID = 1000
+export const CONTAINER_PATHS = { project: "/app", keys: "/etc/lockstep", data: "/data" } as const
+export const CONTAINER_USER_ID = 1000
 export const HEALTH_PORT = 8080
-export const LOCKSTEP = ["node", `${INSIDE.project}/${CLI_PROGRAM}`]
+export const CLI_COMMAND = ["node", `${CONTAINER_PATHS.project}/${CLI_PROGRAM}`]
 
 /**
  * Probe that succeeds if the replica is caught up and not on probation. `/ready` alone also succeeds on
  * probation, when the replica does not vote.
  */
-export const READINESS = [
+export const REPLICA_READINESS_COMMAND = [
   "node",
   "-e",
   "fetch('http://127.0.0.1:' + process.env.LOCKSTEP_HEALTH_PORT + '/ready').then(async (answer) => process.exit(answer.ok && !(await answer.json()).partitions.some((one) => one.onProbation) ? 0 : 1))",
 ]
 
-const CONTAINERFILE = `${NOTICE}
+const CONTAINERFILE = `${GENERATED_NOTICE}
 # All replicas must run the same Node version: pin BASE by digest. BUILDER needs npm and your build tools.
 ARG BASE=node:24-slim
 ARG BUILDER=$BASE
 
 FROM $BUILDER AS build
-WORKDIR ${INSIDE.project}
+WORKDIR ${CONTAINER_PATHS.project}
 COPY . .
 RUN npm ci && npm run build --if-present && npm prune --omit=dev && rm -f .npmrc && chmod -R a+rX .
 
 FROM $BASE
-WORKDIR ${INSIDE.project}
-COPY --from=build ${INSIDE.project} .
+WORKDIR ${CONTAINER_PATHS.project}
+COPY --from=build ${CONTAINER_PATHS.project} .
 ENV NODE_ENV=production
-USER ${USER_ID}:${USER_ID}
+USER ${CONTAINER_USER_ID}:${CONTAINER_USER_ID}
 CMD ["node", "${REPLICA_PROGRAM}"]
 `
 
@@ -43,12 +43,12 @@ CMD ["node", "${REPLICA_PROGRAM}"]
  * Returns the Containerfile and its ignore file, which build the manifest's folder into an image without any
  * keys.
  */
-export function imageFiles({ folder, keys, data }: Manifest, out: string): ReadonlyArray<File> {
+export function imageFiles({ folder, keys, data }: Manifest, out: string): ReadonlyArray<RenderedFile> {
   const own = [keys, data, out]
     .map((path) => relative(folder, resolve(folder, path)))
     .filter((path) => path !== "" && !path.startsWith(".."))
     .map((path) => `/${path.replaceAll(/[*?[\]\\]/g, String.raw`\$&`)}`)
-  const ignored = [NOTICE, "**/*.key", "**/.env*", "**/node_modules", ".git", ".lockstep", ...own]
+  const ignored = [GENERATED_NOTICE, "**/*.key", "**/.env*", "**/node_modules", ".git", ".lockstep", ...own]
   return [
     { path: "Containerfile", text: CONTAINERFILE },
     { path: "Containerfile.dockerignore", text: `${ignored.join("\n")}\n` },
@@ -56,18 +56,24 @@ export function imageFiles({ folder, keys, data }: Manifest, out: string): Reado
 }
 
 export function containerEnvironment(manifest: Manifest, name: string): Record<string, string> {
-  const [key, ca] = [`${INSIDE.keys}/replica.key`, `${INSIDE.keys}/${AUTHORITY}`]
+  const [key, ca] = [`${CONTAINER_PATHS.keys}/replica.key`, `${CONTAINER_PATHS.keys}/${CA_FILE_NAME}`]
   return {
-    ...replicaEnvironment(manifest, { name, module: moduleOf(manifest), data: INSIDE.data, key, ca }),
+    ...replicaEnvironment(manifest, {
+      name,
+      module: containerModulePath(manifest),
+      data: CONTAINER_PATHS.data,
+      key,
+      ca,
+    }),
     LOCKSTEP_HEALTH_PORT: String(HEALTH_PORT),
   }
 }
 
-export function moduleOf({ folder, actors, placeOf }: Manifest): string {
+export function containerModulePath({ folder, actors, placeOf }: Manifest): string {
   const path = relative(folder, resolve(folder, actors))
   if (path.startsWith(".."))
-    refuse([
+    throwIfManifestErrors([
       `${placeOf("actors")}: the module must be inside the manifest's folder, because only that folder is copied into the image`,
     ])
-  return posix.join(INSIDE.project, path)
+  return posix.join(CONTAINER_PATHS.project, path)
 }

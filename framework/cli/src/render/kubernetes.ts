@@ -1,41 +1,51 @@
 import { join } from "node:path"
 import { type Manifest, urlOf } from "../manifest/manifest.ts"
-import { chartValues } from "./chart-values.ts"
-import { AUTHORITY, authority, certificateOf, keyOf, operatorFiles } from "./credentials.ts"
-import { inFolder, type Places, type Rendered, yamlFile } from "./files.ts"
+import { natsChartValues } from "./chart-values.ts"
+import {
+  CA_FILE_NAME,
+  caCertificateFiles,
+  serverCertificateFiles,
+  copyOfKey,
+  operatorFiles,
+} from "./credentials.ts"
+import { inFolder, type RenderPaths, type RenderResult, yamlFile } from "./files.ts"
 import {
   containerEnvironment,
   HEALTH_PORT,
   imageFiles,
-  INSIDE,
-  LOCKSTEP,
-  moduleOf,
-  READINESS,
+  CONTAINER_PATHS,
+  CLI_COMMAND,
+  containerModulePath,
+  REPLICA_READINESS_COMMAND,
 } from "./image.ts"
 import {
-  asPods,
-  CONFINED_CONTAINER,
-  CONFINED_POD,
+  toPodManifest,
+  HARDENED_CONTAINER_SPEC,
+  HARDENED_POD_SPEC,
   labelsOf,
-  nameOf,
+  resourceNameOf,
   namespaceOf,
-  numbering,
-  PATIENT,
-  placement,
+  podNumberingOf,
+  STARTUP_PROBE_TIMING,
+  podPlacement,
   POD_INDEX,
   type PodManifest,
-  quantity,
+  toKubernetesQuantity,
 } from "./pods.ts"
-import { killSeconds } from "./replica.ts"
+import { gracePeriodSeconds } from "./replica.ts"
 
 /** Renders Kubernetes objects, secret files for kustomize, and values for the NATS Helm chart. */
-export function render(written: Manifest, { out }: Places): Rendered {
-  const manifest = asPods(written)
+export function render(written: Manifest, { out }: RenderPaths): RenderResult {
+  const manifest = toPodManifest(written)
   const [folder, namespace] = [join(out, "kubernetes"), namespaceOf(manifest)]
   const secrets = {
-    [nameOf(manifest, "nats")]: manifest.log.servers.flatMap((server) => certificateOf(manifest, server)),
-    [nameOf(manifest, "replica")]: manifest.replicas.map(({ name }) => keyOf(manifest, `replica-${name}`)),
-    [nameOf(manifest, "operator")]: operatorFiles(manifest, moduleOf(manifest)),
+    [resourceNameOf(manifest, "nats")]: manifest.log.servers.flatMap((server) =>
+      serverCertificateFiles(manifest, server),
+    ),
+    [resourceNameOf(manifest, "replica")]: manifest.replicas.map(({ name }) =>
+      copyOfKey(manifest, `replica-${name}`),
+    ),
+    [resourceNameOf(manifest, "operator")]: operatorFiles(manifest, containerModulePath(manifest)),
   }
   const files = inFolder("kubernetes", [
     yamlFile("kustomization.yaml", {
@@ -45,24 +55,24 @@ export function render(written: Manifest, { out }: Places): Rendered {
       resources: ["group.yaml"],
       secretGenerator: Object.entries(secrets).map(([name, own]) => ({
         name,
-        files: [AUTHORITY, ...own.map(({ path }) => path)],
+        files: [CA_FILE_NAME, ...own.map(({ path }) => path)],
         // the hash suffix renames a changed secret, which restarts its pods one at a time; servers reload
         // instead
-        options: { disableNameSuffixHash: name === nameOf(manifest, "nats") },
+        options: { disableNameSuffixHash: name === resourceNameOf(manifest, "nats") },
       })),
     }),
     yamlFile("group.yaml", ...replicaObjects(manifest), operatorDeployment(manifest), serverPolicy(manifest)),
-    yamlFile("nats-values.yaml", chartValues(manifest)),
+    yamlFile("nats-values.yaml", natsChartValues(manifest)),
     ...imageFiles(manifest, out),
-    ...authority(manifest),
+    ...caCertificateFiles(manifest),
     ...Object.values(secrets).flat(),
   ])
   const next = `Build and push ${manifest.kubernetes.image} from the manifest's folder, with ${join(folder, "Containerfile")}.
 Callers' pods need the label ${callerLabel(manifest)}=true.
 Next, in ${folder}:
   kubectl apply -k .
-  helm upgrade --install -n ${namespace} ${nameOf(manifest, "nats")} nats/nats -f nats-values.yaml
-  kubectl exec -n ${namespace} deploy/${nameOf(manifest, "operator")} -- ${LOCKSTEP.join(" ")} apply`
+  helm upgrade --install -n ${namespace} ${resourceNameOf(manifest, "nats")} nats/nats -f nats-values.yaml
+  kubectl exec -n ${namespace} deploy/${resourceNameOf(manifest, "operator")} -- ${CLI_COMMAND.join(" ")} apply`
   return { files, next }
 }
 
@@ -71,13 +81,13 @@ Next, in ${folder}:
  * within a StatefulSet.
  */
 function replicaObjects(manifest: PodManifest): ReadonlyArray<object> {
-  const [name, labels] = [nameOf(manifest, "replica"), labelsOf(manifest, "replica")]
+  const [name, labels] = [resourceNameOf(manifest, "replica"), labelsOf(manifest, "replica")]
   const [metadata, selector] = [{ name, labels }, { matchLabels: labels }]
-  const storage = quantity(manifest.kubernetes.storage)
+  const storage = toKubernetesQuantity(manifest.kubernetes.storage)
   const set = {
     serviceName: name,
     replicas: manifest.replicas.length,
-    ordinals: { start: numbering(manifest.replicas).start },
+    ordinals: { start: podNumberingOf(manifest.replicas).start },
     podManagementPolicy: "Parallel", // after a cold start, the first pod may need the others to become ready
     updateStrategy: { type: "RollingUpdate" },
     minReadySeconds: 10,
@@ -103,14 +113,14 @@ function replicaObjects(manifest: PodManifest): ReadonlyArray<object> {
  * there is one for every pod.
  */
 function serversOfPod(manifest: PodManifest): string {
-  const [urls, set] = [manifest.log.servers.map(urlOf), nameOf(manifest, "nats")]
-  const hasOwn = numbering(manifest.replicas).start + manifest.replicas.length <= urls.length
+  const [urls, set] = [manifest.log.servers.map(urlOf), resourceNameOf(manifest, "nats")]
+  const hasOwn = podNumberingOf(manifest.replicas).start + manifest.replicas.length <= urls.length
   const own = urls.slice(0, Number(hasOwn)).map((url) => url.replace(`${set}-0.`, `${set}-$(POD_INDEX).`))
   return [...own, ...urls].join(",")
 }
 
 function replicaPod(manifest: PodManifest): object {
-  const { own } = numbering(manifest.replicas)
+  const { own } = podNumberingOf(manifest.replicas)
   const settings = Object.entries({
     ...containerEnvironment(manifest, own),
     LOCKSTEP_SERVERS: serversOfPod(manifest),
@@ -131,25 +141,25 @@ function replicaPod(manifest: PodManifest): object {
           : value.replaceAll("$", "$$$$"),
       })),
     ],
-    startupProbe: { ...listens, ...PATIENT },
+    startupProbe: { ...listens, ...STARTUP_PROBE_TIMING },
     livenessProbe: { ...listens, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 },
-    readinessProbe: { exec: { command: READINESS }, periodSeconds: 5, timeoutSeconds: 10 },
+    readinessProbe: { exec: { command: REPLICA_READINESS_COMMAND }, periodSeconds: 5, timeoutSeconds: 10 },
     resources: { requests: { cpu: "250m", memory: "512Mi" } },
     volumeMounts: [
-      { name: "data", mountPath: INSIDE.data },
+      { name: "data", mountPath: CONTAINER_PATHS.data },
       { name: "tmp", mountPath: "/tmp" },
       // mount only the pod's own key: with the other keys it could vote as other replicas
-      { name: "keys", mountPath: `${INSIDE.keys}/replica.key`, subPathExpr: `replica-${own}.key` },
-      { name: "keys", mountPath: `${INSIDE.keys}/${AUTHORITY}`, subPath: AUTHORITY },
+      { name: "keys", mountPath: `${CONTAINER_PATHS.keys}/replica.key`, subPathExpr: `replica-${own}.key` },
+      { name: "keys", mountPath: `${CONTAINER_PATHS.keys}/${CA_FILE_NAME}`, subPath: CA_FILE_NAME },
     ],
-    ...CONFINED_CONTAINER,
+    ...HARDENED_CONTAINER_SPEC,
   }
   return {
-    ...CONFINED_POD,
-    ...placement(manifest.replicas, labelsOf(manifest, "replica")),
-    terminationGracePeriodSeconds: killSeconds(manifest),
+    ...HARDENED_POD_SPEC,
+    ...podPlacement(manifest.replicas, labelsOf(manifest, "replica")),
+    terminationGracePeriodSeconds: gracePeriodSeconds(manifest),
     containers: [container],
-    volumes: volumes(nameOf(manifest, "replica")),
+    volumes: volumes(resourceNameOf(manifest, "replica")),
   }
 }
 
@@ -158,7 +168,7 @@ function serverPolicy(manifest: Manifest): object {
   const servers = labelsOf(manifest, "nats")
   const callers = { namespaceSelector: {}, ...podsWith({ [callerLabel(manifest)]: "true" }) }
   const members = [labelsOf(manifest, "replica"), labelsOf(manifest, "operator")].map(podsWith)
-  return policy(nameOf(manifest, "nats"), servers, [
+  return policy(resourceNameOf(manifest, "nats"), servers, [
     { from: [...members, callers], ports: [{ port: server?.port }] },
     { from: [podsWith(servers)], ports: [{ port: server?.routePort }] },
   ])
@@ -169,20 +179,20 @@ function serverPolicy(manifest: Manifest): object {
  * resolve only inside the cluster.
  */
 function operatorDeployment(manifest: PodManifest): object {
-  const [name, labels] = [nameOf(manifest, "operator"), labelsOf(manifest, "operator")]
+  const [name, labels] = [resourceNameOf(manifest, "operator"), labelsOf(manifest, "operator")]
   const container = {
     name: "lockstep",
     image: manifest.kubernetes.image,
-    command: LOCKSTEP,
+    command: CLI_COMMAND,
     args: ["truncate"],
-    workingDir: INSIDE.keys,
+    workingDir: CONTAINER_PATHS.keys,
     volumeMounts: [
       { name: "tmp", mountPath: "/tmp" },
-      { name: "keys", mountPath: INSIDE.keys },
+      { name: "keys", mountPath: CONTAINER_PATHS.keys },
     ],
-    ...CONFINED_CONTAINER,
+    ...HARDENED_CONTAINER_SPEC,
   }
-  const spec = { ...CONFINED_POD, containers: [container], volumes: volumes(name) }
+  const spec = { ...HARDENED_POD_SPEC, containers: [container], volumes: volumes(name) }
   return {
     apiVersion: "apps/v1",
     kind: "Deployment",

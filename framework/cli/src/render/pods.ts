@@ -1,6 +1,6 @@
 import type { Manifest } from "../manifest/manifest.ts"
-import { refuse } from "../manifest/read.ts"
-import { USER_ID } from "./image.ts"
+import { throwIfManifestErrors } from "../manifest/read.ts"
+import { CONTAINER_USER_ID } from "./image.ts"
 
 /** A manifest whose servers and replicas can each run as a StatefulSet. */
 export type PodManifest = Manifest & { readonly kubernetes: NonNullable<Manifest["kubernetes"]> }
@@ -9,12 +9,12 @@ type Role = "nats" | "replica" | "operator"
 type Members = ReadonlyArray<{ readonly name: string; readonly zone?: string | undefined }>
 
 /** Validates a manifest for Kubernetes. Throws a `Failure` that lists the required changes. */
-export function asPods(manifest: Manifest): PodManifest {
-  refuse([...misfits(manifest)])
+export function toPodManifest(manifest: Manifest): PodManifest {
+  throwIfManifestErrors([...findManifestErrors(manifest)])
   return manifest as PodManifest // `kubernetes` was checked above
 }
 
-function* misfits(manifest: Manifest): Generator<string> {
+function* findManifestErrors(manifest: Manifest): Generator<string> {
   const { group, kubernetes, log, replicas, placeOf } = manifest
   if (kubernetes === undefined)
     yield `${placeOf()}: the kubernetes section is missing: add kubernetes: { image: your/image }`
@@ -22,11 +22,11 @@ function* misfits(manifest: Manifest): Generator<string> {
     yield `${placeOf("group")}: on Kubernetes the group name must start with a letter and contain only lowercase letters, digits and -`
   if (!isNumbered(replicas))
     yield `${placeOf("replicas")}: on Kubernetes, replica names must be numbered consecutively, such as r0, r1, r2`
-  if (!isNumbered(log.servers) || numbering(log.servers).start !== 0)
+  if (!isNumbered(log.servers) || podNumberingOf(log.servers).start !== 0)
     yield `${placeOf("log", "servers")}: on Kubernetes, server names must be numbered consecutively from 0, such as n0, n1, n2`
   if (new Set(log.servers.map(({ port, routePort }) => `${port} ${routePort}`)).size > 1)
     yield `${placeOf("log", "servers")}: on Kubernetes, all servers must use the same port and routePort`
-  const set = nameOf(manifest, "nats")
+  const set = resourceNameOf(manifest, "nats")
   for (const [i, { name, host }] of log.servers.entries()) {
     const pod = `${set}-${i}.${set}-headless.${namespaceOf(manifest)}.svc`
     if (!`${host}.`.startsWith(`${pod}.`))
@@ -35,7 +35,7 @@ function* misfits(manifest: Manifest): Generator<string> {
 }
 
 function isNumbered(members: Members): boolean {
-  const { prefix, start } = numbering(members)
+  const { prefix, start } = podNumberingOf(members)
   return members.every(({ name }, i) => name === `${prefix}${start + i}`)
 }
 
@@ -43,7 +43,7 @@ function isNumbered(members: Members): boolean {
  * Splits the first member's name into a prefix and a start number. `own` is the name template that a pod
  * expands with its `POD_INDEX` variable.
  */
-export function numbering([first]: Members): {
+export function podNumberingOf([first]: Members): {
   readonly prefix: string
   readonly start: number
   readonly own: string
@@ -56,7 +56,7 @@ export const POD_INDEX = {
   valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } },
 }
 
-export function nameOf({ group }: Manifest, role: Role): string {
+export function resourceNameOf({ group }: Manifest, role: Role): string {
   return `${group}-${role}`
 }
 
@@ -72,7 +72,7 @@ export function labelsOf({ group }: Manifest, role: Role): Record<string, string
  * Returns scheduling rules that place at most one member on each node, and spread the members evenly over as
  * many zones as the manifest names.
  */
-export function placement(members: Members, matchLabels: Record<string, string>): object {
+export function podPlacement(members: Members, matchLabels: Record<string, string>): object {
   const labelSelector = { matchLabels }
   const minDomains = new Set(members.flatMap(({ zone }) => zone ?? [])).size
   const apart = [{ labelSelector, topologyKey: "kubernetes.io/hostname" }]
@@ -89,20 +89,20 @@ export function placement(members: Members, matchLabels: Record<string, string>)
   }
 }
 
-export const CONFINED_POD = {
+export const HARDENED_POD_SPEC = {
   automountServiceAccountToken: false,
   enableServiceLinks: false,
   securityContext: {
     runAsNonRoot: true,
-    runAsUser: USER_ID,
-    runAsGroup: USER_ID,
-    fsGroup: USER_ID,
+    runAsUser: CONTAINER_USER_ID,
+    runAsGroup: CONTAINER_USER_ID,
+    fsGroup: CONTAINER_USER_ID,
     fsGroupChangePolicy: "OnRootMismatch",
     seccompProfile: { type: "RuntimeDefault" },
   },
 }
 
-export const CONFINED_CONTAINER = {
+export const HARDENED_CONTAINER_SPEC = {
   securityContext: {
     readOnlyRootFilesystem: true,
     allowPrivilegeEscalation: false,
@@ -111,8 +111,8 @@ export const CONFINED_CONTAINER = {
 }
 
 /** Allows a pod one day to start, because a restart would only repeat the same work. */
-export const PATIENT = { periodSeconds: 5, failureThreshold: 17_280 }
+export const STARTUP_PROBE_TIMING = { periodSeconds: 5, failureThreshold: 17_280 }
 
-export function quantity(bytes: number): string {
+export function toKubernetesQuantity(bytes: number): string {
   return `${Math.ceil(bytes / 1024 ** 2)}Mi`
 }

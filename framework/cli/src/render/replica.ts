@@ -1,4 +1,4 @@
-import { type Manifest, type Server, urlOf, zoneOf } from "../manifest/manifest.ts"
+import { type Manifest, type ManifestServer, urlOf, zoneOf } from "../manifest/manifest.ts"
 
 /**
  * Path of the replica's entry point, relative to the project folder. Run it without `npx`, so that it
@@ -11,7 +11,7 @@ export const CLI_PROGRAM = "node_modules/lockstep/dist/cli.js"
 const AFTER_DRAIN_MS = 20_000
 
 /** Returns how long a supervisor waits between SIGTERM and SIGKILL. */
-export function killSeconds({ drainMs }: Manifest): number {
+export function gracePeriodSeconds({ drainMs }: Manifest): number {
   return Math.ceil((drainMs + AFTER_DRAIN_MS) / 1000)
 }
 
@@ -44,11 +44,11 @@ export function replicaEnvironment(
  * Orders the servers by distance from a replica: same host, then same zone, then the rest. Ties are rotated
  * to spread the replicas over the servers.
  */
-function nearestFirst({ log: { servers }, replicas }: Manifest, name: string): ReadonlyArray<Server> {
+function nearestFirst({ log: { servers }, replicas }: Manifest, name: string): ReadonlyArray<ManifestServer> {
   const replica = replicas.find((one) => one.name === name)
   if (replica === undefined) return servers
   const start = replicas.indexOf(replica) % servers.length
-  const distance = (server: Server): number =>
+  const distance = (server: ManifestServer): number =>
     Number(server.host !== replica.host) + 2 * Number(zoneOf(server) !== zoneOf(replica))
   return [...servers.slice(start), ...servers.slice(0, start)].toSorted((a, b) => distance(a) - distance(b))
 }

@@ -1,11 +1,11 @@
 /** Address of the NATS monitoring endpoint inside a server's container, used by probes. */
-export const MONITOR = "127.0.0.1:8222"
+export const MONITOR_ADDRESS = "127.0.0.1:8222"
 
 /**
  * An awk program over two `/raftz` samples. Succeeds if every log has a leader, is not catching up, and by
  * the second sample has applied everything that was committed at the first.
  */
-const CURRENT = [
+const COPIES_CURRENT_AWK = [
   '/"S-R/ { name = $1; leaderless++ }',
   '/"leader":/ { leaderless-- }',
   '/"(catching_up|paused)": true/ { behind++ }',
@@ -18,12 +18,12 @@ const CURRENT = [
  * Returns a command that exits with 0 if all log copies on a NATS server are up to date. `/healthz` alone is
  * not enough: after a restart it returns 200 until the server is contacted by a log's leader.
  */
-export function serverReadiness(monitor = MONITOR): ReadonlyArray<string> {
+export function serverReadinessCommand(monitor = MONITOR_ADDRESS): ReadonlyArray<string> {
   const get = (path: string): string => `wget -qO- 'http://${monitor}/${path}'`
-  const look = get("raftz?acc=LOCKSTEP") // 404 if no log is replicated
+  const getRaftz = get("raftz?acc=LOCKSTEP") // 404 if no log is replicated
   return [
     "sh",
     "-c",
-    `${get("healthz")} && { ${look}; sleep 1; ${look}; } | awk '${CURRENT}' && ${get("healthz")}`,
+    `${get("healthz")} && { ${getRaftz}; sleep 1; ${getRaftz}; } | awk '${COPIES_CURRENT_AWK}' && ${get("healthz")}`,
   ]
 }

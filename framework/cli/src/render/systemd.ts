@@ -1,66 +1,83 @@
 import { join, relative, resolve } from "node:path"
 import { Failure } from "../failure.ts"
 import { serverConfig } from "../keys/server-config.ts"
-import type { Manifest, Replica, Server } from "../manifest/manifest.ts"
-import { AUTHORITY, authority, certificateOf, keyOf, operatorFiles, tlsPaths } from "./credentials.ts"
-import { type File, inFolder, NOTICE, type Places, type Rendered } from "./files.ts"
-import { CLI_PROGRAM, killSeconds, REPLICA_PROGRAM, replicaEnvironment } from "./replica.ts"
+import type { Manifest, ManifestReplica, ManifestServer } from "../manifest/manifest.ts"
+import {
+  CA_FILE_NAME,
+  caCertificateFiles,
+  serverCertificateFiles,
+  copyOfKey,
+  operatorFiles,
+  tlsPaths,
+} from "./credentials.ts"
+import {
+  type RenderedFile,
+  inFolder,
+  GENERATED_NOTICE,
+  type RenderPaths,
+  type RenderResult,
+} from "./files.ts"
+import { CLI_PROGRAM, gracePeriodSeconds, REPLICA_PROGRAM, replicaEnvironment } from "./replica.ts"
 
 /** One system user per role, so that a replica can access neither the log's files nor another role's key. */
 const USERS = { server: "lockstep-server", replica: "lockstep-replica", operator: "lockstep-operator" }
 const SYSUSERS = {
   path: "users.conf",
-  text: [NOTICE, ...Object.values(USERS).map((user) => `u ${user} -`), ""].join("\n"),
+  text: [GENERATED_NOTICE, ...Object.values(USERS).map((user) => `u ${user} -`), ""].join("\n"),
 }
 /** Cannot collide with a host's folder, because host names have no underscore. */
-const OPERATOR = "_operator"
+const OPERATOR_FOLDER = "_operator"
 
 /** Renders one folder per host, with that host's systemd units, server configurations and keys. */
-export function render(manifest: Manifest, { out, root }: Places): Rendered {
+export function render(manifest: Manifest, { out, root }: RenderPaths): RenderResult {
   const { log, replicas } = manifest
-  const outThere = resolve(root, relative(manifest.folder, out))
-  if (/\p{Cc}|[\\ ]$/u.test(root) || /\p{Cc}/u.test(outThere))
+  const outOnHost = resolve(root, relative(manifest.folder, out))
+  if (/\p{Cc}|[\\ ]$/u.test(root) || /\p{Cc}/u.test(outOnHost))
     throw new Failure(
       "usage",
-      `the path ${JSON.stringify(outThere)} cannot be used in a systemd unit. Nothing was changed.`,
+      `the path ${JSON.stringify(outOnHost)} cannot be used in a systemd unit. Nothing was changed.`,
       "use --root or --out to choose a path without control characters or a trailing space or backslash",
     )
   const hosts = new Set([...log.servers, ...replicas].map(({ host }) => host))
   const files = [...hosts].flatMap((host) => {
-    const places = { root, out: join(outThere, host) }
-    const isHere = (one: Server | Replica): boolean => one.host === host
+    const places = { root, out: join(outOnHost, host) }
+    const isHere = (one: ManifestServer | ManifestReplica): boolean => one.host === host
     return inFolder(host, [
       ...log.servers.filter(isHere).flatMap((server) => serverFiles(manifest, server, places)),
       ...replicas.filter(isHere).flatMap((replica) => replicaFiles(manifest, replica, places)),
-      ...authority(manifest),
+      ...caCertificateFiles(manifest),
       SYSUSERS,
     ])
   })
-  const next = `Each host needs node, nats-server, the built project in ${root} without its keys, and its own folder in ${outThere}.
-${OPERATOR} holds the log truncation service: install it on one host that you trust with the operator's key.
+  const next = `Each host needs node, nats-server, the built project in ${root} without its keys, and its own folder in ${outOnHost}.
+${OPERATOR_FOLDER} holds the log truncation service: install it on one host that you trust with the operator's key.
 Next, as root in each folder: systemd-sysusers "$PWD/users.conf" && systemctl enable --now "$PWD"/*.service
 Then, on this machine: lockstep apply`
-  const truncation = truncationFiles(manifest, { root, out: join(outThere, OPERATOR) })
-  return { files: [...files, ...inFolder(OPERATOR, truncation)], next }
+  const truncation = truncationFiles(manifest, { root, out: join(outOnHost, OPERATOR_FOLDER) })
+  return { files: [...files, ...inFolder(OPERATOR_FOLDER, truncation)], next }
 }
 
-function truncationFiles(manifest: Manifest, { out, root }: Places): ReadonlyArray<File> {
+function truncationFiles(manifest: Manifest, { out, root }: RenderPaths): ReadonlyArray<RenderedFile> {
   return [
     unit(manifest, { name: "truncation", user: USERS.operator }, [
       `WorkingDirectory=${root.replaceAll("%", "%%")}`,
-      `ExecStartPre=${give(USERS.operator, join(out, "operator.key"))}`,
+      `ExecStartPre=${chownCommand(USERS.operator, join(out, "operator.key"))}`,
       `ExecStart=${command("node", CLI_PROGRAM, "truncate", "--manifest", join(out, "lockstep.yaml"))}`,
     ]),
     ...operatorFiles(manifest, resolve(root, manifest.actors)),
-    ...authority(manifest),
+    ...caCertificateFiles(manifest),
     SYSUSERS,
   ]
 }
 
-function serverFiles(manifest: Manifest, server: Server, { out, root }: Places): ReadonlyArray<File> {
+function serverFiles(
+  manifest: Manifest,
+  server: ManifestServer,
+  { out, root }: RenderPaths,
+): ReadonlyArray<RenderedFile> {
   const name = `server-${server.name}`
   const paths = { store: resolve(root, manifest.data, manifest.group, name), ...tlsPaths(server, out) }
-  const ownKey = manifest.tls === undefined ? [] : [give(USERS.server, paths.key)]
+  const ownKey = manifest.tls === undefined ? [] : [chownCommand(USERS.server, paths.key)]
   return [
     unit(manifest, { name, user: USERS.server, data: paths.store }, [
       ...ownKey.map((line) => `ExecStartPre=${line}`),
@@ -70,11 +87,15 @@ function serverFiles(manifest: Manifest, server: Server, { out, root }: Places):
       "LimitNOFILE=65536",
     ]),
     { path: `${name}.conf`, text: serverConfig(manifest, server, paths) },
-    ...certificateOf(manifest, server),
+    ...serverCertificateFiles(manifest, server),
   ]
 }
 
-function replicaFiles(manifest: Manifest, replica: Replica, { out, root }: Places): ReadonlyArray<File> {
+function replicaFiles(
+  manifest: Manifest,
+  replica: ManifestReplica,
+  { out, root }: RenderPaths,
+): ReadonlyArray<RenderedFile> {
   const name = `replica-${replica.name}` as const
   const [data, key] = [resolve(root, manifest.data, manifest.group, name), join(out, `${name}.key`)]
   const environment = {
@@ -83,19 +104,19 @@ function replicaFiles(manifest: Manifest, replica: Replica, { out, root }: Place
       module: manifest.actors,
       data,
       key,
-      ca: join(out, AUTHORITY),
+      ca: join(out, CA_FILE_NAME),
     }),
     LOCKSTEP_HEALTH_PORT: String(replica.healthPort ?? 0),
   }
   return [
     unit(manifest, { name, user: USERS.replica, data }, [
       `WorkingDirectory=${root.replaceAll("%", "%%")}`,
-      ...Object.entries(environment).map((pair) => `Environment=${word(pair.join("="))}`),
-      `ExecStartPre=${give(USERS.replica, key)}`,
+      ...Object.entries(environment).map((pair) => `Environment=${quoteWord(pair.join("="))}`),
+      `ExecStartPre=${chownCommand(USERS.replica, key)}`,
       `ExecStart=${command("node", REPLICA_PROGRAM)}`,
-      `TimeoutStopSec=${killSeconds(manifest)}`,
+      `TimeoutStopSec=${gracePeriodSeconds(manifest)}`,
     ]),
-    keyOf(manifest, name),
+    copyOfKey(manifest, name),
   ]
 }
 
@@ -107,15 +128,15 @@ function unit(
   { group }: Manifest,
   { name, user, data }: { readonly name: string; readonly user: string; readonly data?: string },
   lines: ReadonlyArray<string>,
-): File {
+): RenderedFile {
   const folder =
     data === undefined
       ? []
       : [
           `ExecStartPre=+${command("install", "-d", "-m", "0700", "-o", user, data)}`,
-          `ReadWritePaths=${word(`-${data}`)}`,
+          `ReadWritePaths=${quoteWord(`-${data}`)}`,
         ]
-  const text = `${NOTICE}
+  const text = `${GENERATED_NOTICE}
 [Unit]
 Description=Lockstep group ${group}, ${name}
 Wants=network-online.target
@@ -142,17 +163,17 @@ WantedBy=multi-user.target
 }
 
 /** The `+` prefix makes systemd run the command as root. */
-function give(user: string, file: string): string {
+function chownCommand(user: string, file: string): string {
   return `+${command("chown", "-h", user, file)}`
 }
 
 /** Builds a command line. Escapes `$`, which systemd expands only in commands. */
 function command(...words: ReadonlyArray<string>): string {
-  return ["/usr/bin/env", ...words].map((text) => word(text.replaceAll("$", "$$$$"))).join(" ")
+  return ["/usr/bin/env", ...words].map((text) => quoteWord(text.replaceAll("$", "$$$$"))).join(" ")
 }
 
 /** Quotes a word according to systemd.syntax(7), and escapes `%` specifiers. */
-function word(text: string): string {
+function quoteWord(text: string): string {
   return /^[\w/.,:=-]+$/.test(text)
     ? text
     : `"${text.replaceAll(/["\\]/g, String.raw`\$&`).replaceAll("%", "%%")}"`

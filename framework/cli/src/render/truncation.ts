@@ -1,25 +1,25 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { GroupName, Partition } from "@lockstep/core"
-import { type Connection, openConnection, streamInfo, streamName } from "@lockstep/nats"
+import { type Connection, openConnection, readStreamInfo, streamName } from "@lockstep/nats"
 import { truncateLogs } from "@lockstep/runtime"
-import { reasonOf } from "../failure.ts"
-import { operatorOf } from "../keys/operator.ts"
+import { errorMessageOf } from "../failure.ts"
+import { operatorConnectionOf } from "../keys/operator.ts"
 import { loadClasses } from "../manifest/classes.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { print, tell } from "../verb.ts"
+import { print, printStderr } from "../subcommand.ts"
 
-const EVERY_MS = 5000
+const INTERVAL_MS = 5000
 /** Truncation starts once a log has used this fraction of its maximum size. */
-const ROOM_USED_MIN = 0.4
+const USED_FRACTION_MIN = 0.4
 /** Fraction of a log's entries that is retained before the checkpoint, for replicas that lag slightly. */
-const STAYS = 0.1
+const RETAINED_FRACTION = 0.1
 
 /**
  * Truncates the logs periodically until `signal` aborts. Runs as a separate process with the operator's key:
  * replicas are not allowed to purge a log, because that permission could destroy it.
  */
-export async function keepTruncating(manifest: Manifest, signal: AbortSignal): Promise<void> {
-  const operator = operatorOf(manifest)
+export async function runTruncationLoop(manifest: Manifest, signal: AbortSignal): Promise<void> {
+  const operator = operatorConnectionOf(manifest)
   const { mode } = await loadClasses(manifest)
   while (!signal.aborted) {
     try {
@@ -28,9 +28,9 @@ export async function keepTruncating(manifest: Manifest, signal: AbortSignal): P
       if (marginEntries !== undefined)
         print(JSON.stringify(await truncateLogs({ ...operator, group: manifest.group, mode, marginEntries })))
     } catch (cause) {
-      tell(`Log truncation failed, retrying: ${reasonOf(cause)}`)
+      printStderr(`Log truncation failed, retrying: ${errorMessageOf(cause)}`)
     }
-    await sleep(EVERY_MS, undefined, { signal }).catch(() => undefined)
+    await sleep(INTERVAL_MS, undefined, { signal }).catch(() => undefined)
   }
 }
 
@@ -41,11 +41,11 @@ async function marginOf(
 ): Promise<number | undefined> {
   const logs = await Promise.all(
     Array.from({ length: partitions }, (_, i) =>
-      streamInfo(connection, streamName(GroupName(group), Partition(i))),
+      readStreamInfo(connection, streamName(GroupName(group), Partition(i))),
     ),
   )
   const filling = logs.flatMap((log) =>
-    log !== undefined && log.state.bytes > ROOM_USED_MIN * log.config.max_bytes ? log.state.messages : [],
+    log !== undefined && log.state.bytes > USED_FRACTION_MIN * log.config.max_bytes ? log.state.messages : [],
   )
-  return filling.length === 0 ? undefined : Math.floor(STAYS * Math.min(...filling))
+  return filling.length === 0 ? undefined : Math.floor(RETAINED_FRACTION * Math.min(...filling))
 }

@@ -1,8 +1,8 @@
 import { Command, Flag } from "effect/cli"
 import { portFlag } from "../page/port.ts"
-import { handler, manifestFlag } from "../verb.ts"
+import { toCommandHandler, manifestFlag } from "../subcommand.ts"
 
-export const status = Command.make(
+export const statusCommand = Command.make(
   "status",
   {
     manifest: manifestFlag,
@@ -17,7 +17,7 @@ export const status = Command.make(
     ),
     pagePort: portFlag("page-port", "Port of the status page (default: a free port)"),
   },
-  handler(async (options) => (await import("./status.ts")).showStatus(options)),
+  toCommandHandler(async (options) => (await import("./status.ts")).showStatus(options)),
 ).pipe(
   Command.withDescription(
     "Show the group's health. Exits with 1 if the group is down, or 5 if replicas have diverged.",

@@ -6,10 +6,10 @@ import {
   digest,
   Malformed,
   splitOutcomes,
-  type Statement,
+  type VoteStatement,
 } from "@lockstep/core"
-import { type Connection, envelopesOn, streamName } from "@lockstep/nats"
-import { byName, type Survey } from "./survey.ts"
+import { type Connection, readEnvelopes, streamName } from "@lockstep/nats"
+import { compareNames, type GroupSurvey } from "./survey.ts"
 
 /** A call for which replicas returned different results. */
 export interface Dissent {
@@ -24,7 +24,7 @@ export interface Dissent {
 
 /** The votes on one batch. */
 interface Ballot {
-  readonly statement: Statement
+  readonly statement: VoteStatement
   readonly heardMs: number
   readonly votes: Map<string, { readonly outcomes: string; readonly bytes: Buffer }>
   calls?: Promise<ReadonlyArray<string>>
@@ -41,22 +41,22 @@ const TEXT_LENGTH_MAX = 500
  * Detects dissents by subscribing to the votes sent to callers, because no replica knows how the others
  * voted. Sees only the votes sent while it is connected.
  */
-export class Dissents {
+export class DissentMonitor {
   readonly #connection: Connection
   readonly #ballots = new Map<string, Ballot>()
-  readonly #divided = new Map<string, Ballot>()
+  readonly #splitBallots = new Map<string, Ballot>()
 
-  constructor(connection: Connection, { group, signed }: Survey) {
+  constructor(connection: Connection, { group, signed }: GroupSurvey) {
     this.#connection = connection
     connection.subscribe(`${signed === true ? "answer" : "vote"}.${group}.>`, (subject, bytes) => {
-      unlessMalformed(() => this.#hear(subject, bytes))
+      unlessMalformed(() => this.#handleVote(subject, bytes))
     })
   }
 
   /** Returns the recent dissents, newest first. */
   latest(): Promise<ReadonlyArray<Dissent>> {
     return Promise.all(
-      [...this.#divided.values()]
+      [...this.#splitBallots.values()]
         .toReversed()
         .map(async (ballot) =>
           dissentOf(ballot, await (ballot.calls ??= callsAt(this.#connection, ballot.statement))),
@@ -64,7 +64,7 @@ export class Dissents {
     )
   }
 
-  #hear(subject: string, message: Uint8Array): void {
+  #handleVote(subject: string, message: Uint8Array): void {
     const { replica, bytes, parts, statement: text } = decodeVote(message)
     const statement = decodeStatement(text)
     const { group, partition, seq, client, session, number, outcomes } = statement
@@ -78,7 +78,7 @@ export class Dissents {
       bytes: Buffer.from(parts > 1 || bytes.length > BYTES_MAX ? [] : bytes),
     })
     trim(this.#ballots.set(key, ballot), BALLOTS_MAX)
-    if (outcomes !== ballot.statement.outcomes) trim(this.#divided.set(key, ballot), DISSENTS_MAX)
+    if (outcomes !== ballot.statement.outcomes) trim(this.#splitBallots.set(key, ballot), DISSENTS_MAX)
   }
 }
 
@@ -92,7 +92,7 @@ function dissentOf({ statement, heardMs, votes }: Ballot, calls: ReadonlyArray<s
   const sides = [...Map.groupBy(votes, ([, { outcomes }]) => outcomes)].map(([outcomes, equal]) => {
     const whole = equal.map(([, { bytes }]) => bytes).find((bytes) => digest(bytes) === outcomes)
     const parts = whole && unlessMalformed(() => splitOutcomes(whole, count))
-    return { outcomes, parts, replicas: equal.map(([replica]) => replica).toSorted(byName) }
+    return { outcomes, parts, replicas: equal.map(([replica]) => replica).toSorted(compareNames) }
   })
   const [first = [], ...others] = sides.flatMap(({ parts }) => (parts === undefined ? [] : [parts]))
   const index =
@@ -109,20 +109,20 @@ function dissentOf({ statement, heardMs, votes }: Ballot, calls: ReadonlyArray<s
 function textOf(bytes: Buffer | undefined): string | undefined {
   const [outcome] = bytes === undefined ? [] : decodeOutcomes(bytes, 1)
   if (outcome === undefined) return undefined
-  if (outcome._tag === "Returned") return shown(outcome.value)
+  if (outcome._tag === "Returned") return formatValue(outcome.value)
   return outcome._tag === "Threw"
-    ? `threw ${shown(outcome.code)} with ${shown(outcome.data)}`
-    : `${outcome.reason}: ${shown(outcome.detail)}`
+    ? `threw ${formatValue(outcome.code)} with ${formatValue(outcome.data)}`
+    : `${outcome.reason}: ${formatValue(outcome.detail)}`
 }
 
-function shown(value: unknown): string {
+function formatValue(value: unknown): string {
   const text = inspect(value, { depth: 8, breakLength: Number.POSITIVE_INFINITY, compact: true })
   return text.length > TEXT_LENGTH_MAX ? `${text.slice(0, TEXT_LENGTH_MAX)}…` : text
 }
 
 async function callsAt(
   connection: Connection,
-  { group, partition, seq }: Statement,
+  { group, partition, seq }: VoteStatement,
 ): Promise<ReadonlyArray<string>> {
   try {
     const from = {
@@ -130,7 +130,7 @@ async function callsAt(
       subject: `cmd.${group}.${partition}.>`,
       fromSeq: seq,
     }
-    const next = await envelopesOn(connection, from).next()
+    const next = await readEnvelopes(connection, from).next()
     const batch = next.done !== true && next.value.seq === seq ? next.value.envelope : undefined
     if (batch?._tag !== "Batch") return []
     return batch.commands.map(

@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { openConnection, UnknownGroup } from "@lockstep/nats"
-import { reasonOf } from "../failure.ts"
-import { type Dissent, Dissents } from "./dissents.ts"
-import { askReplicas, type Survey, type SurveyOptions, surveyOver } from "./survey.ts"
-import { type Problem, type Verdict, verdictOn } from "./verdict.ts"
+import { errorMessageOf } from "../failure.ts"
+import { type Dissent, DissentMonitor } from "./dissents.ts"
+import { requestReplicaReports, type GroupSurvey, type SurveyOptions, surveyGroup } from "./survey.ts"
+import { type HealthProblem, type HealthAssessment, assessHealth } from "./health.ts"
 
 /** The data shown by `lockstep status` and the status page. */
-export interface Overview extends Survey, Verdict {
+export interface GroupOverview extends GroupSurvey, HealthAssessment {
   readonly timeMs: number
   /** Rate of executed calls since the previous poll. */
   readonly callsPerSecond: number | undefined
@@ -18,9 +18,9 @@ export interface Overview extends Survey, Verdict {
 }
 
 /** Polls the status of one group over a persistent connection. */
-export interface Observer extends AsyncDisposable {
+export interface GroupObserver extends AsyncDisposable {
   /** Polls the group once. Concurrent calls share one poll. Rejects with `UnknownGroup`. */
-  look(): Promise<Overview>
+  look(): Promise<GroupOverview>
 }
 
 /** If a survey takes longer than this, the replicas are queried directly, without the log. */
@@ -30,37 +30,37 @@ const SURVEY_MS_MAX = 6000
  * Connects to the servers and returns an observer of the group. Rejects with `LogUnavailable` or
  * `ServerTooOld`.
  */
-export async function observe(options: SurveyOptions): Promise<Observer> {
+export async function observeGroup(options: SurveyOptions): Promise<GroupObserver> {
   const { group, expected = [] } = options
-  let mayOverhear = true
+  let mayReadVotes = true
   const onForbidden = (_: string, subject: string): void =>
-    void (mayOverhear &&= !/^(vote|answer)\./.test(subject))
+    void (mayReadVotes &&= !/^(vote|answer)\./.test(subject))
   const connection = await openConnection({ ...options, name: "lockstep-status" }, onForbidden, "messages")
-  let overheard: Dissents | undefined
-  let last: Overview | undefined
-  let looking: Promise<Overview> | undefined
+  let dissentMonitor: DissentMonitor | undefined
+  let last: GroupOverview | undefined
+  let inFlight: Promise<GroupOverview> | undefined
 
-  async function look(): Promise<Overview> {
-    const known: Array<Problem> = []
+  async function look(): Promise<GroupOverview> {
+    const known: Array<HealthProblem> = []
     const late = sleep(SURVEY_MS_MAX, undefined, { ref: false }).then(() =>
       Promise.reject(new Error(`no reply within ${SURVEY_MS_MAX / 1000} s`)),
     )
-    const survey = await Promise.race([surveyOver(connection, options), late]).catch(
+    const survey = await Promise.race([surveyGroup(connection, options), late]).catch(
       async (cause: unknown) => {
         if (cause instanceof UnknownGroup) throw cause
-        const heard = await askReplicas(connection, group, expected, options.patienceMs)
-        const health = heard.replicas[0]?.mode.usesLog === false ? "degraded" : "down"
-        known.push({ health, text: `the log cannot be read: ${reasonOf(cause)}` })
-        return { group, rosters: last?.rosters ?? [], logs: [], ...heard }
+        const replies = await requestReplicaReports(connection, group, expected, options.patienceMs)
+        const health = replies.replicas[0]?.mode.usesLog === false ? "degraded" : "down"
+        known.push({ health, text: `the log cannot be read: ${errorMessageOf(cause)}` })
+        return { group, rosters: last?.rosters ?? [], logs: [], ...replies }
       },
     )
     if (known.length === 0 && survey.replicas.some(({ mode }) => mode.decides === "votes"))
-      overheard ??= new Dissents(connection, survey)
-    const dissents = mayOverhear ? await overheard?.latest() : undefined
+      dissentMonitor ??= new DissentMonitor(connection, survey)
+    const dissents = mayReadVotes ? await dissentMonitor?.latest() : undefined
     const callsPerSecond = last && rateOf(last, survey)
     return (last = {
       timeMs: Date.now(),
-      ...verdictOn(survey, dissents ?? [], known),
+      ...assessHealth(survey, dissents ?? [], known),
       callsPerSecond,
       ...survey,
       dissents,
@@ -68,7 +68,7 @@ export async function observe(options: SurveyOptions): Promise<Observer> {
   }
 
   return {
-    look: () => (looking ??= look().finally(() => (looking = undefined))),
+    look: () => (inFlight ??= look().finally(() => (inFlight = undefined))),
     [Symbol.asyncDispose]: () => connection.close(),
   }
 }
@@ -77,7 +77,7 @@ export async function observe(options: SurveyOptions): Promise<Observer> {
  * Returns the calls per second between two surveys. Voting replicas all execute the same calls, so their
  * maximum is used; in other modes the rates are summed. Replayed calls are not counted.
  */
-function rateOf(before: Survey, now: Survey): number | undefined {
+function rateOf(before: GroupSurvey, now: GroupSurvey): number | undefined {
   const rates = now.replicas.flatMap(({ replica, clockMs, caughtUp, partitions }) => {
     const then = before.replicas.find((other) => other.replica === replica)
     if (then === undefined || !then.caughtUp || !caughtUp || clockMs <= then.clockMs) return []

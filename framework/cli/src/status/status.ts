@@ -2,12 +2,12 @@ import { once } from "node:events"
 import { setTimeout as sleep } from "node:timers/promises"
 import { UnknownGroup } from "@lockstep/nats"
 import { Failure } from "../failure.ts"
-import { operatorOf } from "../keys/operator.ts"
+import { operatorConnectionOf } from "../keys/operator.ts"
 import { readManifest } from "../manifest/read.ts"
-import { servePage } from "../page/server.ts"
-import { interruption, print, tell } from "../verb.ts"
-import { observe, type Observer, type Overview } from "./observer.ts"
-import { inLines } from "./terminal.ts"
+import { serveStatusPage } from "../page/server.ts"
+import { shutdownSignal, print, printStderr } from "../subcommand.ts"
+import { observeGroup, type GroupObserver, type GroupOverview } from "./observer.ts"
+import { formatOverview } from "./terminal.ts"
 
 interface StatusOptions {
   readonly manifest: string
@@ -18,8 +18,8 @@ interface StatusOptions {
 }
 
 /** Interval between polls, during which calls are counted and votes are collected. */
-const LOOK_MS = 1000
-const CLEAR = "\u001B[H\u001B[2J"
+const POLL_INTERVAL_MS = 1000
+const CLEAR_SCREEN = "\u001B[H\u001B[2J"
 
 export async function showStatus(options: StatusOptions): Promise<void> {
   const { watch, json, page, pagePort } = options
@@ -31,7 +31,11 @@ export async function showStatus(options: StatusOptions): Promise<void> {
     )
   const manifest = readManifest(options.manifest)
   const expected = manifest.replicas.map(({ name }) => name)
-  await using observer = await observe({ ...operatorOf(manifest), group: manifest.group, expected })
+  await using observer = await observeGroup({
+    ...operatorConnectionOf(manifest),
+    group: manifest.group,
+    expected,
+  })
   let overview = await observer.look().catch((cause: unknown) => {
     throw cause instanceof UnknownGroup
       ? new Failure(
@@ -42,25 +46,30 @@ export async function showStatus(options: StatusOptions): Promise<void> {
       : cause
   })
   if (page) return await showPage(observer, pagePort)
-  const signal = watch ? interruption() : undefined
-  while (await sleep(LOOK_MS, true, { signal }).catch(() => false)) {
+  const signal = watch ? shutdownSignal() : undefined
+  while (await sleep(POLL_INTERVAL_MS, true, { signal }).catch(() => false)) {
     overview = await observer.look()
     if (json) print(JSON.stringify(overview))
-    else print(watch ? `${process.stdout.isTTY ? CLEAR : ""}${inLines(overview)}\n` : inLines(overview))
+    else
+      print(
+        watch
+          ? `${process.stdout.isTTY ? CLEAR_SCREEN : ""}${formatOverview(overview)}\n`
+          : formatOverview(overview),
+      )
     if (!watch) break
   }
-  judge(overview)
+  throwIfUnhealthy(overview)
 }
 
-async function showPage(observer: Observer, port: number): Promise<void> {
-  using page = await servePage(observer, port)
-  const signal = interruption()
+async function showPage(observer: GroupObserver, port: number): Promise<void> {
+  using page = await serveStatusPage(observer, port)
+  const signal = shutdownSignal()
   print(page.url)
-  tell("Serving the status page. Press Ctrl-C to stop.")
+  printStderr("Serving the status page. Press Ctrl-C to stop.")
   await once(signal, "abort")
 }
 
-function judge({ group, health }: Overview): void {
+function throwIfUnhealthy({ group, health }: GroupOverview): void {
   if (health === "diverged")
     throw new Failure(
       "diverged",

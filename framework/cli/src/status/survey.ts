@@ -5,7 +5,7 @@ import {
   type ConnectionOptions,
   describeGroup,
   openConnection,
-  streamInfo,
+  readStreamInfo,
   streamName,
 } from "@lockstep/nats"
 import { type ReplicaReport, reportSubject, subscribeToReports, surveySubject } from "@lockstep/runtime"
@@ -20,20 +20,20 @@ export interface SurveyOptions extends Omit<ConnectionOptions, "name"> {
 }
 
 /** A snapshot of a group's rosters, replicas and logs. */
-export interface Survey {
+export interface GroupSurvey {
   readonly group: string
   /** Whether the group's commands are signed. Undefined if unknown. */
   readonly signed?: boolean
   /** Indexed by partition. */
   readonly rosters: ReadonlyArray<Roster>
   /** Reports of the replicas that replied, sorted by name. */
-  readonly replicas: ReadonlyArray<Surveyed>
+  readonly replicas: ReadonlyArray<SurveyedReplica>
   /** Names of the expected replicas that did not reply. */
   readonly silent: ReadonlyArray<string>
   readonly logs: ReadonlyArray<LogState>
 }
 
-export interface Surveyed extends ReplicaReport {
+export interface SurveyedReplica extends ReplicaReport {
   /** Lower bound on the replica's clock skew relative to this machine. Negative if the replica is behind. */
   readonly clockAheadMs: number
 }
@@ -60,63 +60,70 @@ export interface LogState {
  * Connects, and collects the status of a group's logs and replicas. Rejects with `LogUnavailable`,
  * `ServerTooOld` or `UnknownGroup`.
  */
-export async function survey(options: SurveyOptions): Promise<Survey> {
+export async function survey(options: SurveyOptions): Promise<GroupSurvey> {
   await using connection = await openConnection({ ...options, name: "lockstep-status" })
-  return await surveyOver(connection, options)
+  return await surveyGroup(connection, options)
 }
 
 /** Like {@link survey}, but over an existing connection, for repeated polling. */
-export async function surveyOver(
+export async function surveyGroup(
   connection: Connection,
   { group, expected = [], patienceMs }: Pick<SurveyOptions, "group" | "expected" | "patienceMs">,
-): Promise<Survey> {
+): Promise<GroupSurvey> {
   const { rosters, authority } = await describeGroup(connection, GroupName(group))
   // read the logs before the replicas, so that entries appended in between do not count as lag
   const logs = await Promise.all(rosters.map((_, partition) => readLog(connection, group, partition)))
   const names = [...expected, ...rosters.flatMap(({ voters, standbys }) => [...voters, ...standbys])]
   const signed = authority !== undefined
-  return { group, signed, rosters, logs, ...(await askReplicas(connection, group, names, patienceMs)) }
+  return {
+    group,
+    signed,
+    rosters,
+    logs,
+    ...(await requestReplicaReports(connection, group, names, patienceMs)),
+  }
 }
 
 /** Requests a status report from every replica. Works while the log is unavailable. */
-export async function askReplicas(
+export async function requestReplicaReports(
   connection: Connection,
   group: string,
   names: ReadonlyArray<string>,
   patienceMs = 2000,
-): Promise<Pick<Survey, "replicas" | "silent">> {
-  const [word, askedMs, silent] = [randomUUID(), Date.now(), new Set(names)]
-  const heard = new Map<string, Surveyed>()
+): Promise<Pick<GroupSurvey, "replicas" | "silent">> {
+  const [requestId, requestedAtMs, silent] = [randomUUID(), Date.now(), new Set(names)]
+  const reports = new Map<string, SurveyedReplica>()
   const { promise, resolve } = Promise.withResolvers<void>()
   const unsubscribe = subscribeToReports(connection, group, (subject, bytes) => {
-    const report = reportIn(bytes, word)
+    const report = parseReport(bytes, requestId)
     if (report === undefined || subject !== reportSubject(group, report.replica)) return
-    const clockAheadMs = Math.max(0, report.clockMs - Date.now()) + Math.min(0, report.clockMs - askedMs)
-    heard.set(report.replica, { ...report, clockAheadMs })
-    if (silent.delete(report.replica) && silent.size === 0) setTimeout(resolve, UNLISTED_MS)
+    const clockAheadMs =
+      Math.max(0, report.clockMs - Date.now()) + Math.min(0, report.clockMs - requestedAtMs)
+    reports.set(report.replica, { ...report, clockAheadMs })
+    if (silent.delete(report.replica) && silent.size === 0) setTimeout(resolve, UNLISTED_GRACE_MS)
   })
-  const ask = (): void => connection.publish(surveySubject(group), Buffer.from(word))
-  const timers = [setTimeout(resolve, patienceMs), setInterval(ask, AGAIN_MS)]
-  ask()
+  const sendRequest = (): void => connection.publish(surveySubject(group), Buffer.from(requestId))
+  const timers = [setTimeout(resolve, patienceMs), setInterval(sendRequest, RESEND_INTERVAL_MS)]
+  sendRequest()
   await promise
   for (const timer of timers) clearTimeout(timer)
   unsubscribe()
-  const replicas = [...heard.values()].toSorted((a, b) => byName(a.replica, b.replica))
-  return { replicas, silent: [...silent].toSorted(byName) }
+  const replicas = [...reports.values()].toSorted((a, b) => compareNames(a.replica, b.replica))
+  return { replicas, silent: [...silent].toSorted(compareNames) }
 }
 
 /** Compares names in natural order: r2 sorts before r10. */
-export function byName(a: string, b: string): number {
+export function compareNames(a: string, b: string): number {
   return a.localeCompare(b, "en", { numeric: true })
 }
 
 /** Extra wait for unlisted replicas after the last expected replica has replied. */
-const UNLISTED_MS = 50
+const UNLISTED_GRACE_MS = 50
 /** The request is resent because other servers may not know about the new subscription yet. */
-const AGAIN_MS = 400
+const RESEND_INTERVAL_MS = 400
 
 /** Validates the report fields that the CLI relies on, because a faulty replica can send anything. */
-const Answer = z.looseObject({
+const ReplicaReportSchema = z.looseObject({
   survey: z.string(),
   replica: z.string(),
   build: z.string(),
@@ -139,17 +146,19 @@ const Answer = z.looseObject({
   ),
 })
 
-function reportIn(bytes: Uint8Array, word: string): ReplicaReport | undefined {
+function parseReport(bytes: Uint8Array, requestId: string): ReplicaReport | undefined {
   try {
-    const { survey: answered, ...report } = Answer.parse(JSON.parse(Buffer.from(bytes).toString()))
-    return answered === word ? (report as unknown as ReplicaReport) : undefined // the fields in use are validated
+    const { survey: answered, ...report } = ReplicaReportSchema.parse(
+      JSON.parse(Buffer.from(bytes).toString()),
+    )
+    return answered === requestId ? (report as unknown as ReplicaReport) : undefined // the fields in use are validated
   } catch {
     return undefined
   }
 }
 
 async function readLog(connection: Connection, group: string, partition: number): Promise<LogState> {
-  const info = await streamInfo(connection, streamName(GroupName(group), Partition(partition)))
+  const info = await readStreamInfo(connection, streamName(GroupName(group), Partition(partition)))
   if (info === undefined)
     throw new Error(`the log of partition ${partition} of group ${group} does not exist`)
   const { state, config, cluster } = info

@@ -1,71 +1,71 @@
 import type { PartitionReport } from "@lockstep/runtime"
-import type { Overview } from "./observer.ts"
-import { byName, type Surveyed } from "./survey.ts"
-import { hindranceOf } from "./verdict.ts"
+import type { GroupOverview } from "./observer.ts"
+import { compareNames, type SurveyedReplica } from "./survey.ts"
+import { notServingReasonOf } from "./health.ts"
 
 /** A table that both the terminal output and the status page display. */
-export interface Table {
+export interface StatusTable {
   readonly title: string
   readonly columns: ReadonlyArray<string>
-  readonly rows: ReadonlyArray<ReadonlyArray<Cell>>
+  readonly rows: ReadonlyArray<ReadonlyArray<TableCell>>
   /** Text to show if there are no rows. */
   readonly empty: string
 }
 
-export type Cell = string | { readonly text: string; readonly tone: "good" | "bad" | "code" }
+export type TableCell = string | { readonly text: string; readonly tone: "good" | "bad" | "code" }
 
-export const UNKNOWN = "–"
+export const UNKNOWN_CELL = "–"
 
-export function tablesOf(overview: Overview): ReadonlyArray<Table> {
+export function statusTablesOf(overview: GroupOverview): ReadonlyArray<StatusTable> {
   const doVote = overview.dissents !== undefined || overview.replicas[0]?.mode.decides === "votes"
-  return [replicasOf(overview), logsOf(overview), ...(doVote ? [dissentsOf(overview)] : [])]
+  return [replicaTable(overview), logTable(overview), ...(doVote ? [dissentTable(overview)] : [])]
 }
 
 /** Returns the summary figures shown above the tables. */
-export function figuresOf({
+export function summaryFiguresOf({
   replicas,
   silent,
   callsPerSecond,
-}: Overview): ReadonlyArray<readonly [name: string, value: string]> {
+}: GroupOverview): ReadonlyArray<readonly [name: string, value: string]> {
   return [
-    ["Mode", replicas[0]?.mode.kind ?? UNKNOWN],
+    ["Mode", replicas[0]?.mode.kind ?? UNKNOWN_CELL],
     ["Replicas responding", `${replicas.length} of ${replicas.length + silent.length}`],
-    ["Calls per second", count(callsPerSecond)],
+    ["Calls per second", formatCount(callsPerSecond)],
   ]
 }
 
-export function textOf(cell: Cell = ""): string {
+export function cellTextOf(cell: TableCell = ""): string {
   return typeof cell === "string" ? cell : cell.text
 }
 
-function replicasOf(overview: Overview): Table {
+function replicaTable(overview: GroupOverview): StatusTable {
   const columns = ["Replica", "Partition", "Role", "State", "Position", "Lag", "Actors", "Build", "Disk free"]
-  const heard = overview.replicas.flatMap((replica) =>
-    replica.partitions.map((said): ReadonlyArray<Cell> => {
-      const hindrance = hindranceOf(said)
+  const replied = overview.replicas.flatMap((replica) =>
+    replica.partitions.map((report): ReadonlyArray<TableCell> => {
+      const reason = notServingReasonOf(report)
       return [
         replica.replica,
-        String(said.partition),
-        roleOf(replica, said),
-        { text: hindrance ?? "ready", tone: hindrance === undefined ? "good" : "bad" },
-        count(said.term?.position ?? said.applied),
-        count(lagOf(overview, replica, said)),
-        count(said.actors),
+        String(report.partition),
+        roleOf(replica, report),
+        { text: reason ?? "ready", tone: reason === undefined ? "good" : "bad" },
+        formatCount(report.term?.position ?? report.applied),
+        formatCount(lagOf(overview, replica, report)),
+        formatCount(report.actors),
         { text: replica.build, tone: "code" },
-        replica.disk === undefined ? UNKNOWN : size(replica.disk.freeBytes),
+        replica.disk === undefined ? UNKNOWN_CELL : formatBytes(replica.disk.freeBytes),
       ]
     }),
   )
   const silent = overview.silent.map((name) =>
     columns
-      .map((column): Cell => (column === "State" ? { text: "silent", tone: "bad" } : UNKNOWN))
+      .map((column): TableCell => (column === "State" ? { text: "silent", tone: "bad" } : UNKNOWN_CELL))
       .with(0, name),
   )
-  const rows = [...heard, ...silent].toSorted(([a], [b]) => byName(textOf(a), textOf(b)))
+  const rows = [...replied, ...silent].toSorted(([a], [b]) => compareNames(cellTextOf(a), cellTextOf(b)))
   return { title: "Replicas", columns, rows, empty: "No replica responds." }
 }
 
-function roleOf({ replica, mode }: Surveyed, { role, term }: PartitionReport): string {
+function roleOf({ replica, mode }: SurveyedReplica, { role, term }: PartitionReport): string {
   if (role !== "voter") return role
   if (term === undefined) return mode.decides === "votes" ? "voter" : "member"
   if (term.primary === replica) return "primary"
@@ -74,8 +74,8 @@ function roleOf({ replica, mode }: Surveyed, { role, term }: PartitionReport): s
 
 /** Returns how many positions a replica is behind, or undefined in modes without a shared order. */
 function lagOf(
-  { logs, replicas }: Overview,
-  { mode }: Surveyed,
+  { logs, replicas }: GroupOverview,
+  { mode }: SurveyedReplica,
   { partition, applied, term }: PartitionReport,
 ): number | undefined {
   if (term !== undefined)
@@ -87,16 +87,16 @@ function lagOf(
   return log && Math.max(0, log.lastSeq - applied)
 }
 
-function logsOf({ logs }: Overview): Table {
+function logTable({ logs }: GroupOverview): StatusTable {
   const rows = logs.map(
-    ({ partition, lastSeq, bytes, bytesMax, copies, copiesWanted }): ReadonlyArray<Cell> => {
+    ({ partition, lastSeq, bytes, bytesMax, copies, copiesWanted }): ReadonlyArray<TableCell> => {
       const current = copies.filter(({ isCurrent }) => isCurrent).length
       const behind = copies.flatMap(({ server, isCurrent }) => (isCurrent ? [] : `, not ${server}`)).join("")
       return [
         String(partition),
-        count(lastSeq),
-        Number.isFinite(bytesMax) ? `${size(bytes)} of ${size(bytesMax)}` : size(bytes),
-        copies.find(({ isLeader }) => isLeader)?.server ?? UNKNOWN,
+        formatCount(lastSeq),
+        Number.isFinite(bytesMax) ? `${formatBytes(bytes)} of ${formatBytes(bytesMax)}` : formatBytes(bytes),
+        copies.find(({ isLeader }) => isLeader)?.server ?? UNKNOWN_CELL,
         { text: `${current} of ${copiesWanted}${behind}`, tone: current < copiesWanted ? "bad" : "good" },
       ]
     },
@@ -109,12 +109,12 @@ function logsOf({ logs }: Overview): Table {
   }
 }
 
-function dissentsOf({ dissents, replicas: [first] }: Overview): Table {
-  const rows = (dissents ?? []).flatMap(({ partition, seq, call = UNKNOWN, answers }) => {
+function dissentTable({ dissents, replicas: [first] }: GroupOverview): StatusTable {
+  const rows = (dissents ?? []).flatMap(({ partition, seq, call = UNKNOWN_CELL, answers }) => {
     const [most = 0, next = 0] = answers.map(({ replicas }) => replicas.length)
     const isDecided = most > next && most >= (first?.mode.quorum ?? 1)
-    return answers.map(({ replicas, text }, place): ReadonlyArray<Cell> => [
-      `${count(seq)} of log ${partition}`,
+    return answers.map(({ replicas, text }, place): ReadonlyArray<TableCell> => [
+      `${formatCount(seq)} of log ${partition}`,
       { text: call, tone: "code" },
       replicas.join(", "),
       isDecided && place === 0
@@ -130,11 +130,11 @@ function dissentsOf({ dissents, replicas: [first] }: Overview): Table {
   return { title: "Dissents", columns: ["Entry", "Call", "Replicas", "Vote", "Answer"], rows, empty }
 }
 
-function count(number: number | undefined): string {
-  return number?.toLocaleString("en") ?? UNKNOWN
+function formatCount(number: number | undefined): string {
+  return number?.toLocaleString("en") ?? UNKNOWN_CELL
 }
 
-function size(bytes: number): string {
+function formatBytes(bytes: number): string {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"]
   const power = Math.max(
     0,

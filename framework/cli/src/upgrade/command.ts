@@ -1,9 +1,9 @@
 import { Option } from "effect"
 import { Command, Flag } from "effect/cli"
-import { count, dryRunFlag, timeoutFlag } from "../apply/flags.ts"
-import { handler, manifestFlag } from "../verb.ts"
+import { wholeNumberFlag, dryRunFlag, timeoutFlag } from "../apply/flags.ts"
+import { toCommandHandler, manifestFlag } from "../subcommand.ts"
 
-export const upgrade = Command.make(
+export const upgradeCommand = Command.make(
   "upgrade",
   {
     manifest: manifestFlag,
@@ -23,12 +23,12 @@ export const upgrade = Command.make(
       Flag.withDescription("Method whose results are expected to change, as Type.method (repeatable)"),
       Flag.atLeast(0),
     ),
-    watch: count("watch", "Seconds to spend comparing the results of live calls", 10),
-    minCalls: count("min-calls", "Refuse to upgrade if fewer calls than this were compared", 1),
+    watch: wholeNumberFlag("watch", "Seconds to spend comparing the results of live calls", 10),
+    minCalls: wholeNumberFlag("min-calls", "Refuse to upgrade if fewer calls than this were compared", 1),
     timeout: timeoutFlag,
     dryRun: dryRunFlag,
   },
-  handler(async ({ old, restart, watch, timeout, ...flags }) => {
+  toCommandHandler(async ({ old, restart, watch, timeout, ...flags }) => {
     const { upgradeGroup } = await import("./upgrade.ts")
     const times = { watchMs: 1000 * watch, timeoutMs: 1000 * timeout }
     await upgradeGroup({

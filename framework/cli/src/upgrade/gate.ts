@@ -1,32 +1,32 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { inspect } from "node:util"
-import { define, WrongBuild } from "@lockstep/actor"
+import { defineActor, WrongBuild } from "@lockstep/actor"
 import { GroupName, type Outcome, Partition } from "@lockstep/core"
 import { describeGroup } from "@lockstep/nats"
-import type { Difference, GateStatus } from "@lockstep/replication"
-import { type Candidate, GateHost } from "@lockstep/runtime"
+import type { OutcomeDifference, BuildGateStatus } from "@lockstep/replication"
+import { type CandidateBuild, UpgradeGateHost } from "@lockstep/runtime"
 import type { Deployment } from "../apply/deployment.ts"
-import { Failure, reasonOf } from "../failure.ts"
-import type { Classes } from "../manifest/classes.ts"
-import { print, tell } from "../verb.ts"
+import { Failure, errorMessageOf } from "../failure.ts"
+import type { LoadedClasses } from "../manifest/classes.ts"
+import { print, printStderr } from "../subcommand.ts"
 
 export interface GateOptions {
   /** Methods whose results may differ, as `Type.method`. */
   readonly accept: ReadonlyArray<string>
   /** The build that the voters currently run, if `--old` provided it. */
-  readonly stated?: Candidate | undefined
+  readonly stated?: CandidateBuild | undefined
   readonly watchMs: number
   readonly minCalls: number
 }
 
-const LOOK_AGAIN_MS = 50
+const POLL_INTERVAL_MS = 50
 
 /**
  * Throws a `Failure` if an `--accept` value names an unknown class. The method is not checked, because the
  * new build may have removed it.
  */
-export function checkAccepted(accept: GateOptions["accept"], { actors }: Classes): void {
-  const types = actors.map((actorClass) => define(actorClass).type)
+export function checkAcceptedMethods(accept: GateOptions["accept"], { actors }: LoadedClasses): void {
+  const types = actors.map((actorClass) => defineActor(actorClass).type)
   const unknown = accept.find((method) => !types.some((type) => method.startsWith(`${type}.`)))
   if (unknown !== undefined)
     throw new Failure(
@@ -40,12 +40,12 @@ export function checkAccepted(accept: GateOptions["accept"], { actors }: Classes
  * Runs the new build in this process against the live log, and compares its results with the voters'. Throws
  * a `Failure` if they differ or if too few calls were compared.
  */
-export async function passGate(
+export async function runUpgradeGate(
   deployment: Deployment,
-  candidate: Candidate,
+  candidate: CandidateBuild,
   options: GateOptions,
 ): Promise<void> {
-  const statuses = await watch(deployment, candidate, options).catch((cause: unknown) => {
+  const statuses = await runComparison(deployment, candidate, options).catch((cause: unknown) => {
     throw cause instanceof WrongBuild
       ? new Failure(
           "refused",
@@ -54,7 +54,7 @@ export async function passGate(
         )
       : new Failure(
           "refused",
-          `could not compare the new build with the running one: ${reasonOf(cause)}. Nothing was changed.`,
+          `could not compare the new build with the running one: ${errorMessageOf(cause)}. Nothing was changed.`,
           "check lockstep status, then run the same command again",
         )
   })
@@ -71,7 +71,7 @@ export async function passGate(
     )
   }
   const difference = firstDifference(statuses, options)
-  if (difference !== undefined) throw stopped(difference)
+  if (difference !== undefined) throw differenceFailure(difference)
   if (compared < options.minCalls)
     throw new Failure(
       "refused",
@@ -80,24 +80,24 @@ export async function passGate(
     )
 }
 
-async function watch(
+async function runComparison(
   deployment: Deployment,
-  candidate: Candidate,
+  candidate: CandidateBuild,
   options: GateOptions,
-): Promise<ReadonlyArray<GateStatus>> {
+): Promise<ReadonlyArray<BuildGateStatus>> {
   const { connection, forbidden, manifest, timeoutMs } = deployment
-  const beginnings = await certified(deployment)
+  const startPositions = await findStartPositions(deployment)
   const group = await describeGroup(connection, GroupName(manifest.group))
-  const gates = beginnings.map(
+  const gates = startPositions.map(
     (from, index) =>
-      new GateHost(connection, candidate, {
+      new UpgradeGateHost(connection, candidate, {
         group,
         partition: Partition(index),
         from,
         stated: options.stated,
       }),
   )
-  const look = (): ReadonlyArray<GateStatus> => {
+  const readStatuses = (): ReadonlyArray<BuildGateStatus> => {
     if (forbidden.size > 0)
       throw new Error(
         `the operator is not permitted to use ${[...forbidden].join(", ")} (with --old, access to votes is not needed)`,
@@ -105,11 +105,11 @@ async function watch(
     return gates.map((gate) => gate.status())
   }
   try {
-    if (!(await within(timeoutMs, () => look().every(({ caughtUp }) => caughtUp))))
+    if (!(await waitUntil(timeoutMs, () => readStatuses().every(({ caughtUp }) => caughtUp))))
       throw new Error("the new build did not fetch a checkpoint and catch up with the log within --timeout")
-    tell("The new build has caught up. Comparing its results with the voters'.")
-    await within(options.watchMs, () => firstDifference(look(), options) !== undefined)
-    return look()
+    printStderr("The new build has caught up. Comparing its results with the voters'.")
+    await waitUntil(options.watchMs, () => firstDifference(readStatuses(), options) !== undefined)
+    return readStatuses()
   } finally {
     for (const gate of gates) gate[Symbol.dispose]()
   }
@@ -119,32 +119,35 @@ async function watch(
  * Returns, for each partition, the log position at which to start looking for a checkpoint certificate. The
  * replicas' reports are only a hint: the log is authoritative.
  */
-async function certified(deployment: Deployment): Promise<ReadonlyArray<number>> {
+async function findStartPositions(deployment: Deployment): Promise<ReadonlyArray<number>> {
   let found: ReadonlyArray<number> = []
-  const left = await deployment.waitFor(({ logs, replicas }) => {
+  const obstacles = await deployment.waitFor(({ logs, replicas }) => {
     found = logs.map(({ partition, firstSeq }) => {
       const reports = replicas.flatMap(({ partitions }) => partitions[partition] ?? [])
-      const said = reports.flatMap(({ build, durable }) =>
+      const positions = reports.flatMap(({ build, durable }) =>
         build?.executes === true ? Math.max(durable, build.since) : [],
       )
-      return Math.max(1, firstSeq, Math.min(...said))
+      return Math.max(1, firstSeq, Math.min(...positions))
     })
     return found.every(Number.isFinite) ? [] : ["no replica is executing the build recorded in the log"]
   })
-  if (left !== undefined) throw new Error(left)
+  if (obstacles !== undefined) throw new Error(obstacles)
   return found
 }
 
 /** Polls `condition` for up to `ms`, and returns whether it became true. */
-async function within(ms: number, condition: () => boolean): Promise<boolean> {
+async function waitUntil(ms: number, condition: () => boolean): Promise<boolean> {
   const deadlineMs = performance.now() + ms
-  while (!condition() && performance.now() < deadlineMs) await sleep(LOOK_AGAIN_MS)
+  while (!condition() && performance.now() < deadlineMs) await sleep(POLL_INTERVAL_MS)
   return condition()
 }
 
-type Placed = { readonly first: Difference; readonly partition: number }
+type PartitionDifference = { readonly first: OutcomeDifference; readonly partition: number }
 
-function firstDifference(statuses: ReadonlyArray<GateStatus>, { accept }: GateOptions): Placed | undefined {
+function firstDifference(
+  statuses: ReadonlyArray<BuildGateStatus>,
+  { accept }: GateOptions,
+): PartitionDifference | undefined {
   return statuses
     .flatMap(({ methods }, partition) =>
       [...methods].flatMap(([method, { first }]) =>
@@ -154,20 +157,23 @@ function firstDifference(statuses: ReadonlyArray<GateStatus>, { accept }: GateOp
     .toSorted((a, b) => a.first.seq - b.first.seq)[0]
 }
 
-function stopped({ partition, first: { seq, type, key, member, voted, own } }: Placed): Failure {
+function differenceFailure({
+  partition,
+  first: { seq, type, key, member, voted, own },
+}: PartitionDifference): Failure {
   const lines = [
     "the new build returned a different result than the voters. Nothing was changed.",
     `entry   ${seq} of partition ${partition}`,
     `actor   ${type} ${JSON.stringify(key)}`,
     `method  ${member}`,
-    `voted   ${inWords(voted)}`,
-    `new     ${inWords(own)}`,
+    `voted   ${formatOutcome(voted)}`,
+    `new     ${formatOutcome(own)}`,
   ]
   const next = `fix the code (the cause may be an earlier call or a migration); if the change is intended, add --accept ${type}.${member}`
   return new Failure("refused", lines.join("\n  "), next)
 }
 
-function inWords(outcome: Outcome): string {
+function formatOutcome(outcome: Outcome): string {
   const style = { depth: 8, breakLength: Number.POSITIVE_INFINITY }
   switch (outcome._tag) {
     case "Returned":

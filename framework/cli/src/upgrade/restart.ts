@@ -3,15 +3,15 @@ import { once } from "node:events"
 import type { Deployment } from "../apply/deployment.ts"
 import { Failure } from "../failure.ts"
 import type { Manifest } from "../manifest/manifest.ts"
-import { tell } from "../verb.ts"
+import { printStderr } from "../subcommand.ts"
 
 /**
  * Throws a `Failure` unless `--restart` expands to a different command for each replica. A shared command
  * would stop two replicas at once.
  */
-export function checkTemplate(template: string | undefined, manifest: Manifest): void {
+export function checkRestartTemplate(template: string | undefined, manifest: Manifest): void {
   if (template === undefined) return
-  const commands = new Set(manifest.replicas.map(({ name }) => filled(template, manifest, name)))
+  const commands = new Set(manifest.replicas.map(({ name }) => fillTemplate(template, manifest, name)))
   if (template.trim() === "" || commands.size < manifest.replicas.length)
     throw new Failure(
       "usage",
@@ -24,14 +24,14 @@ export function checkTemplate(template: string | undefined, manifest: Manifest):
  * Runs the `--restart` command for one replica. Without a command, prompts the operator to restart it.
  * Returns an error message if the command fails.
  */
-export async function restart(
+export async function restartReplica(
   { manifest, timeoutMs }: Deployment,
   name: string,
   template: string | undefined,
 ): Promise<string | undefined> {
   if (template === undefined) {
-    tell(
-      filled(
+    printStderr(
+      fillTemplate(
         "Restart {replica} on {host} with the new build now. Do not restart any other replica.",
         manifest,
         name,
@@ -39,8 +39,8 @@ export async function restart(
     )
     return undefined
   }
-  const command = filled(template, manifest, name)
-  tell(`Restarting ${name}.`) // do not print the command: it may contain a secret
+  const command = fillTemplate(template, manifest, name)
+  printStderr(`Restarting ${name}.`) // do not print the command: it may contain a secret
   const child = spawn(command, {
     shell: true,
     stdio: ["ignore", process.stderr, process.stderr],
@@ -52,7 +52,7 @@ export async function restart(
 }
 
 /** No quoting is needed: names and hosts in a manifest cannot contain shell metacharacters. */
-function filled(template: string, { group, replicas }: Manifest, name: string): string {
+function fillTemplate(template: string, { group, replicas }: Manifest, name: string): string {
   const host = replicas.find((replica) => replica.name === name)?.host ?? ""
   return template.replaceAll("{group}", group).replaceAll("{replica}", name).replaceAll("{host}", host)
 }

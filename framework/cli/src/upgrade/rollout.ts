@@ -1,43 +1,51 @@
 import type { Deployment } from "../apply/deployment.ts"
-import { executingBuilds, reportBy, unready } from "../apply/readiness.ts"
+import { executingBuilds, findReplicaReport, describeUnreadyReplicas } from "../apply/readiness.ts"
 import { Failure } from "../failure.ts"
-import type { Survey } from "../status/survey.ts"
-import { print } from "../verb.ts"
-import { restart } from "./restart.ts"
+import type { GroupSurvey } from "../status/survey.ts"
+import { print } from "../subcommand.ts"
+import { restartReplica } from "./restart.ts"
 
 /** Restarts the outdated replicas one at a time, each only while all other replicas are ready. */
-export async function roll(
+export async function runRollingRestart(
   deployment: Deployment,
   { build, template }: { readonly build: string; readonly template: string | undefined },
 ): Promise<void> {
   const restarted: Array<string> = []
   for (;;) {
-    const { name, obstacles } = await nextTurn(deployment, build, restarted)
+    const { name, obstacles } = await waitForNextReplica(deployment, build, restarted)
     if (obstacles !== undefined && restarted.length === 0)
       throw new Failure("refused", `${obstacles}. No replica was restarted.`, "lockstep status")
-    if (obstacles !== undefined) throw await unfinished(deployment, obstacles)
+    if (obstacles !== undefined) throw await unfinishedFailure(deployment, obstacles)
     if (restarted.length > 0) print(`restart ${restarted.at(-1)}`)
     if (name === undefined) return
     restarted.push(name)
-    const fault = await restart(deployment, name, template)
-    if (fault !== undefined) throw await unfinished(deployment, fault)
+    const fault = await restartReplica(deployment, name, template)
+    if (fault !== undefined) throw await unfinishedFailure(deployment, fault)
   }
 }
 
 /** Returns the replicas that do not run `build`, in restart order: unready replicas first, primaries last. */
-export function outdated(names: ReadonlyArray<string>, build: string, survey: Survey): ReadonlyArray<string> {
+export function outdatedReplicas(
+  names: ReadonlyArray<string>,
+  build: string,
+  survey: GroupSurvey,
+): ReadonlyArray<string> {
   const rank = (name: string): number => {
-    if (unready([name], survey).length > 0) return -1
-    return reportBy(name, survey)?.partitions.filter(({ term }) => term?.isPrimary === true).length ?? 0
+    if (describeUnreadyReplicas([name], survey).length > 0) return -1
+    return (
+      findReplicaReport(name, survey)?.partitions.filter(({ term }) => term?.isPrimary === true).length ?? 0
+    )
   }
-  return names.filter((name) => reportBy(name, survey)?.build !== build).toSorted((a, b) => rank(a) - rank(b))
+  return names
+    .filter((name) => findReplicaReport(name, survey)?.build !== build)
+    .toSorted((a, b) => rank(a) - rank(b))
 }
 
 /**
  * Waits until it is safe to restart the next replica. `name` is undefined once all replicas run `build`;
  * `obstacles` is set on timeout.
  */
-async function nextTurn(
+async function waitForNextReplica(
   deployment: Deployment,
   build: string,
   restarted: ReadonlyArray<string>,
@@ -45,20 +53,20 @@ async function nextTurn(
   const { names } = deployment
   let name: string | undefined
   const obstacles = await deployment.waitFor((survey) => {
-    name = outdated(names, build, survey).find((one) => !restarted.includes(one))
+    name = outdatedReplicas(names, build, survey).find((one) => !restarted.includes(one))
     const others = names.filter((one) => one !== name)
     const unchanged = survey.replicas.filter((one) => restarted.includes(one.replica) && one.build !== build)
     return [
       ...unchanged.map((one) => `${one.replica} runs build ${one.build} instead of ${build}`),
-      ...unready(others, survey),
+      ...describeUnreadyReplicas(others, survey),
     ]
   })
   return { name, obstacles }
 }
 
-async function unfinished(deployment: Deployment, why: string): Promise<Failure> {
+async function unfinishedFailure(deployment: Deployment, why: string): Promise<Failure> {
   const state = await deployment.survey().then(
-    (survey) => stateOf(deployment, survey),
+    (survey) => describeAvailability(deployment, survey),
     () => "",
   )
   return new Failure(
@@ -68,10 +76,10 @@ async function unfinished(deployment: Deployment, why: string): Promise<Failure>
   )
 }
 
-function stateOf({ names, classes: { mode } }: Deployment, survey: Survey): string {
+function describeAvailability({ names, classes: { mode } }: Deployment, survey: GroupSurvey): string {
   if (mode.traits.decides !== "votes") return ""
   const { length } = names.filter(
-    (name) => reportBy(name, survey)?.partitions.every(({ build }) => build?.executes) === true,
+    (name) => findReplicaReport(name, survey)?.partitions.every(({ build }) => build?.executes) === true,
   )
   const builds = [...executingBuilds(survey)].join(" and ")
   return length >= mode.quorum

@@ -1,11 +1,11 @@
 import { resolve } from "node:path"
-import { define, WrongBuild } from "@lockstep/actor"
-import { areShapes, checkShapes, shapeOf } from "@lockstep/runtime"
+import { defineActor, WrongBuild } from "@lockstep/actor"
+import { areClassShapes, checkClassShapes, classShapeOf } from "@lockstep/runtime"
 import type { Deployment } from "../apply/deployment.ts"
 import { Failure } from "../failure.ts"
 import { loadClasses } from "../manifest/classes.ts"
-import type { Survey } from "../status/survey.ts"
-import { tell } from "../verb.ts"
+import type { GroupSurvey } from "../status/survey.ts"
+import { printStderr } from "../subcommand.ts"
 
 /**
  * Throws a `Failure` if the new classes would misread the state of existing actors. Replicas of earlier
@@ -13,18 +13,20 @@ import { tell } from "../verb.ts"
  */
 export async function checkClassChanges(
   { manifest, classes }: Deployment,
-  survey: Survey,
+  survey: GroupSurvey,
   old: string | undefined,
 ): Promise<void> {
-  const running = survey.replicas.map(({ shapes }) => shapes).filter(areShapes)
+  const running = survey.replicas.map(({ shapes }) => shapes).filter(areClassShapes)
   if (running.length === 0 && old !== undefined) {
     const { actors } = await loadClasses({ ...manifest, actors: resolve(old), placeOf: () => "--old" })
-    running.push(actors.map(define).map(shapeOf))
+    running.push(actors.map(defineActor).map(classShapeOf))
   }
   if (running.length === 0)
-    tell("No replica reports the fields of its classes. To compare them, pass the running module with --old.")
+    printStderr(
+      "No replica reports the fields of its classes. To compare them, pass the running module with --old.",
+    )
   try {
-    for (const shapes of running) checkShapes(classes.actors.map(define), shapes)
+    for (const shapes of running) checkClassShapes(classes.actors.map(defineActor), shapes)
   } catch (cause) {
     if (!(cause instanceof WrongBuild)) throw cause
     throw new Failure(

@@ -1,14 +1,14 @@
 import { resolve } from "node:path"
-import { type Candidate, candidateOf } from "@lockstep/runtime"
+import { type CandidateBuild, candidateBuildOf } from "@lockstep/runtime"
 import { Deployment } from "../apply/deployment.ts"
-import { areVoters, executingBuilds } from "../apply/readiness.ts"
+import { votersMatch, executingBuilds } from "../apply/readiness.ts"
 import { Failure } from "../failure.ts"
 import { loadClasses } from "../manifest/classes.ts"
-import type { Survey } from "../status/survey.ts"
-import { print, tell } from "../verb.ts"
-import { checkAccepted, type GateOptions, passGate } from "./gate.ts"
-import { checkTemplate } from "./restart.ts"
-import { outdated, roll } from "./rollout.ts"
+import type { GroupSurvey } from "../status/survey.ts"
+import { print, printStderr } from "../subcommand.ts"
+import { checkAcceptedMethods, type GateOptions, runUpgradeGate } from "./gate.ts"
+import { checkRestartTemplate } from "./restart.ts"
+import { outdatedReplicas, runRollingRestart } from "./rollout.ts"
 import { checkClassChanges } from "./shapes.ts"
 
 interface UpgradeOptions extends GateOptions {
@@ -26,9 +26,9 @@ interface UpgradeOptions extends GateOptions {
 export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
   process.env["TZ"] = "UTC" // replicas always run in UTC
   const { manifest, classes } = await Deployment.read(options.manifest)
-  checkAccepted(options.accept, classes)
-  checkTemplate(options.restart, manifest)
-  const candidate = await candidateOf(classes.actors, process.env["LOCKSTEP_BUILD"] || undefined)
+  checkAcceptedMethods(options.accept, classes)
+  checkRestartTemplate(options.restart, manifest)
+  const candidate = await candidateBuildOf(classes.actors, process.env["LOCKSTEP_BUILD"] || undefined)
   const build = candidate.build.digest.slice(0, 8)
   await using deployment = await Deployment.open({ manifest, classes }, options.timeoutMs)
   const { names } = deployment
@@ -38,28 +38,28 @@ export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
   const executing = executingBuilds(survey)
   const engine = survey.replicas.find((one) => one.engine !== candidate.build.parts.get("Node"))?.engine
   if (engine !== undefined)
-    tell(
+    printStderr(
       `Replicas run Node ${engine}. Restart them with Node ${process.versions.node}, which this command uses: the Node version is part of the build.`,
     )
   if (classes.mode.traits.decides !== "votes")
-    tell(`Skipping the comparison of results: mode ${classes.mode.kind} has no votes to compare with.`)
+    printStderr(`Skipping the comparison of results: mode ${classes.mode.kind} has no votes to compare with.`)
   else if (executing.size !== 1 || !executing.has(build)) {
     // each restart takes a checkpoint, so on a resumed upgrade an idle group has no calls left to compare
-    const hasBegun = outdated(names, build, survey).length < names.length
+    const hasBegun = outdatedReplicas(names, build, survey).length < names.length
     const stated =
-      options.old === undefined ? undefined : await loadStated(deployment, options.old, executing)
-    await passGate(deployment, candidate, { ...options, stated, ...(hasBegun && { minCalls: 0 }) })
+      options.old === undefined ? undefined : await loadRunningBuild(deployment, options.old, executing)
+    await runUpgradeGate(deployment, candidate, { ...options, stated, ...(hasBegun && { minCalls: 0 }) })
   }
   if (options.dryRun) {
-    for (const name of outdated(names, build, survey)) print(`restart ${name}`)
-    return tell("Dry run: nothing was changed.")
+    for (const name of outdatedReplicas(names, build, survey)) print(`restart ${name}`)
+    return printStderr("Dry run: nothing was changed.")
   }
-  await roll(deployment, { build, template: options.restart })
+  await runRollingRestart(deployment, { build, template: options.restart })
   print(`${manifest.group} runs build ${build}`)
 }
 
-function checkRollable({ names, classes: { mode } }: Deployment, survey: Survey): void {
-  if (!areVoters(names, survey))
+function checkRollable({ names, classes: { mode } }: Deployment, survey: GroupSurvey): void {
+  if (!votersMatch(names, survey))
     throw refusal("the group's voters differ from the replicas in the manifest", "lockstep apply")
   if (
     survey.replicas.length > 0 &&
@@ -80,13 +80,13 @@ function checkRollable({ names, classes: { mode } }: Deployment, survey: Survey)
  * Loads the `--old` module. Its results replace the votes, so it must be exactly the build that the voters
  * run.
  */
-async function loadStated(
+async function loadRunningBuild(
   { manifest }: Deployment,
   module: string,
   executing: ReadonlySet<string>,
-): Promise<Candidate> {
+): Promise<CandidateBuild> {
   const { actors } = await loadClasses({ ...manifest, actors: resolve(module), placeOf: () => "--old" })
-  const old = await candidateOf(actors)
+  const old = await candidateBuildOf(actors)
   const build = old.build.digest.slice(0, 8)
   if (executing.has(build)) return old
   throw refusal(

@@ -1,39 +1,45 @@
 import { type ByteReader, Malformed } from "../bytes.ts"
-import { BIG_MAX, type Canonical, DEPTH_MAX, type Purpose, Tag } from "./format.ts"
+import {
+  SMALL_BIGINT_MAX,
+  type CanonicalValue,
+  NESTING_DEPTH_MAX,
+  type EncodingPurpose,
+  ValueTag,
+} from "./format.ts"
 
 /** Reads the next value. Throws {@link Malformed} unless its encoding is canonical. */
-export function readValue(reader: ByteReader, purpose: Purpose, depth: number): Canonical {
+export function readValue(reader: ByteReader, purpose: EncodingPurpose, depth: number): CanonicalValue {
   const tag = reader.byte()
   switch (tag) {
-    case Tag.Null:
+    case ValueTag.Null:
       return null
-    case Tag.Undefined:
+    case ValueTag.Undefined:
       return undefined
-    case Tag.False:
+    case ValueTag.False:
       return false
-    case Tag.True:
+    case ValueTag.True:
       return true
-    case Tag.Natural:
+    case ValueTag.Natural:
       return reader.varint()
-    case Tag.Negative:
+    case ValueTag.Negative:
       return -1 - within(reader.varint(), Number.MAX_SAFE_INTEGER - 1)
-    case Tag.Float:
+    case ValueTag.Float:
       return readFloat(reader)
-    case Tag.BigNatural:
+    case ValueTag.BigNatural:
       return BigInt(reader.varint())
-    case Tag.BigNegative:
+    case ValueTag.BigNegative:
       return BigInt(-1 - within(reader.varint(), Number.MAX_SAFE_INTEGER - 1))
-    case Tag.BigPositiveBytes:
+    case ValueTag.BigPositiveBytes:
       return readBigBytes(reader)
-    case Tag.BigNegativeBytes:
+    case ValueTag.BigNegativeBytes:
       return -readBigBytes(reader)
-    case Tag.String:
+    case ValueTag.String:
       return reader.string()
-    case Tag.IllFormedString:
+    case ValueTag.IllFormedString:
       return readIllFormed(reader)
-    case Tag.Bytes:
+    case ValueTag.Bytes:
       return new Uint8Array(reader.bytes())
-    case Tag.Date:
+    case ValueTag.Date:
       return readDate(reader)
     default:
       return readContainer(reader, tag, purpose, depth)
@@ -41,14 +47,19 @@ export function readValue(reader: ByteReader, purpose: Purpose, depth: number): 
 }
 
 /** Reads the fields of an encoded state. */
-export function readFields(reader: ByteReader): { readonly [key: string]: Canonical } {
-  return reader.byte() === Tag.Object ? readObject(reader, "state", 0) : raise("a state is an object")
+export function readFields(reader: ByteReader): { readonly [key: string]: CanonicalValue } {
+  return reader.byte() === ValueTag.Object ? readObject(reader, "state", 0) : raise("a state is an object")
 }
 
-function readContainer(reader: ByteReader, tag: number, purpose: Purpose, depth: number): Canonical {
-  if (depth >= DEPTH_MAX) throw new Malformed(`values nest deeper than ${DEPTH_MAX} levels`)
+function readContainer(
+  reader: ByteReader,
+  tag: number,
+  purpose: EncodingPurpose,
+  depth: number,
+): CanonicalValue {
+  if (depth >= NESTING_DEPTH_MAX) throw new Malformed(`values nest deeper than ${NESTING_DEPTH_MAX} levels`)
   switch (tag) {
-    case Tag.Array: {
+    case ValueTag.Array: {
       const count = reader.count()
       if (count === 0) return []
       // Start with a literal: V8 grows an empty array to 17 slots on the first push, and most arrays have one
@@ -57,19 +68,19 @@ function readContainer(reader: ByteReader, tag: number, purpose: Purpose, depth:
       for (let i = 1; i < count; i++) items.push(readValue(reader, purpose, depth + 1))
       return items
     }
-    case Tag.Object:
+    case ValueTag.Object:
       return readObject(reader, purpose, depth)
-    case Tag.Map: {
+    case ValueTag.Map: {
       const count = reader.count()
-      const map = new Map<Canonical, Canonical>()
+      const map = new Map<CanonicalValue, CanonicalValue>()
       for (let i = 0; i < count; i++)
         map.set(readKey(reader, purpose, depth), readValue(reader, purpose, depth + 1))
       if (map.size !== count) throw new Malformed("a map has a key twice")
       return map
     }
-    case Tag.Set: {
+    case ValueTag.Set: {
       const count = reader.count()
-      const set = new Set<Canonical>()
+      const set = new Set<CanonicalValue>()
       for (let i = 0; i < count; i++) set.add(readKey(reader, purpose, depth))
       if (set.size !== count) throw new Malformed("a set has an item twice")
       return set
@@ -80,13 +91,17 @@ function readContainer(reader: ByteReader, tag: number, purpose: Purpose, depth:
 }
 
 /** Reads a Map key or Set item. Rejects −0, which Map and Set normalise to 0. */
-function readKey(reader: ByteReader, purpose: Purpose, depth: number): Canonical {
+function readKey(reader: ByteReader, purpose: EncodingPurpose, depth: number): CanonicalValue {
   const key = readValue(reader, purpose, depth + 1)
   return Object.is(key, -0) ? raise("−0 is not a key") : key
 }
-function readObject(reader: ByteReader, purpose: Purpose, depth: number): { [key: string]: Canonical } {
+function readObject(
+  reader: ByteReader,
+  purpose: EncodingPurpose,
+  depth: number,
+): { [key: string]: CanonicalValue } {
   const count = reader.count()
-  const object: { [key: string]: Canonical } = {}
+  const object: { [key: string]: CanonicalValue } = {}
   let previous: string | undefined
   for (let i = 0; i < count; i++) {
     const key = readName(reader)
@@ -103,9 +118,9 @@ function readObject(reader: ByteReader, purpose: Purpose, depth: number): { [key
 
 function readName(reader: ByteReader): string {
   switch (reader.byte()) {
-    case Tag.String:
+    case ValueTag.String:
       return reader.string()
-    case Tag.IllFormedString:
+    case ValueTag.IllFormedString:
       return readIllFormed(reader)
     default:
       return raise("a key of an object is a text")
@@ -157,7 +172,7 @@ function readBigBytes(reader: ByteReader): bigint {
   const bytes = reader.bytes()
   if (bytes.length === 0 || bytes[0] === 0) throw new Malformed("a big number is not in its shortest form")
   const value = BigInt(`0x${bytes.toString("hex")}`)
-  if (value <= BIG_MAX) throw new Malformed("a big number is not in its shortest form")
+  if (value <= SMALL_BIGINT_MAX) throw new Malformed("a big number is not in its shortest form")
   return value
 }
 

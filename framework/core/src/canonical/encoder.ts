@@ -1,5 +1,5 @@
 import type { ByteWriter } from "../bytes.ts"
-import { BIG_MAX, DEPTH_MAX, type Purpose, Tag } from "./format.ts"
+import { SMALL_BIGINT_MAX, NESTING_DEPTH_MAX, type EncodingPurpose, ValueTag } from "./format.ts"
 
 /** A value cannot be encoded canonically. `path` locates the offending part. */
 export class Unsupported extends TypeError {
@@ -16,17 +16,17 @@ export class Unsupported extends TypeError {
 }
 
 /** The encoder's settings and its current path within the value. */
-export interface Writing {
-  readonly purpose: Purpose
+export interface EncoderState {
+  readonly purpose: EncodingPurpose
   /** The objects visited so far. Set only for state, in which an object may appear only once. */
-  readonly met: Set<object> | undefined
+  readonly visited: Set<object> | undefined
   /** The container tags and keys along the current path. Formatted only when an error needs them. */
   readonly kinds: Array<number>
   readonly keys: Array<unknown>
 }
 
 /** Writes one value. Throws {@link Unsupported} with a path relative to the root value. */
-export function writeValue(writer: ByteWriter, value: unknown, writing: Writing, depth: number): void {
+export function writeValue(writer: ByteWriter, value: unknown, writing: EncoderState, depth: number): void {
   switch (typeof value) {
     case "string":
       return writeString(writer, value)
@@ -35,18 +35,18 @@ export function writeValue(writer: ByteWriter, value: unknown, writing: Writing,
     case "bigint":
       return writeBigint(writer, value)
     case "boolean":
-      return writer.byte(value ? Tag.True : Tag.False)
+      return writer.byte(value ? ValueTag.True : ValueTag.False)
     case "undefined":
-      return writer.byte(Tag.Undefined)
+      return writer.byte(ValueTag.Undefined)
     case "object":
-      return value === null ? writer.byte(Tag.Null) : writeContainer(writer, value, writing, depth)
+      return value === null ? writer.byte(ValueTag.Null) : writeContainer(writer, value, writing, depth)
     default:
-      throw refused(writing, depth, `is a ${typeof value}: only data can be replicated`)
+      throw unsupportedAt(writing, depth, `is a ${typeof value}: only data can be replicated`)
   }
 }
 
 /** Writes the fields of an object, regardless of its class. */
-export function writeFields(writer: ByteWriter, value: object, writing: Writing): void {
+export function writeFields(writer: ByteWriter, value: object, writing: EncoderState): void {
   if (
     Array.isArray(value) ||
     value instanceof Map ||
@@ -54,36 +54,40 @@ export function writeFields(writer: ByteWriter, value: object, writing: Writing)
     value instanceof Date ||
     value instanceof Uint8Array
   )
-    throw refused(writing, 0, "holds more than its fields, and they are all that is kept: put it into one")
+    throw unsupportedAt(
+      writing,
+      0,
+      "holds more than its fields, and they are all that is kept: put it into one",
+    )
   writeObject(writer, value, writing, 0)
 }
 
 function writeString(writer: ByteWriter, text: string): void {
   if (text.isWellFormed()) {
-    writer.byte(Tag.String)
+    writer.byte(ValueTag.String)
     writer.string(text)
   } else {
-    writer.byte(Tag.IllFormedString)
+    writer.byte(ValueTag.IllFormedString)
     writer.bytes(Buffer.from(text, "utf16le"))
   }
 }
 
 function writeNumber(writer: ByteWriter, value: number): void {
   if (Number.isSafeInteger(value) && !Object.is(value, -0)) {
-    writer.byte(value >= 0 ? Tag.Natural : Tag.Negative)
+    writer.byte(value >= 0 ? ValueTag.Natural : ValueTag.Negative)
     writer.varint(value >= 0 ? value : -1 - value)
   } else {
-    writer.byte(Tag.Float)
+    writer.byte(ValueTag.Float)
     writer.float64(Number.isNaN(value) ? Number.NaN : value)
   }
 }
 
 function writeBigint(writer: ByteWriter, value: bigint): void {
-  if (value >= 0n ? value <= BIG_MAX : value >= -BIG_MAX) {
-    writer.byte(value >= 0n ? Tag.BigNatural : Tag.BigNegative)
+  if (value >= 0n ? value <= SMALL_BIGINT_MAX : value >= -SMALL_BIGINT_MAX) {
+    writer.byte(value >= 0n ? ValueTag.BigNatural : ValueTag.BigNegative)
     writer.varint(value >= 0n ? Number(value) : -1 - Number(value))
   } else {
-    writer.byte(value > 0n ? Tag.BigPositiveBytes : Tag.BigNegativeBytes)
+    writer.byte(value > 0n ? ValueTag.BigPositiveBytes : ValueTag.BigNegativeBytes)
     const hex = (value > 0n ? value : -value).toString(16)
     writer.bytes(Buffer.from(hex.length % 2 === 0 ? hex : `0${hex}`, "hex"))
   }
@@ -93,10 +97,10 @@ function writeBigint(writer: ByteWriter, value: bigint): void {
  * Writes a container, identified by its exact prototype. A subclass, even of Map, has behaviour that the
  * encoding would lose.
  */
-function writeContainer(writer: ByteWriter, value: object, writing: Writing, depth: number): void {
-  if (depth >= DEPTH_MAX)
-    throw refused(writing, depth, `is nested deeper than ${DEPTH_MAX} levels, or cyclic`)
-  if (writing.met !== undefined) meet(writing.met, value, writing, depth)
+function writeContainer(writer: ByteWriter, value: object, writing: EncoderState, depth: number): void {
+  if (depth >= NESTING_DEPTH_MAX)
+    throw unsupportedAt(writing, depth, `is nested deeper than ${NESTING_DEPTH_MAX} levels, or cyclic`)
+  if (writing.visited !== undefined) markVisited(writing.visited, value, writing, depth)
   writeAs(Object.getPrototypeOf(value), writer, value, writing, depth)
 }
 
@@ -104,7 +108,7 @@ function writeAs(
   prototype: unknown,
   writer: ByteWriter,
   value: object,
-  writing: Writing,
+  writing: EncoderState,
   depth: number,
 ): void {
   if (Array.isArray(value) && prototype === Array.prototype) return writeArray(writer, value, writing, depth)
@@ -121,20 +125,20 @@ function writeAs(
       return writeBytes(writer, value as Uint8Array) // a fake throws when read
     case Buffer.prototype:
       if (writing.purpose === "state")
-        throw refused(writing, depth, "is a Buffer: recovery makes it a Uint8Array, so keep it as one")
+        throw unsupportedAt(writing, depth, "is a Buffer: recovery makes it a Uint8Array, so keep it as one")
       return writeBytes(writer, value as Buffer) // a fake throws when read
     case null:
       if (writing.purpose === "state")
-        throw refused(
+        throw unsupportedAt(
           writing,
           depth,
           "has no prototype: recovery gives it one, so use a Map or a plain object",
         )
       return writeObject(writer, value, writing, depth)
     default: {
-      const here = writing.purpose === "value" ? hereFor(prototype) : undefined
+      const here = writing.purpose === "value" ? localPrototypeFor(prototype) : undefined
       if (here !== undefined) return writeAs(here, writer, value, writing, depth)
-      throw refused(
+      throw unsupportedAt(
         writing,
         depth,
         `is ${nameOfClass(value)}: use plain objects, arrays, Map, Set, Date or Uint8Array`,
@@ -143,7 +147,7 @@ function writeAs(
   }
 }
 
-const AT_HOME: ReadonlyMap<unknown, unknown> = new Map(
+const LOCAL_PROTOTYPES: ReadonlyMap<unknown, unknown> = new Map(
   [Object, Array, Map, Set, Date, Uint8Array].map((made) => [made.name, made.prototype]),
 )
 
@@ -151,78 +155,84 @@ const AT_HOME: ReadonlyMap<unknown, unknown> = new Map(
  * Maps a built-in prototype from another realm to this realm's equivalent. Test runners and `node:vm` have
  * their own globals, which objects created by Node itself, such as a `fetch` result, do not share.
  */
-function hereFor(prototype: unknown): unknown {
+function localPrototypeFor(prototype: unknown): unknown {
   if (typeof prototype !== "object" || prototype === null) return undefined
   const made: unknown = Object.getOwnPropertyDescriptor(prototype, "constructor")?.value
   if (typeof made !== "function" || made.prototype !== prototype) return undefined
-  const here = AT_HOME.get(made.name)
+  const here = LOCAL_PROTOTYPES.get(made.name)
   const isBuiltIn = here !== undefined && NATIVE.test(Function.prototype.toString.call(made))
   return isBuiltIn ? here : undefined
 }
 
 const NATIVE = /\{\s*\[native code\]\s*\}$/
 
-function meet(met: Set<object>, value: object, writing: Writing, depth: number): void {
+function markVisited(visited: Set<object>, value: object, writing: EncoderState, depth: number): void {
   // Two views of the same ArrayBuffer count as a shared object.
   const held = value instanceof Uint8Array ? value.buffer : value
-  if (met.has(held))
-    throw refused(
+  if (visited.has(held))
+    throw unsupportedAt(
       writing,
       depth,
       "is reachable by two paths: state is a tree, so store a copy or a key instead",
     )
-  met.add(held)
+  visited.add(held)
 }
 
 /** Writes an array, regardless of its prototype. */
 export function writeArray(
   writer: ByteWriter,
   value: ReadonlyArray<unknown>,
-  writing: Writing,
+  writing: EncoderState,
   depth: number,
 ): void {
   const { length } = value // read once: an item's getter could change it
-  writer.byte(Tag.Array)
+  writer.byte(ValueTag.Array)
   writer.varint(length)
-  writing.kinds[depth] = Tag.Array
+  writing.kinds[depth] = ValueTag.Array
   for (let i = 0; i < length; i++) {
     const item = value[i]
     writing.keys[depth] = i
     if (item === undefined && !Object.hasOwn(value, i))
-      throw refused(writing, depth + 1, "is a hole: an array has a value at every index")
+      throw unsupportedAt(writing, depth + 1, "is a hole: an array has a value at every index")
     writeValue(writer, item, writing, depth + 1)
   }
   // Listing keys allocates a string per item, so check only state. Arguments and results just lose extra
   // properties.
   if (writing.purpose === "state" && Object.keys(value).length !== length)
-    throw refused(writing, depth, "is an array with properties beside its items: they would be lost")
+    throw unsupportedAt(writing, depth, "is an array with properties beside its items: they would be lost")
 }
 
-function writeObject(writer: ByteWriter, value: object, writing: Writing, depth: number): void {
+function writeObject(writer: ByteWriter, value: object, writing: EncoderState, depth: number): void {
   const keys = Object.keys(value)
   if (Object.getOwnPropertyNames(value).length !== keys.length)
-    throw refused(writing, depth, "has a property that is not enumerable: it would be lost")
-  if (Object.getOwnPropertySymbols(value).length > 0) throw refused(writing, depth, "has a symbol as a key")
+    throw unsupportedAt(writing, depth, "has a property that is not enumerable: it would be lost")
+  if (Object.getOwnPropertySymbols(value).length > 0)
+    throw unsupportedAt(writing, depth, "has a symbol as a key")
   if (writing.purpose === "value" && keys.length > 1) keys.sort()
-  writer.byte(Tag.Object)
+  writer.byte(ValueTag.Object)
   writer.varint(keys.length)
-  writing.kinds[depth] = Tag.Object
+  writing.kinds[depth] = ValueTag.Object
   for (const key of keys) {
     const property = Object.getOwnPropertyDescriptor(value, key)
     writing.keys[depth] = key
     if (property?.writable === undefined)
-      throw refused(writing, depth + 1, "is a getter or a setter: only data can be replicated")
+      throw unsupportedAt(writing, depth + 1, "is a getter or a setter: only data can be replicated")
     writeString(writer, key)
     writeValue(writer, property.value, writing, depth + 1)
   }
 }
 
-function writeMap(writer: ByteWriter, value: Map<unknown, unknown>, writing: Writing, depth: number): void {
+function writeMap(
+  writer: ByteWriter,
+  value: Map<unknown, unknown>,
+  writing: EncoderState,
+  depth: number,
+): void {
   refuseProperties(value, writing, depth)
   const { size } = value
-  writer.byte(Tag.Map)
+  writer.byte(ValueTag.Map)
   writer.varint(size)
-  writing.kinds[depth] = Tag.Map
+  writing.kinds[depth] = ValueTag.Map
   let count = 0
   for (const [key, item] of value) {
     if (++count > size) break
@@ -230,33 +240,33 @@ function writeMap(writer: ByteWriter, value: Map<unknown, unknown>, writing: Wri
     writeValue(writer, key, writing, depth + 1)
     writeValue(writer, item, writing, depth + 1)
   }
-  if (count !== size) throw refused(writing, depth, CHANGES)
+  if (count !== size) throw unsupportedAt(writing, depth, CHANGES)
 }
 
-function writeSet(writer: ByteWriter, value: Set<unknown>, writing: Writing, depth: number): void {
+function writeSet(writer: ByteWriter, value: Set<unknown>, writing: EncoderState, depth: number): void {
   refuseProperties(value, writing, depth)
   const { size } = value
-  writer.byte(Tag.Set)
+  writer.byte(ValueTag.Set)
   writer.varint(size)
-  writing.kinds[depth] = Tag.Set
+  writing.kinds[depth] = ValueTag.Set
   let count = 0
   for (const item of value) {
     if (++count > size) break
     writeValue(writer, item, writing, depth + 1)
   }
-  if (count !== size) throw refused(writing, depth, CHANGES)
+  if (count !== size) throw unsupportedAt(writing, depth, CHANGES)
 }
 
 const CHANGES = "changes while it is read: a getter in it does that"
 
-function writeDate(writer: ByteWriter, value: Date, writing: Writing, depth: number): void {
+function writeDate(writer: ByteWriter, value: Date, writing: EncoderState, depth: number): void {
   refuseProperties(value, writing, depth)
-  writer.byte(Tag.Date)
+  writer.byte(ValueTag.Date)
   writer.float64(value.getTime())
 }
 
 function writeBytes(writer: ByteWriter, value: Uint8Array): void {
-  writer.byte(Tag.Bytes)
+  writer.byte(ValueTag.Bytes)
   writer.bytes(value)
 }
 
@@ -264,9 +274,9 @@ function writeBytes(writer: ByteWriter, value: Uint8Array): void {
  * Rejects own properties on a Map, Set or Date. They would be lost, and could shadow the methods used to read
  * it.
  */
-function refuseProperties(value: object, writing: Writing, depth: number): void {
+function refuseProperties(value: object, writing: EncoderState, depth: number): void {
   if (Object.getOwnPropertyNames(value).length > 0 || Object.getOwnPropertySymbols(value).length > 0)
-    throw refused(writing, depth, "has properties of its own beside what it holds: they would be lost")
+    throw unsupportedAt(writing, depth, "has properties of its own beside what it holds: they would be lost")
 }
 
 /**
@@ -280,26 +290,26 @@ function nameOfClass(value: object): string {
     : "an object with a prototype of its own"
 }
 
-function refused(writing: Writing, depth: number, reason: string): Unsupported {
-  const path = writing.keys.slice(0, depth).map((key, level) => step(writing.kinds[level], key))
+function unsupportedAt(writing: EncoderState, depth: number, reason: string): Unsupported {
+  const path = writing.keys.slice(0, depth).map((key, level) => pathSegment(writing.kinds[level], key))
   return new Unsupported(path.join(""), reason)
 }
 
-function step(kind: number | undefined, key: unknown): string {
+function pathSegment(kind: number | undefined, key: unknown): string {
   switch (kind) {
-    case Tag.Array:
+    case ValueTag.Array:
       return `[${String(key)}]`
-    case Tag.Object:
+    case ValueTag.Object:
       return `.${String(key)}`
-    case Tag.Map:
-      return `.get(${shown(key)})`
+    case ValueTag.Map:
+      return `.get(${formatKey(key)})`
     default:
       return "{…}"
   }
 }
 
 /** Formats a Map key for an error path. Objects are elided, because converting them to a string may throw. */
-function shown(key: unknown): string {
+function formatKey(key: unknown): string {
   if (typeof key === "string") return JSON.stringify(key)
   return (typeof key === "object" && key !== null) || typeof key === "function" ? "…" : String(key)
 }

@@ -2,7 +2,7 @@
  * A value that has a canonical encoding: undefined, null, boolean, number, bigint, string, Uint8Array, Date,
  * Array, Map, Set or a plain object.
  */
-export type Canonical =
+export type CanonicalValue =
   | undefined
   | null
   | boolean
@@ -11,15 +11,15 @@ export type Canonical =
   | string
   | Uint8Array
   | Date
-  | ReadonlyArray<Canonical>
-  | ReadonlyMap<Canonical, Canonical>
-  | ReadonlySet<Canonical>
-  | { readonly [key: string]: Canonical }
+  | ReadonlyArray<CanonicalValue>
+  | ReadonlyMap<CanonicalValue, CanonicalValue>
+  | ReadonlySet<CanonicalValue>
+  | { readonly [key: string]: CanonicalValue }
 
 /**
  * The type tag in the first byte of an encoded value. Part of the wire and storage format: never renumber.
  */
-export const Tag = {
+export const ValueTag = {
   Null: 0,
   Undefined: 1,
   False: 2,
@@ -45,9 +45,9 @@ export const Tag = {
  * Selects the encoding rules. A `"value"` (argument or result) is only copied. A `"state"` must behave
  * identically after recovery, so its rules are stricter.
  */
-export type Purpose = "value" | "state"
+export type EncodingPurpose = "value" | "state"
 
 /** Maximum nesting depth of an encoded value. Also stops cycles. */
-export const DEPTH_MAX = 64
+export const NESTING_DEPTH_MAX = 64
 /** The largest magnitude of a bigint encoded as a varint. Larger ones are encoded as bytes. */
-export const BIG_MAX = BigInt(Number.MAX_SAFE_INTEGER)
+export const SMALL_BIGINT_MAX = BigInt(Number.MAX_SAFE_INTEGER)

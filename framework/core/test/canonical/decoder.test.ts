@@ -1,7 +1,7 @@
 import {
-  type Canonical,
+  type CanonicalValue,
   decode,
-  DEPTH_MAX,
+  NESTING_DEPTH_MAX,
   decodeState,
   encode,
   encodeState,
@@ -171,8 +171,10 @@ describe("bytes that lie", () => {
 
   it("about how deep they go do not exhaust the stack", () => {
     for (const open of ["0f01", "10010b0161", "1201"]) {
-      expect(() => decode(Buffer.from(`${open.repeat(DEPTH_MAX)}00`, "hex"))).not.toThrow()
-      expect(() => decode(Buffer.from(`${open.repeat(DEPTH_MAX + 1)}00`, "hex"))).toThrow(/deeper than 64/)
+      expect(() => decode(Buffer.from(`${open.repeat(NESTING_DEPTH_MAX)}00`, "hex"))).not.toThrow()
+      expect(() => decode(Buffer.from(`${open.repeat(NESTING_DEPTH_MAX + 1)}00`, "hex"))).toThrow(
+        /deeper than 64/,
+      )
     }
     for (const open of ["0f01", "10010b0161", "1101", "1201"]) {
       const bottomless = Buffer.from(open.repeat(100_000), "hex")
@@ -181,7 +183,7 @@ describe("bytes that lie", () => {
   })
 
   it("are malformed where a state is wanted and another value is there", () => {
-    for (const other of [[], new Map(), "text", undefined] satisfies ReadonlyArray<Canonical>)
+    for (const other of [[], new Map(), "text", undefined] satisfies ReadonlyArray<CanonicalValue>)
       expect(() => decodeState(encode(other))).toThrow(/a state is an object/)
     expect(() => decodeState(new Uint8Array(0))).toThrow(Malformed)
   })

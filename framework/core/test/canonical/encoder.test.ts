@@ -1,5 +1,5 @@
 import { runInNewContext } from "node:vm"
-import { DEPTH_MAX, decode, decodeState, encode, encodeState, Unsupported } from "@lockstep/core"
+import { NESTING_DEPTH_MAX, decode, decodeState, encode, encodeState, Unsupported } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { same, value } from "./value.ts"
@@ -167,19 +167,22 @@ describe("depth", () => {
     Array.from({ length: depth }).reduce<unknown>((inner) => wrap(inner), 0)
 
   it.for(wraps)("is limited, for each kind of container", (wrap) => {
-    const deepest = nested(wrap, DEPTH_MAX)
+    const deepest = nested(wrap, NESTING_DEPTH_MAX)
     expect(same(decode(encode(deepest)), deepest)).toBe(true)
-    const { reason } = refusal(() => encode(nested(wrap, DEPTH_MAX + 1)))
-    expect(reason).toBe(`is nested deeper than ${DEPTH_MAX} levels, or cyclic`)
-    expect(() => encodeState({ field: nested(wrap, DEPTH_MAX - 1) })).not.toThrow()
-    expect(() => encodeState({ field: nested(wrap, DEPTH_MAX) })).toThrow(/nested deeper/)
+    const { reason } = refusal(() => encode(nested(wrap, NESTING_DEPTH_MAX + 1)))
+    expect(reason).toBe(`is nested deeper than ${NESTING_DEPTH_MAX} levels, or cyclic`)
+    expect(() => encodeState({ field: nested(wrap, NESTING_DEPTH_MAX - 1) })).not.toThrow()
+    expect(() => encodeState({ field: nested(wrap, NESTING_DEPTH_MAX) })).toThrow(/nested deeper/)
   })
 
   it("has no bottom in a cycle, so that is refused as well", () => {
     const cycle: { next?: unknown } = {}
     cycle.next = cycle
     const { path, reason } = refusal(() => encode(cycle))
-    expect([path, reason]).toEqual([`value${".next".repeat(DEPTH_MAX)}`, expect.stringMatching(/or cyclic/)])
+    expect([path, reason]).toEqual([
+      `value${".next".repeat(NESTING_DEPTH_MAX)}`,
+      expect.stringMatching(/or cyclic/),
+    ])
     expect(refusal(() => encodeState(cycle)).reason).toMatch(/reachable by two paths/)
   })
 })

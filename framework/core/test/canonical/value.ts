@@ -1,4 +1,4 @@
-import type { Canonical } from "@lockstep/core"
+import type { CanonicalValue } from "@lockstep/core"
 import fc from "fast-check"
 import { text } from "../text.ts"
 
@@ -31,7 +31,7 @@ const bigint = fc.oneof(
   fc.constantFrom(0n, -1n, 2n ** 53n - 1n, 2n ** 53n, 1n - 2n ** 53n, -(2n ** 53n), 255n ** 9n, 256n ** 9n),
 )
 
-const leaf: fc.Arbitrary<Canonical> = fc.oneof(
+const leaf: fc.Arbitrary<CanonicalValue> = fc.oneof(
   fc.constantFrom(undefined, null, false, true),
   number,
   bigint,
@@ -41,7 +41,7 @@ const leaf: fc.Arbitrary<Canonical> = fc.oneof(
 )
 
 /** Any value that has canonical bytes. */
-export const value: fc.Arbitrary<Canonical> = fc.letrec<{ any: Canonical }>((tie) => {
+export const value: fc.Arbitrary<CanonicalValue> = fc.letrec<{ any: CanonicalValue }>((tie) => {
   const size = { maxLength: 4 }
   const pairs = fc.array(fc.tuple(tie("any"), tie("any")), size)
   return {
@@ -57,15 +57,15 @@ export const value: fc.Arbitrary<Canonical> = fc.letrec<{ any: Canonical }>((tie
 }).any
 
 /** Any object with text keys. */
-export const fields: fc.Arbitrary<{ readonly [key: string]: Canonical }> = fc
+export const fields: fc.Arbitrary<{ readonly [key: string]: CanonicalValue }> = fc
   .array(fc.tuple(key, value), { maxLength: 5 })
   .map((entries) => record(entries))
 
 /** A plain object with these entries, whatever their keys are called. */
 export function record(
-  entries: Iterable<readonly [string, Canonical]>,
+  entries: Iterable<readonly [string, CanonicalValue]>,
   prototype: object | null = Object.prototype,
-): { [key: string]: Canonical } {
+): { [key: string]: CanonicalValue } {
   const made = Object.create(prototype)
   for (const [name, item] of entries)
     Object.defineProperty(made, name, { value: item, enumerable: true, configurable: true, writable: true })

@@ -1,12 +1,12 @@
 import { createPrivateKey, type KeyObject } from "node:crypto"
-import { identityIn, issueCredential, publicKeyOf } from "@lockstep/core"
+import { verifyCredential, issueCredential, publicKeyOf } from "@lockstep/core"
 import { nkeys } from "@nats-io/transport-node"
 
 /**
  * A parsed key file: an nkey seed and, if `lockstep keys` created the file, the issuing authority and a
  * credential. Printing this object reveals no secret.
  */
-export interface Key {
+export interface NatsKey {
   /** The public nkey, as it appears in the NATS server configuration. */
   readonly nkey: string
   readonly secret: KeyObject
@@ -17,7 +17,7 @@ export interface Key {
  * Generates a key and returns the contents of its key file. With `issued`, the file includes a credential for
  * `holder`, signed with the key `by`.
  */
-export function makeKey(issued?: { readonly by: Key; readonly holder: string }): string {
+export function generateKeyFileText(issued?: { readonly by: NatsKey; readonly holder: string }): string {
   const seed = `${Buffer.from(nkeys.createUser().getSeed()).toString()}\n`
   if (issued === undefined) return seed
   const credential = issueCredential(issued.by.secret, issued.holder, parseKey(seed).secret)
@@ -25,12 +25,12 @@ export function makeKey(issued?: { readonly by: Key; readonly holder: string }):
 }
 
 /** Parses the contents of a key file. Throws a TypeError if they are invalid; the error never quotes them. */
-export function parseKey(text: string): Key {
-  const key = keyOf(SEED.exec(text)?.[0] ?? "")
+export function parseKey(text: string): NatsKey {
+  const key = keyFromSeed(SEED.exec(text)?.[0] ?? "")
   if (!/\b(authority|credential)\s/.test(text)) return key
   const [, authority, encoded = ""] = /authority\s+([\w-]{43})\s+credential\s+([\w-]+)/.exec(text) ?? []
   const credential = Buffer.from(encoded, "base64url")
-  const identity = authority === undefined ? undefined : identityIn(credential, authority)
+  const identity = authority === undefined ? undefined : verifyCredential(credential, authority)
   if (authority === undefined || !identity || publicKeyOf(identity.key) !== publicKeyOf(key.secret))
     throw new TypeError("its credential is corrupt or belongs to a different key")
   return { ...key, issued: { authority, holder: identity.holder, credential } }
@@ -40,16 +40,16 @@ export function parseKey(text: string): Key {
  * The inbox prefix on which a key holder receives replies. NATS permissions prevent other users from
  * subscribing to it.
  */
-export function inboxOf(holder: string): string {
+export function inboxPrefixOf(holder: string): string {
   return `_INBOX.${holder}`
 }
 
-function keyOf(seed: string): Key {
+function keyFromSeed(seed: string): NatsKey {
   try {
     const pair = nkeys.fromSeed(Buffer.from(seed))
     const raw = (pair as unknown as { getRawSeed(): Uint8Array }).getRawSeed() // the implementing class has this method
     // Sign with node:crypto, which is 50 times faster than the nkeys library.
-    const secret = createPrivateKey({ format: "der", type: "pkcs8", key: Buffer.concat([PKCS8, raw]) })
+    const secret = createPrivateKey({ format: "der", type: "pkcs8", key: Buffer.concat([PKCS8_PREFIX, raw]) })
     return { nkey: pair.getPublicKey(), secret }
   } catch {
     throw new TypeError("it contains no valid user nkey seed (58 characters starting with SU)")
@@ -58,4 +58,4 @@ function keyOf(seed: string): Key {
 
 const SEED = /\bSU[A-Z2-7]{56}\b/
 /** The PKCS #8 DER prefix that precedes the 32 bytes of an Ed25519 private key (RFC 8410). */
-const PKCS8 = Buffer.from("302e020100300506032b657004220420", "hex")
+const PKCS8_PREFIX = Buffer.from("302e020100300506032b657004220420", "hex")

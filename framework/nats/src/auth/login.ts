@@ -1,7 +1,7 @@
 import { sign } from "node:crypto"
 import { readFileSync } from "node:fs"
 import type { Authenticator, ConnectionOptions } from "@nats-io/transport-node"
-import { inboxOf, type Key, parseKey } from "./key.ts"
+import { inboxPrefixOf, type NatsKey, parseKey } from "./key.ts"
 
 /** NATS credentials: either a key, or a user name and password. */
 export interface LoginOptions {
@@ -25,28 +25,28 @@ export interface LoginOptions {
  * Converts login options into options for the NATS client library. Throws a TypeError if they are invalid;
  * the error contains no secrets.
  */
-export function loginOf(options: LoginOptions): {
-  readonly key: Key | undefined
+export function resolveLogin(options: LoginOptions): {
+  readonly key: NatsKey | undefined
   readonly login: ConnectionOptions
 } {
   const { user, password, tls } = options
-  const ways = (["user", "key", "keyFile"] as const).filter((way) => options[way] !== undefined)
-  if (ways.length > 1)
+  const methods = (["user", "key", "keyFile"] as const).filter((method) => options[method] !== undefined)
+  if (methods.length > 1)
     throw new TypeError(
-      `Conflicting login options: ${ways.join(" and ")}. Set only one of them. Nothing was sent.`,
+      `Conflicting login options: ${methods.join(" and ")}. Set only one of them. Nothing was sent.`,
     )
-  const key = keyOf(options)
+  const key = loadKey(options)
   const login = {
     ...(user !== undefined && { user, pass: password ?? "" }),
     ...(key && { authenticator: authenticator(options, key) }),
-    ...(key?.issued && { inboxPrefix: inboxOf(key.issued.holder) }),
-    ...(tls && { tls: checked(tls) }),
+    ...(key?.issued && { inboxPrefix: inboxPrefixOf(key.issued.holder) }),
+    ...(tls && { tls: validateTls(tls) }),
   }
   return { key, login }
 }
 
-function keyOf({ key, keyFile }: LoginOptions): Key | undefined {
-  const text = keyFile === undefined ? key : read("keyFile", keyFile)
+function loadKey({ key, keyFile }: LoginOptions): NatsKey | undefined {
+  const text = keyFile === undefined ? key : readOptionFile("keyFile", keyFile)
   try {
     return text === undefined ? undefined : parseKey(text)
   } catch (cause) {
@@ -56,11 +56,11 @@ function keyOf({ key, keyFile }: LoginOptions): Key | undefined {
   }
 }
 
-function authenticator(options: LoginOptions, first: Key): Authenticator {
+function authenticator(options: LoginOptions, first: NatsKey): Authenticator {
   let key = first
   return (nonce = "") => {
     try {
-      key = keyOf(options) ?? key
+      key = loadKey(options) ?? key
     } catch {
       // The file may be in the middle of being replaced. The previous key may still work.
     }
@@ -71,7 +71,7 @@ function authenticator(options: LoginOptions, first: Key): Authenticator {
   }
 }
 
-function checked(tls: NonNullable<LoginOptions["tls"]>): Record<string, string> {
+function validateTls(tls: NonNullable<LoginOptions["tls"]>): Record<string, string> {
   if ((tls.certFile === undefined) !== (tls.keyFile === undefined))
     throw new TypeError("tls.certFile and tls.keyFile must be set together. Nothing was sent.")
   const files = Object.entries(tls).filter(([, file]) => file !== undefined)
@@ -80,13 +80,13 @@ function checked(tls: NonNullable<LoginOptions["tls"]>): Record<string, string> 
       throw new TypeError(
         `Unknown option tls.${name}. The valid options are caFile, certFile and keyFile. Nothing was sent.`,
       )
-    if (!read(`tls.${name}`, file).includes("-----BEGIN "))
+    if (!readOptionFile(`tls.${name}`, file).includes("-----BEGIN "))
       throw new TypeError(`tls.${name} (${file}) is not in PEM format. Nothing was sent.`)
   }
   return Object.fromEntries(files)
 }
 
-function read(option: string, file: string): string {
+function readOptionFile(option: string, file: string): string {
   if (/S[A-Z2-7]{40}|-----BEGIN|\n/.test(file))
     throw new TypeError(`${option} must be a file path, not the file's contents. Nothing was sent.`)
   try {

@@ -1,5 +1,5 @@
-import { Signer, Verifier } from "@lockstep/core"
-import type { Key } from "./key.ts"
+import { MessageSigner, MessageVerifier } from "@lockstep/core"
+import type { NatsKey } from "./key.ts"
 
 /**
  * A log's unique id and, for a signed group, the public key of the authority that issues the group's
@@ -14,12 +14,12 @@ export interface LogIdentity {
  * Encodes a log's identity as stream metadata. Signed logs omit `log_id`, so releases that do not verify
  * signatures refuse to open them.
  */
-export function identityMetadata({ logId, authority }: LogIdentity): Readonly<Record<string, string>> {
+export function logIdentityMetadata({ logId, authority }: LogIdentity): Readonly<Record<string, string>> {
   return authority === undefined ? { log_id: logId } : { [SIGNED_ID]: logId, [AUTHORITY]: authority }
 }
 
 /** Reads a log's identity from stream metadata. `logId` is empty if the metadata has no id. */
-export function logIdentityIn(metadata: Readonly<Record<string, string>> = {}): LogIdentity {
+export function parseLogIdentity(metadata: Readonly<Record<string, string>> = {}): LogIdentity {
   const authority = metadata[AUTHORITY]
   return authority === undefined
     ? { logId: metadata["log_id"] ?? "" }
@@ -38,8 +38,8 @@ export function logIdentityOf(
  * Throws a TypeError if the group is signed and `key` was not issued to `holder` by the group's authority:
  * replicas would ignore everything the key signs. The holder `"caller"` matches any caller key.
  */
-export function checkKey(
-  key: Key | undefined,
+export function checkSigningKey(
+  key: NatsKey | undefined,
   { authority }: Pick<LogIdentity, "authority">,
   holder: string,
 ): void {
@@ -56,15 +56,18 @@ export function checkKey(
 }
 
 /** Returns a signer for the log, or undefined if the log is unsigned or the key has no credential. */
-export function signerOf(key: Key | undefined, { logId, authority }: LogIdentity): Signer | undefined {
+export function signerOf(
+  key: NatsKey | undefined,
+  { logId, authority }: LogIdentity,
+): MessageSigner | undefined {
   return authority === undefined
     ? undefined
-    : key?.issued && new Signer(logId, key.secret, key.issued.credential)
+    : key?.issued && new MessageSigner(logId, key.secret, key.issued.credential)
 }
 
 /** Returns a signature verifier for the log, or undefined if the log is unsigned. */
-export function verifierOf({ logId, authority }: LogIdentity): Verifier | undefined {
-  return authority === undefined ? undefined : new Verifier({ logId, authority })
+export function verifierOf({ logId, authority }: LogIdentity): MessageVerifier | undefined {
+  return authority === undefined ? undefined : new MessageVerifier({ logId, authority })
 }
 
 const SIGNED_ID = "lockstep.signed_log_id"

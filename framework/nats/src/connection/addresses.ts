@@ -2,20 +2,20 @@ import { randomInt } from "node:crypto"
 import { type ServerInfo, Servers } from "@nats-io/transport-node"
 
 /** The NATS client library's record of one server address. */
-export type Address = ReturnType<Servers["getServers"]>[number]
+export type ServerAddress = ReturnType<Servers["getServers"]>[number]
 
 /** How long an address stays available as a fallback after the cluster stops advertising it. */
-const FORMER_MS_MAX = 5 * 60_000
+const WITHDRAWN_RETENTION_MS = 5 * 60_000
 
 /**
  * The NATS addresses a connection may dial: the configured ones, plus those the cluster currently advertises.
  * A partitioned server stops advertising its peers just when the client needs to fail over to them, so
  * withdrawn addresses are remembered for `WITHDRAWN_RETENTION_MS`.
  */
-export class Addresses extends Servers {
+export class ServerAddressList extends Servers {
   /** When each address stopped being advertised, on the `performance.now()` clock. */
-  readonly #formerMs = new Map<string, number>()
-  readonly #first: Address | undefined
+  readonly #withdrawnAtMs = new Map<string, number>()
+  readonly #first: ServerAddress | undefined
   /** Whether the first configured address is tried before all others. */
   prefersFirst = false
 
@@ -26,12 +26,12 @@ export class Addresses extends Servers {
     this.#first = this.getServers()[order.indexOf(given[0] ?? "")]
   }
 
-  get preferred(): Address | undefined {
+  get preferred(): ServerAddress | undefined {
     return this.prefersFirst ? this.#first : undefined
   }
 
-  copy(): Addresses {
-    const copy = new Addresses(this.getServers().map(({ listen }) => listen))
+  copy(): ServerAddressList {
+    const copy = new ServerAddressList(this.getServers().map(({ listen }) => listen))
     // Certificates are checked against the host name that resolved to the address.
     for (const address of copy.getServers()) address.tlsName = this.find(address)?.tlsName ?? ""
     return copy
@@ -39,9 +39,9 @@ export class Addresses extends Servers {
 
   override update(info: ServerInfo, encrypted?: boolean): ReturnType<Servers["update"]> {
     const changes = super.update(info, encrypted)
-    for (const address of changes.added) this.#formerMs.delete(address)
+    for (const address of changes.added) this.#withdrawnAtMs.delete(address)
     for (const address of changes.deleted)
-      if (!this.#formerMs.has(address)) this.#formerMs.set(address, performance.now())
+      if (!this.#withdrawnAtMs.has(address)) this.#withdrawnAtMs.set(address, performance.now())
     return changes
   }
 
@@ -49,7 +49,7 @@ export class Addresses extends Servers {
    * The known addresses in dial order: the preferred one first, the current one last, and the rest shuffled
    * to spread clients across servers.
    */
-  get known(): ReadonlyArray<Address> {
+  get dialOrder(): ReadonlyArray<ServerAddress> {
     const current = this.getCurrentServer()
     const others = this.getServers().filter((address) => address !== current)
     const all = [...shuffled(others), current]
@@ -58,10 +58,10 @@ export class Addresses extends Servers {
   }
 
   /** Adds recently withdrawn addresses back to the list. They stay until a server advertises a new list. */
-  recall(): void {
+  restoreWithdrawn(): void {
     const nowMs = performance.now()
-    for (const [address, sinceMs] of this.#formerMs) {
-      if (nowMs - sinceMs > FORMER_MS_MAX) this.#formerMs.delete(address)
+    for (const [address, sinceMs] of this.#withdrawnAtMs) {
+      if (nowMs - sinceMs > WITHDRAWN_RETENTION_MS) this.#withdrawnAtMs.delete(address)
       else if (!this.getServers().some(({ listen }) => listen === address)) this.addServer(address, true)
     }
   }
@@ -71,7 +71,7 @@ export class Addresses extends Servers {
  * Splits comma-separated server URLs, and strips credentials and trailing slashes. The NATS client library
  * expects only host and port, and would mistake part of a password for the port.
  */
-export function addressesIn(servers: string | ReadonlyArray<string>): ReadonlyArray<string> {
+export function parseServerAddresses(servers: string | ReadonlyArray<string>): ReadonlyArray<string> {
   const texts = typeof servers === "string" ? [servers] : servers
   return texts
     .flatMap((text) => text.split(","))

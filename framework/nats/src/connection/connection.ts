@@ -6,11 +6,11 @@ import {
   PermissionViolationError,
   RequestError,
 } from "@nats-io/transport-node"
-import { addressesIn } from "./addresses.ts"
-import type { Key } from "../auth/key.ts"
-import { type Line, openLine } from "./line.ts"
-import { loginOf, type LoginOptions } from "../auth/login.ts"
-import { isNewEnough, SERVER_VERSION_MIN } from "../dev-server/server-version.mjs"
+import { parseServerAddresses } from "./addresses.ts"
+import type { NatsKey } from "../auth/key.ts"
+import { type ReconnectingConnection, openReconnectingConnection } from "./reconnecting-connection.ts"
+import { resolveLogin, type LoginOptions } from "../auth/login.ts"
+import { isSupportedServerVersion, SERVER_VERSION_MIN } from "../dev-server/server-version.mjs"
 
 export interface ConnectionOptions extends LoginOptions {
   /** NATS server URLs, such as `"nats://127.0.0.1:4222"`, as an array or a comma-separated string. */
@@ -33,7 +33,7 @@ export interface Connection extends AsyncDisposable {
   /** @internal The underlying connection of the NATS client library. */
   readonly nats: NatsConnection
   /** The key used to log in, if any. */
-  readonly key: Key | undefined
+  readonly key: NatsKey | undefined
   /** The name of the current server, or of the last one while disconnected. */
   readonly server: string | undefined
   /** Returns a new, unique subject on which this connection may receive replies. */
@@ -46,7 +46,7 @@ export interface Connection extends AsyncDisposable {
    * Like `publish`, but drops a large message while the connection is congested. Use it for replies, which
    * the requester can request again.
    */
-  offer(subject: string, bytes: Uint8Array): void
+  publishUnlessCongested(subject: string, bytes: Uint8Array): void
   /**
    * True if the outgoing backlog is so large that requests should not be served. A request of a few bytes can
    * trigger a reply of megabytes.
@@ -60,7 +60,7 @@ export interface Connection extends AsyncDisposable {
    * requests make no progress, for example because it is partitioned from its peers. In-flight messages are
    * lost, as on any reconnect.
    */
-  leave(): void
+  switchServer(): void
   /**
    * If exactly one address was configured, switches back to that server whenever it becomes available again.
    */
@@ -69,17 +69,17 @@ export interface Connection extends AsyncDisposable {
    * Opens a separate connection to a different server with the same credentials. Rejects if no other server
    * is reachable.
    */
-  beside(): Promise<Connection>
+  openToOtherServer(): Promise<Connection>
   /**
    * True if incoming messages are delayed because the connection is backlogged or dead. Silence then does not
    * imply that the log is down.
    */
-  readonly isLate: boolean
+  readonly isLagging: boolean
   /**
    * Everything the server had queued for this client by this time has arrived, as far as is known. Uses the
    * `performance.now()` clock.
    */
-  readonly heardMs: number
+  readonly receivedUpToMs: number
   readonly closed: Promise<void>
   /**
    * Why reachable servers reject this connection, such as a wrong password or a bad certificate; otherwise
@@ -94,9 +94,9 @@ export interface Connection extends AsyncDisposable {
 }
 
 /** The connection is congested once this many published bytes have not been acknowledged by the server. */
-const WAITING_BYTES_MAX = 64 * 1024 * 1024
+const CONGESTION_BYTES = 64 * 1024 * 1024
 /** Replies of at least this size are dropped while the connection is congested. */
-const LONG_BYTES_MIN = 64 * 1024
+const LARGE_REPLY_BYTES_MIN = 64 * 1024
 
 /** NATS or JetStream could not be reached or used at the given addresses. Nothing was sent. */
 export class LogUnavailable extends Error {
@@ -143,15 +143,15 @@ export async function openConnection(
   needs: "log" | "messages" = "log",
 ): Promise<Connection> {
   const { servers, name, prefersFirstServer = false } = options
-  const addresses = [...addressesIn(servers)]
+  const addresses = [...parseServerAddresses(servers)]
   if (addresses.length === 0) throw new LogUnavailable(servers, "no server address was configured")
   if (hasWsProtocol({ servers: addresses }))
     throw new LogUnavailable(servers, "WebSocket URLs are not supported")
-  const { key, login: who } = loginOf(options)
+  const { key, login: who } = resolveLogin(options)
   const login = { ...who, servers: addresses, name, prefersFirstServer }
-  let opened: { readonly nats: NatsConnection; readonly line: Line }
+  let opened: { readonly nats: NatsConnection; readonly line: ReconnectingConnection }
   try {
-    opened = await openLine(login)
+    opened = await openReconnectingConnection(login)
   } catch (cause) {
     throw new LogUnavailable(
       servers,
@@ -162,8 +162,9 @@ export async function openConnection(
   const { nats } = opened
   const version = nats.info?.version
   try {
-    if (version === undefined || !isNewEnough(version)) throw new ServerTooOld(version ?? "(unknown version)")
-    if (needs === "log") await checkServesLogs({ nats })
+    if (version === undefined || !isSupportedServerVersion(version))
+      throw new ServerTooOld(version ?? "(unknown version)")
+    if (needs === "log") await checkJetStream({ nats })
   } catch (cause) {
     await nats.close()
     throw cause
@@ -174,8 +175,8 @@ export async function openConnection(
 /**
  * Rejects with {@link LogUnavailable} if neither the connected server nor its cluster has JetStream enabled.
  */
-export async function checkServesLogs({ nats }: Pick<Connection, "nats">): Promise<void> {
-  if (await servesLogs(nats)) return
+export async function checkJetStream({ nats }: Pick<Connection, "nats">): Promise<void> {
+  if (await hasJetStream(nats)) return
   const remedy = "Start nats-server with the -js flag."
   throw new LogUnavailable(nats.getServer(), "JetStream is not enabled on the server", remedy)
 }
@@ -195,10 +196,10 @@ function remedyFor(cause: unknown): string | undefined {
  * Whether JetStream is available through this connection, either on the connected server or elsewhere in its
  * cluster.
  */
-async function servesLogs(nats: NatsConnection): Promise<boolean> {
+async function hasJetStream(nats: NatsConnection): Promise<boolean> {
   if (nats.info?.jetstream === true) return true
   try {
-    await nats.request("$JS.API.STREAM.NAMES", "", { timeout: ANSWER_MS_MAX })
+    await nats.request("$JS.API.STREAM.NAMES", "", { timeout: REQUEST_TIMEOUT_MS })
     return true
   } catch (cause) {
     // A timeout is inconclusive: the cluster may be electing a leader.
@@ -206,17 +207,20 @@ async function servesLogs(nats: NatsConnection): Promise<boolean> {
   }
 }
 
-const ANSWER_MS_MAX = 2000
-const CLOSE_MS_MAX = 2000
+const REQUEST_TIMEOUT_MS = 2000
+const CLOSE_TIMEOUT_MS = 2000
 
 function connectionOf(
-  { nats, line }: { readonly nats: NatsConnection; readonly line: Line },
-  { login, key }: { readonly login: Parameters<typeof openLine>[0]; readonly key: Key | undefined },
+  { nats, line }: { readonly nats: NatsConnection; readonly line: ReconnectingConnection },
+  {
+    login,
+    key,
+  }: { readonly login: Parameters<typeof openReconnectingConnection>[0]; readonly key: NatsKey | undefined },
   onForbidden: ForbiddenListener,
 ): Connection {
   const onReconnect = new Set<() => void>()
   let closing: Promise<void> | undefined
-  void watch(nats, onReconnect, onForbidden)
+  void watchStatus(nats, onReconnect, onForbidden)
   const publish = publisherOn(nats, onForbidden)
   // The client library forgets the limit while it reconnects.
   let limit = nats.info?.max_payload ?? Number.POSITIVE_INFINITY
@@ -232,31 +236,32 @@ function connectionOf(
       return payloadBytesMax()
     },
     publish,
-    offer(subject, bytes) {
+    publishUnlessCongested(subject, bytes) {
       // With a small `max_payload`, the fragments of a large reply must still count as large.
-      const isShort = bytes.length < Math.min(LONG_BYTES_MIN, payloadBytesMax() / 4)
-      if (isShort || line.waitingBytes < WAITING_BYTES_MAX) publish(subject, bytes)
+      const isShort = bytes.length < Math.min(LARGE_REPLY_BYTES_MIN, payloadBytesMax() / 4)
+      if (isShort || line.unackedBytes < CONGESTION_BYTES) publish(subject, bytes)
     },
     get isCongested() {
-      return line.waitingBytes >= WAITING_BYTES_MAX
+      return line.unackedBytes >= CONGESTION_BYTES
     },
     subscribe: (subject, onMessage) => subscribe(nats, subject, onMessage),
     onReconnect(handler) {
       onReconnect.add(handler)
       return () => void onReconnect.delete(handler)
     },
-    leave() {
-      if (!nats.isClosed() && !nats.isDraining()) line.leave()
+    switchServer() {
+      if (!nats.isClosed() && !nats.isDraining()) line.switchServer()
     },
     preferGivenServer() {
       if (login.servers.length === 1) line.preferFirstServer()
     },
-    beside: async () => connectionOf(await openLine(login, line), { login, key }, () => undefined),
-    get isLate() {
-      return line.isLate
+    openToOtherServer: async () =>
+      connectionOf(await openReconnectingConnection(login, line), { login, key }, () => undefined),
+    get isLagging() {
+      return line.isLagging
     },
-    get heardMs() {
-      return line.heardMs
+    get receivedUpToMs() {
+      return line.receivedUpToMs
     },
     closed: nats.closed().then(() => undefined),
     get refusal() {
@@ -279,16 +284,16 @@ function publisherOn(nats: NatsConnection, onForbidden: ForbiddenListener): Conn
     try {
       if (!nats.isClosed()) nats.publish(subject, bytes, options)
     } catch (cause) {
-      if (nats.isDraining() || reported.has(kindOf(subject))) return
-      reported.add(kindOf(subject))
+      if (nats.isDraining() || reported.has(subjectPrefixOf(subject))) return
+      reported.add(subjectPrefixOf(subject))
       const detail = `dropped a message of ${bytes.length} bytes on ${subject}: ${String(cause)}`
-      apart(() => onForbidden(detail, subject))
+      runIsolated(() => onForbidden(detail, subject))
     }
   }
 }
 
 /** Returns the first three tokens of a subject, omitting those that vary by client or inbox. */
-function kindOf(subject: string): string {
+function subjectPrefixOf(subject: string): string {
   return subject.split(".").slice(0, 3).join(".")
 }
 
@@ -303,7 +308,7 @@ function subscribe(
   const subscription = nats.subscribe(subject, {
     callback: (error, message) => {
       if (error === null && message.subject.startsWith(start))
-        apart(() => onMessage(message.subject, message.data))
+        runIsolated(() => onMessage(message.subject, message.data))
     },
   })
   return () => {
@@ -313,7 +318,7 @@ function subscribe(
 
 async function disconnect(nats: NatsConnection): Promise<void> {
   if (nats.isClosed()) return
-  const giveUp = setTimeout(() => void nats.close(), CLOSE_MS_MAX)
+  const giveUp = setTimeout(() => void nats.close(), CLOSE_TIMEOUT_MS)
   try {
     // `drain()` never settles if the connection closes in the meantime.
     await Promise.race([nats.drain(), nats.closed()])
@@ -328,7 +333,7 @@ async function disconnect(nats: NatsConnection): Promise<void> {
  * Runs a handler and rethrows its error as an uncaught exception. Otherwise the error would stop the client
  * library's read loop.
  */
-function apart(handle: () => void): void {
+function runIsolated(handle: () => void): void {
   try {
     handle()
   } catch (cause) {
@@ -338,20 +343,20 @@ function apart(handle: () => void): void {
   }
 }
 
-async function watch(
+async function watchStatus(
   nats: NatsConnection,
   onReconnect: ReadonlySet<() => void>,
   onForbidden: ForbiddenListener,
 ): Promise<void> {
-  const told = new Set<string>()
+  const reported = new Set<string>()
   for await (const status of nats.status()) {
     if (status.type === "reconnect") for (const handler of onReconnect) handler()
     if (status.type !== "error" || !(status.error instanceof PermissionViolationError)) continue
     const { operation, subject } = status.error
-    const kind = `${operation} ${kindOf(subject)}`
-    if (told.has(kind)) continue
-    told.add(kind)
+    const kind = `${operation} ${subjectPrefixOf(subject)}`
+    if (reported.has(kind)) continue
+    reported.add(kind)
     const what = operation === "publish" ? "publish to" : "subscribe to"
-    apart(() => onForbidden(`this NATS user has no permission to ${what} ${subject}`, subject))
+    runIsolated(() => onForbidden(`this NATS user has no permission to ${what} ${subject}`, subject))
   }
 }

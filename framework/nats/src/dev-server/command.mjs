@@ -8,7 +8,7 @@ import { promisify } from "node:util"
  *
  * @param {string} tool
  */
-export function lacking(tool) {
+export function describeMissingTool(tool) {
   const folders = (process.env["PATH"] ?? "").split(delimiter)
   return folders.some((folder) => existsSync(join(folder, tool))) ? undefined : `${tool} is not on PATH`
 }
@@ -19,7 +19,7 @@ export function lacking(tool) {
  * @param {number} limitS
  * @param {{ cwd?: string, env?: NodeJS.ProcessEnv }} [options]
  */
-export async function run(command, args, limitS, options = {}) {
+export async function runCommand(command, args, limitS, options = {}) {
   const running = promisify(execFile)(command, args, {
     timeout: limitS * 1000,
     maxBuffer: 64 * 1024 ** 2,
@@ -30,13 +30,15 @@ export async function run(command, args, limitS, options = {}) {
     return (await running).stdout
   } catch (cause) {
     const { killed, stderr, stdout } = /** @type {import("node:child_process").ExecFileException} */ (cause)
-    const why = killed ? `timed out after ${limitS} s` : (stderr || stdout || "").trim() || reason(cause)
+    const why = killed
+      ? `timed out after ${limitS} s`
+      : (stderr || stdout || "").trim() || describeError(cause)
     throw new Error(`${command} ${args.join(" ")}: ${why}`, { cause })
   }
 }
 
 /** @param {unknown} cause */
-export function reason(cause) {
+export function describeError(cause) {
   if (!(cause instanceof Error)) return String(cause)
   // `fetch` reports only "fetch failed". The real reason is in `cause`.
   return cause instanceof TypeError && cause.cause instanceof Error
@@ -45,6 +47,6 @@ export function reason(cause) {
 }
 
 /** @param {string} line */
-export function say(line) {
+export function logProgress(line) {
   process.stderr.write(`nats-server: ${line}\n`)
 }

@@ -6,7 +6,7 @@ import { createServer } from "node:net"
  * Avoids the ephemeral range (from 32768 on Linux, 49152 elsewhere), in which the OS could reassign a port
  * while the server is not listening.
  */
-export async function freePorts(count: number): Promise<ReadonlyArray<number>> {
+export async function findFreePorts(count: number): Promise<ReadonlyArray<number>> {
   const ports = new Set<number>()
   while (ports.size < count) {
     const port = randomInt(10_000, 32_768)

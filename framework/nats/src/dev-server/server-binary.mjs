@@ -3,11 +3,17 @@
 import { mkdir, mkdtemp, readdir, rename, rm, stat } from "node:fs/promises"
 import { homedir } from "node:os"
 import { isAbsolute, join } from "node:path"
-import { reason, say } from "./command.mjs"
-import { answerOf, fault, faultIn, SERVER_VERSION_MIN, versionIn } from "./server-version.mjs"
-import { WAYS } from "./server-ways.mjs"
+import { describeError, logProgress } from "./command.mjs"
+import {
+  readVersionOutput,
+  findBinaryProblem,
+  findVersionProblem,
+  SERVER_VERSION_MIN,
+  parseServerVersion,
+} from "./server-version.mjs"
+import { SERVER_SOURCES } from "./server-sources.mjs"
 
-/** @import { InstallOptions, ServerSource } from "./server-ways.mjs" */
+/** @import { InstallOptions, ServerSource } from "./server-sources.mjs" */
 
 /** A work directory older than this was left behind by a killed process. */
 const ABANDONED_MS = 3_600_000
@@ -20,7 +26,7 @@ const ABANDONED_MS = 3_600_000
  */
 
 /** @type {Map<string, Promise<Obtained>>} */
-const underWay = new Map()
+const inFlight = new Map()
 
 /**
  * Finds or installs a supported nats-server binary. If `NATS_SERVER` is set, only that path is considered.
@@ -31,11 +37,11 @@ const underWay = new Map()
  * @param {InstallOptions} wanted
  * @returns {Promise<Obtained>}
  */
-export function obtainServer(wanted) {
-  const known = underWay.get(wanted.cache)
+export function obtainServerBinary(wanted) {
+  const known = inFlight.get(wanted.cache)
   if (known !== undefined) return known
-  const obtained = obtain(wanted).finally(() => underWay.delete(wanted.cache))
-  underWay.set(wanted.cache, obtained)
+  const obtained = obtain(wanted).finally(() => inFlight.delete(wanted.cache))
+  inFlight.set(wanted.cache, obtained)
   return obtained
 }
 
@@ -43,7 +49,7 @@ export function obtainServer(wanted) {
  * Returns the directory for Lockstep's downloads: `LOCKSTEP_CACHE_DIR`, or the platform's user cache
  * directory.
  */
-export function userCache() {
+export function userCacheDir() {
   const { LOCKSTEP_CACHE_DIR: own, XDG_CACHE_HOME: xdg } = process.env
   if (own) return own
   if (process.platform === "darwin") return join(homedir(), "Library/Caches/lockstep")
@@ -61,27 +67,27 @@ async function obtain(wanted) {
   const target = join(dir, "nats-server")
   const own = process.env["NATS_SERVER"]
   if (own) {
-    const wrong = await fault(own)
-    if (wrong === undefined) return { _tag: "Found", file: own }
+    const problem = await findBinaryProblem(own)
+    if (problem === undefined) return { _tag: "Found", file: own }
     return {
       _tag: "Missing",
       detail:
-        `NATS_SERVER is set to ${own}, but ${wrong}.\n` +
+        `NATS_SERVER is set to ${own}, but ${problem}.\n` +
         `Set it to the path of nats-server ${SERVER_VERSION_MIN} or newer, or unset it to install one into ${dir} automatically.`,
     }
   }
-  if ((await fault(target)) === undefined) return { _tag: "Found", file: target }
+  if ((await findBinaryProblem(target)) === undefined) return { _tag: "Found", file: target }
   let work
   try {
     await mkdir(dir, { recursive: true })
     await removeAbandoned(dir)
     work = await mkdtemp(join(dir, "work-"))
   } catch (cause) {
-    const detail = `nats-server ${SERVER_VERSION_MIN} or newer was not found, and the cache directory is not writable: ${reason(cause)}.\nSet LOCKSTEP_CACHE_DIR to a writable directory.`
+    const detail = `nats-server ${SERVER_VERSION_MIN} or newer was not found, and the cache directory is not writable: ${describeError(cause)}.\nSet LOCKSTEP_CACHE_DIR to a writable directory.`
     return { _tag: "Missing", detail }
   }
   try {
-    return await firstOf(WAYS, { wanted, work, target })
+    return await installFromFirstSource(SERVER_SOURCES, { wanted, work, target })
   } finally {
     await rm(work, { recursive: true, force: true })
   }
@@ -90,34 +96,34 @@ async function obtain(wanted) {
 /**
  * Tries each source in order, and moves the first supported binary to `target`.
  *
- * @param {ReadonlyArray<ServerSource>} ways
+ * @param {ReadonlyArray<ServerSource>} sources
  * @param {{ wanted: InstallOptions, work: string, target: string }} places
  * @returns {Promise<Obtained>}
  */
-async function firstOf(ways, { wanted, work, target }) {
+async function installFromFirstSource(sources, { wanted, work, target }) {
   const reasons = []
-  for (const { name, about, hindrance, get } of ways) {
-    const hindered = hindrance?.(wanted)
-    if (hindered !== undefined) {
-      reasons.push(`${name}: ${hindered}`)
+  for (const { name, about, hindrance, get } of sources) {
+    const skipReason = hindrance?.(wanted)
+    if (skipReason !== undefined) {
+      reasons.push(`${name}: ${skipReason}`)
       continue
     }
-    if (about !== undefined) say(`trying ${name} (${about}) …`)
+    if (about !== undefined) logProgress(`trying ${name} (${about}) …`)
     const startedMs = performance.now()
     try {
       const file = await get(await mkdtemp(join(work, "way-")), wanted)
-      const answer = await answerOf(file)
-      const wrong = faultIn(answer)
-      if (wrong !== undefined) throw new Error(`the installed binary is unusable: ${wrong}`)
+      const versionOutput = await readVersionOutput(file)
+      const problem = findVersionProblem(versionOutput)
+      if (problem !== undefined) throw new Error(`the installed binary is unusable: ${problem}`)
       // A rename within one file system is atomic, so other processes never see a partial binary.
       await rename(file, target)
-      say(
-        `installed ${versionIn(answer)} from ${name} in ${((performance.now() - startedMs) / 1000).toFixed(1)} s: ${target}`,
+      logProgress(
+        `installed ${parseServerVersion(versionOutput)} from ${name} in ${((performance.now() - startedMs) / 1000).toFixed(1)} s: ${target}`,
       )
       return { _tag: "Found", file: target }
     } catch (cause) {
-      reasons.push(`${name}: ${reason(cause)}`)
-      if (about !== undefined) say(`${name} failed`)
+      reasons.push(`${name}: ${describeError(cause)}`)
+      if (about !== undefined) logProgress(`${name} failed`)
     }
   }
   const detail =

@@ -1,5 +1,5 @@
 import { existsSync } from "node:fs"
-import { run } from "./command.mjs"
+import { runCommand } from "./command.mjs"
 
 /** The oldest supported nats-server version, and the version that is installed automatically. */
 export const SERVER_VERSION_MIN = "2.15.1"
@@ -9,10 +9,10 @@ export const SERVER_VERSION_MIN = "2.15.1"
  *
  * @param {string} answer
  */
-export function faultIn(answer) {
-  const version = versionIn(answer)
+export function findVersionProblem(answer) {
+  const version = parseServerVersion(answer)
   if (version === undefined) return "it cannot be run or is not nats-server"
-  return isNewEnough(version) ? undefined : `it is version ${version}, which is too old`
+  return isSupportedServerVersion(version) ? undefined : `it is version ${version}, which is too old`
 }
 
 /**
@@ -20,21 +20,21 @@ export function faultIn(answer) {
  *
  * @param {string} file
  */
-export async function fault(file) {
-  return existsSync(file) ? faultIn(await answerOf(file)) : "the file does not exist"
+export async function findBinaryProblem(file) {
+  return existsSync(file) ? findVersionProblem(await readVersionOutput(file)) : "the file does not exist"
 }
 
 /** @param {string} file */
-export function answerOf(file) {
-  return run(file, ["--version"], 10).catch(() => "")
+export function readVersionOutput(file) {
+  return runCommand(file, ["--version"], 10).catch(() => "")
 }
 
 /** @param {string} answer */
-export function versionIn(answer) {
+export function parseServerVersion(answer) {
   return /^nats-server: v?(\d+\.\d+\.\d+)/m.exec(answer)?.[1]
 }
 
 /** @param {string} version */
-export function isNewEnough(version) {
+export function isSupportedServerVersion(version) {
   return version.localeCompare(SERVER_VERSION_MIN, "en", { numeric: true }) >= 0
 }

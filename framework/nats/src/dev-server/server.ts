@@ -5,10 +5,10 @@ import { tmpdir } from "node:os"
 import { delimiter, dirname, join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { DEVELOPMENT_CONFIG } from "./development.ts"
-import { endWithUs } from "./end-with-us.ts"
-import { freePorts } from "./free-ports.ts"
-import { obtainServer, userCache } from "./server-binary.mjs"
-import { fault, faultIn, SERVER_VERSION_MIN } from "./server-version.mjs"
+import { killOnParentExit } from "./kill-on-parent-exit.ts"
+import { findFreePorts } from "./free-ports.ts"
+import { obtainServerBinary, userCacheDir } from "./server-binary.mjs"
+import { findBinaryProblem, findVersionProblem, SERVER_VERSION_MIN } from "./server-version.mjs"
 
 /** A nats-server child process for development and tests. */
 export interface Server extends AsyncDisposable {
@@ -55,11 +55,11 @@ export class NatsServerMissing extends Error {
  * Returns the path of an installed, supported nats-server, looking at `NATS_SERVER`, the workspace cache and
  * PATH. Unlike {@link startServer}, never installs one: throws {@link NatsServerMissing} instead.
  */
-export function findServer(): string {
-  const found = places().find((file) => existsSync(file) && isNewEnough(file))
+export function findServerBinary(): string {
+  const found = candidatePaths().find((file) => existsSync(file) && isSupportedBinary(file))
   if (found !== undefined) return found
   const given = process.env["NATS_SERVER"]
-  const tried = given ? `NATS_SERVER=${given}` : `NATS_SERVER, ${CACHED}, PATH`
+  const tried = given ? `NATS_SERVER=${given}` : `NATS_SERVER, ${CACHED_BINARY_PATH}, PATH`
   throw new NatsServerMissing(
     `nats-server ${SERVER_VERSION_MIN} or newer was not found (tried ${tried}). Install it, for example with "go install github.com/nats-io/nats-server/v2@latest", then put it on PATH or set NATS_SERVER to its path. In the Lockstep repository, run "npm run setup:nats".`,
   )
@@ -68,18 +68,20 @@ export function findServer(): string {
 /**
  * Like {@link findServerBinary}, but falls back to the user's cache and installs a binary there if necessary.
  */
-async function getServer(): Promise<string> {
-  for (const file of places()) if ((await fault(file)) === undefined) return file
-  const obtained = await obtainServer({ cache: userCache() })
+async function findOrInstallBinary(): Promise<string> {
+  for (const file of candidatePaths()) if ((await findBinaryProblem(file)) === undefined) return file
+  const obtained = await obtainServerBinary({ cache: userCacheDir() })
   if (obtained._tag === "Missing") throw new NatsServerMissing(obtained.detail)
   return obtained.file
 }
 
 /** Paths to search for nats-server, in order. If `NATS_SERVER` is set, it is the only candidate. */
-function places(): ReadonlyArray<string> {
+function candidatePaths(): ReadonlyArray<string> {
   const given = process.env["NATS_SERVER"]
   if (given !== undefined && given !== "") return [given]
-  const caches = [process.cwd(), import.meta.dirname].flatMap(ancestors).map((dir) => join(dir, CACHED))
+  const caches = [process.cwd(), import.meta.dirname]
+    .flatMap(ancestors)
+    .map((dir) => join(dir, CACHED_BINARY_PATH))
   const onPath = (process.env["PATH"] ?? "").split(delimiter).map((dir) => join(dir, "nats-server"))
   return [...caches, ...onPath]
 }
@@ -102,10 +104,10 @@ function places(): ReadonlyArray<string> {
  * ```
  */
 export async function startServer(options: ServerOptions = {}): Promise<Server> {
-  const program = await getServer()
+  const program = await findOrInstallBinary()
   const directory = await mkdtemp(join(tmpdir(), "lockstep-nats-"))
   const storeDir = options.storeDir ?? join(directory, "store")
-  const [port = 0] = options.port === undefined ? await freePorts(1) : [options.port]
+  const [port = 0] = options.port === undefined ? await findFreePorts(1) : [options.port]
   const base =
     options.configFile === undefined
       ? DEVELOPMENT_CONFIG.replace(
@@ -141,7 +143,7 @@ export interface Cluster extends AsyncDisposable {
 export async function startCluster(
   options: ServerOptions & { readonly nodes?: number } = {},
 ): Promise<Cluster> {
-  const ports = await freePorts(options.nodes ?? 3)
+  const ports = await findFreePorts(options.nodes ?? 3)
   const routes = ports.map((port) => `nats://127.0.0.1:${port}`)
   const list = routes.map((route) => JSON.stringify(route)).join(", ")
   const servers = await Promise.all(
@@ -168,7 +170,7 @@ export async function startCluster(
   return { servers, urls: servers.map((server) => server.url), stop, [Symbol.asyncDispose]: stop }
 }
 
-const CACHED = ".cache/nats-server/nats-server"
+const CACHED_BINARY_PATH = ".cache/nats-server/nats-server"
 const START_MS_MAX = 15_000
 
 class ServerProcess implements Server {
@@ -217,8 +219,8 @@ class ServerProcess implements Server {
     this.#child = child
     this.#log = ""
     child.stderr.on("data", (chunk: Buffer) => (this.#log = `${this.#log}${chunk.toString()}`.slice(-4000)))
-    endWithUs(child, this.#directory)
-    await this.#ready(child)
+    killOnParentExit(child, this.#directory)
+    await this.#waitUntilReady(child)
   }
 
   async kill(signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
@@ -240,7 +242,7 @@ class ServerProcess implements Server {
   }
 
   /** Waits for the ports file, which the server writes once it is listening. */
-  async #ready(child: ChildProcess): Promise<void> {
+  async #waitUntilReady(child: ChildProcess): Promise<void> {
     const portsFile = join(this.#directory, `nats-server_${child.pid}.ports`)
     const deadline = performance.now() + START_MS_MAX
     while (!existsSync(portsFile)) {
@@ -256,7 +258,7 @@ function ancestors(directory: string): ReadonlyArray<string> {
   return parent === directory ? [directory] : [directory, ...ancestors(parent)]
 }
 
-function isNewEnough(file: string): boolean {
+function isSupportedBinary(file: string): boolean {
   const { stdout } = spawnSync(file, ["--version"], { encoding: "utf8" })
-  return faultIn(stdout ?? "") === undefined
+  return findVersionProblem(stdout ?? "") === undefined
 }

@@ -1,10 +1,10 @@
 import type { StreamInfo } from "@nats-io/jetstream"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
 import type { LogSettings } from "./settings.ts"
-import { patiently } from "../log/stream.ts"
+import { retryJetStream } from "../log/stream.ts"
 
 /** How to handle an existing group whose log settings differ from the requested ones. */
-export interface Adjustment {
+export interface LogAdjustment {
   /** `"grow"`: raise any limit that is lower than requested. `"leave"`: change nothing. */
   readonly how: "grow" | "leave"
   /** The settings that the caller requested explicitly, without defaults. */
@@ -21,7 +21,7 @@ export interface Adjustment {
 export async function adjustLog(
   connection: Connection,
   { config }: StreamInfo,
-  { how, wanted, onDifference }: Adjustment,
+  { how, wanted, onDifference }: LogAdjustment,
   checkpointEveryBatches: number,
 ): Promise<void> {
   const settings = [
@@ -29,12 +29,15 @@ export async function adjustLog(
     ["log.maxBytes", "max_bytes", config.max_bytes, wanted.maxBytes],
     ["log.maxEntryBytes", "max_msg_size", config.max_msg_size, wanted.maxEntryBytes],
   ] as const
-  for (const [name, key, is, asked] of settings) {
-    if (asked === undefined || bound(is) === bound(asked)) continue
-    const difference = `stream ${config.name} has ${name} ${is}, but ${asked} was requested`
-    if (bound(asked) < bound(is)) onDifference(`${difference}: the existing, higher value is kept`)
+  for (const [name, key, is, requested] of settings) {
+    if (requested === undefined || limitOf(is) === limitOf(requested)) continue
+    const difference = `stream ${config.name} has ${name} ${is}, but ${requested} was requested`
+    if (limitOf(requested) < limitOf(is)) onDifference(`${difference}: the existing, higher value is kept`)
     else if (how === "leave") onDifference(`${difference}: call createGroup() with the new value to raise it`)
-    else await grow(connection, config.name, { [key]: asked }, (why) => onDifference(`${difference}: ${why}`))
+    else
+      await grow(connection, config.name, { [key]: requested }, (why) =>
+        onDifference(`${difference}: ${why}`),
+      )
   }
   const batches = wanted.checkpointEveryBatches
   if (batches !== undefined && batches !== checkpointEveryBatches)
@@ -50,7 +53,9 @@ async function grow(
   onRefused: (why: string) => void,
 ): Promise<void> {
   try {
-    await patiently(connection, "updating the stream failed", (streams) => streams.update(stream, change))
+    await retryJetStream(connection, "updating the stream failed", (streams) =>
+      streams.update(stream, change),
+    )
   } catch (cause) {
     // Not fatal: the group still works with its old settings.
     if (!(cause instanceof LogUnavailable)) throw cause
@@ -59,6 +64,6 @@ async function grow(
 }
 
 /** Converts a JetStream limit to a comparable number. Zero or less means unlimited. */
-function bound(setting: number): number {
+function limitOf(setting: number): number {
   return setting > 0 ? setting : Number.POSITIVE_INFINITY
 }

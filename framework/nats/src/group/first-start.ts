@@ -1,15 +1,15 @@
 import type { ReplicaId } from "@lockstep/core"
 import { append } from "../log/append.ts"
 import type { Connection } from "../connection/connection.ts"
-import type { Log } from "./membership.ts"
-import { patiently } from "../log/stream.ts"
+import type { LogRef } from "./membership.ts"
+import { retryJetStream } from "../log/stream.ts"
 import { entrySubject, streamName } from "../log/subjects.ts"
 
 /**
  * Stream metadata key that marks a log in which replicas have recorded their first start ever since the log
  * was created.
  */
-export const STARTS_KEY = "lockstep.starts"
+export const STARTS_METADATA_KEY = "lockstep.starts"
 
 /**
  * Payload of a start marker. Only the entry's subject matters. The payload is not a valid envelope, so log
@@ -21,17 +21,17 @@ const STARTED = Buffer.from("started")
  * Records in the log that a replica has started. Returns true only if the log proves that it never did before.
  * Rejects with LogUnavailable: the replica must not serve, because a later start would look like its first.
  */
-export function recordStart(connection: Connection, log: Log, replica: ReplicaId): Promise<boolean> {
+export function recordStart(connection: Connection, log: LogRef, replica: ReplicaId): Promise<boolean> {
   const stream = streamName(log.group, log.partition)
   const subject = entrySubject(log.group, log.partition, { replica })
   let ownSeq: number | undefined
-  return patiently(
+  return retryJetStream(
     connection,
     `could not record the start of replica ${replica} on ${subject}`,
     async (streams) => {
       if (ownSeq === undefined) {
         const { config, state } = await streams.info(stream, { subjects_filter: subject })
-        if (config.metadata?.[STARTS_KEY] === undefined || state.subjects?.[subject] !== undefined)
+        if (config.metadata?.[STARTS_METADATA_KEY] === undefined || state.subjects?.[subject] !== undefined)
           return false
         const result = await append(connection, { ...log, writer: { replica } }, STARTED)
         if (result._tag !== "Appended") throw new Error(result.detail)

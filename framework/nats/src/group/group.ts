@@ -1,23 +1,23 @@
 import { randomUUID } from "node:crypto"
-import { type GroupName, Partition, type ReplicaId, type Roster, SEMANTICS } from "@lockstep/core"
+import { type GroupName, Partition, type ReplicaId, type Roster, SEMANTICS_VERSION } from "@lockstep/core"
 import type { StreamInfo } from "@nats-io/jetstream"
-import { type Adjustment, adjustLog } from "./adjust.ts"
+import { type LogAdjustment, adjustLog } from "./adjust.ts"
 import type { Connection } from "../connection/connection.ts"
 import {
-  type Acceptance,
-  checkLog,
-  checkSizes,
-  checkSync,
-  checkVersions,
+  type AcceptedRisk,
+  checkLogConfig,
+  checkLogSizes,
+  checkSyncSettings,
+  checkServerVersions,
   type Environment,
-  logConfig,
+  logStreamConfig,
   type LogSettings,
   readSyncSettings,
 } from "./settings.ts"
-import { STARTS_KEY } from "./first-start.ts"
-import { GENESIS_KEY, genesisOf, rosterOf } from "./roster.ts"
-import { identityMetadata, logIdentityIn } from "../auth/signed-log.ts"
-import { addStream, manager, streamInfo } from "../log/stream.ts"
+import { STARTS_METADATA_KEY } from "./first-start.ts"
+import { INITIAL_REPLICAS_METADATA_KEY, initialReplicasOf, rosterFromMetadata } from "./roster.ts"
+import { logIdentityMetadata, parseLogIdentity } from "../auth/signed-log.ts"
+import { addStream, jetStreamManagerOf, readStreamInfo } from "../log/stream.ts"
 import { streamName } from "../log/subjects.ts"
 
 /**
@@ -94,38 +94,38 @@ export async function createGroup(
     readonly checkpointEveryBatches: number
     readonly log: LogSettings
     readonly environment: Environment
-    readonly accept: ReadonlyArray<Acceptance>
+    readonly accept: ReadonlyArray<AcceptedRisk>
     /**
      * Public key of the signing authority. If omitted, a new group is unsigned, and an existing group is
      * accepted whether signed or not.
      */
     readonly authority?: string | undefined
     /** How to handle differing log settings of an existing group. If omitted, differences are ignored. */
-    readonly adjustment?: Adjustment
+    readonly adjustment?: LogAdjustment
   },
 ): Promise<GroupDescriptor> {
   const { group, replicas, partitions, log, adjustment } = options
   checkCounts(options)
-  checkSizes(log)
+  checkLogSizes(log)
   let { authority } = options
   const configOf = (index: number) =>
-    logConfig(group, Partition(index), log, {
-      ...identityMetadata({ logId: randomUUID(), ...(authority !== undefined && { authority }) }),
-      [GENESIS_KEY]: replicas.join(","),
-      [STARTS_KEY]: "1",
-      [META.semantics]: String(SEMANTICS),
+    logStreamConfig(group, Partition(index), log, {
+      ...logIdentityMetadata({ logId: randomUUID(), ...(authority !== undefined && { authority }) }),
+      [INITIAL_REPLICAS_METADATA_KEY]: replicas.join(","),
+      [STARTS_METADATA_KEY]: "1",
+      [META.semantics]: String(SEMANTICS_VERSION),
       [META.partitions]: String(partitions),
       [META.checkpoints]: String(options.checkpointEveryBatches),
       [META.checkpointBytes]: String(checkpointEveryBytes(log)),
     })
   // Reject unsafe settings even if JetStream is currently unavailable.
-  checkLog(configOf(0) as Parameters<typeof checkLog>[0], options) // has every field that is checked
+  checkLogConfig(configOf(0) as Parameters<typeof checkLogConfig>[0], options) // has every field that is checked
   for (let index = 0; index < partitions; index++) {
     const config = configOf(index)
-    const found = await streamInfo(connection, config.name)
+    const found = await readStreamInfo(connection, config.name)
     if (found === undefined) await addStream(connection, config)
     else if (adjustment !== undefined) {
-      if (index === 0) checkSame(found, options)
+      if (index === 0) checkSameGroup(found, options)
       // Adjust before the safety check, so that a single-copy log can be given more copies.
       await adjustLog(connection, found, adjustment, Number(found.config.metadata?.[META.checkpoints]))
     }
@@ -133,15 +133,15 @@ export async function createGroup(
     // Partition 0 may predate this call or come from a concurrent one. Check that it matches before adding
     // more logs to the group.
     const first = await awaitLog(connection, group, Partition(0), options)
-    checkSame(first, options)
-    authority = logIdentityIn(first.config.metadata).authority
+    checkSameGroup(first, options)
+    authority = parseLogIdentity(first.config.metadata).authority
   }
   return describeGroup(connection, group, options)
 }
 
-type Wanted = Parameters<typeof createGroup>[1]
+type RequestedGroup = Parameters<typeof createGroup>[1]
 
-function checkCounts({ partitions, checkpointEveryBatches }: Wanted): void {
+function checkCounts({ partitions, checkpointEveryBatches }: RequestedGroup): void {
   if (!Number.isSafeInteger(partitions) || partitions < 1 || partitions > PARTITIONS_MAX)
     throw new RangeError(
       `partitions must be an integer from 1 to ${PARTITIONS_MAX}, not ${JSON.stringify(partitions)}`,
@@ -157,18 +157,18 @@ function checkCounts({ partitions, checkpointEveryBatches }: Wanted): void {
  * authority. Later membership changes are ignored, because startup scripts keep passing the original
  * replicas.
  */
-function checkSame(log: StreamInfo, { group, replicas, partitions, authority }: Wanted): void {
+function checkSameGroup(log: StreamInfo, { group, replicas, partitions, authority }: RequestedGroup): void {
   const metadata = log.config.metadata ?? {}
   const compare = (what: string, is: string, wanted: string): void => {
     if (is !== wanted) throw new GroupMismatch(group, what, is, wanted)
   }
-  compare("replicas", metadata[GENESIS_KEY] ?? "", replicas.join(","))
+  compare("replicas", metadata[INITIAL_REPLICAS_METADATA_KEY] ?? "", replicas.join(","))
   compare("partitions", metadata[META.partitions] ?? "", String(partitions))
   if (authority !== undefined) checkAuthority(group, log, authority)
 }
 
 function checkAuthority(group: GroupName, log: StreamInfo, wanted = "nobody"): void {
-  const { authority = "nobody" } = logIdentityIn(log.config.metadata)
+  const { authority = "nobody" } = parseLogIdentity(log.config.metadata)
   const remedy =
     "the signing authority is fixed when a group is created, so use the original keys or a different group name"
   if (authority !== wanted)
@@ -182,34 +182,34 @@ function checkAuthority(group: GroupName, log: StreamInfo, wanted = "nobody"): v
 export async function describeGroup(
   connection: Connection,
   group: GroupName,
-  options: { readonly environment: Environment; readonly accept: ReadonlyArray<Acceptance> } = {
+  options: { readonly environment: Environment; readonly accept: ReadonlyArray<AcceptedRisk> } = {
     environment: "development",
     accept: [],
   },
 ): Promise<GroupDescriptor> {
   const settings = options.environment === "development" ? undefined : await readSyncSettings(connection)
-  const first = await streamInfo(connection, streamName(group, Partition(0)))
+  const first = await readStreamInfo(connection, streamName(group, Partition(0)))
   // Servers in other clusters also reply, but never hold this log.
   const cluster = first?.cluster?.name
   const near = settings?.filter((one) => cluster === undefined || (one.cluster ?? cluster) === cluster)
-  checkVersions(near, options.environment)
-  checkSync(near, options)
+  checkServerVersions(near, options.environment)
+  checkSyncSettings(near, options)
   if (first === undefined) throw new UnknownGroup(group, await groupNames(connection))
-  checkLog(first.config, options)
+  checkLogConfig(first.config, options)
   const metadata = first.config.metadata ?? {}
   const partitions = Number(metadata[META.partitions])
-  const { logId, ...signed } = logIdentityIn(metadata)
+  const { logId, ...signed } = parseLogIdentity(metadata)
   const logIds = [logId]
-  const rosters = [rosterOf(metadata)]
+  const rosters = [rosterFromMetadata(metadata)]
   for (let index = 1; index < partitions; index++) {
     const log = await awaitLog(connection, group, Partition(index), options)
     checkAuthority(group, log, signed.authority)
-    logIds.push(logIdentityIn(log.config.metadata).logId)
-    rosters.push(rosterOf(log.config.metadata))
+    logIds.push(parseLogIdentity(log.config.metadata).logId)
+    rosters.push(rosterFromMetadata(log.config.metadata))
   }
   return Object.freeze({
     group,
-    replicas: genesisOf(metadata),
+    replicas: initialReplicasOf(metadata),
     rosters,
     partitions,
     logIds,
@@ -261,10 +261,10 @@ async function readLog(
   connection: Connection,
   group: GroupName,
   partition: Partition,
-  options: { readonly environment: Environment; readonly accept: ReadonlyArray<Acceptance> },
+  options: { readonly environment: Environment; readonly accept: ReadonlyArray<AcceptedRisk> },
 ): Promise<StreamInfo | undefined> {
-  const info = await streamInfo(connection, streamName(group, partition))
-  if (info !== undefined) checkLog(info.config, options)
+  const info = await readStreamInfo(connection, streamName(group, partition))
+  if (info !== undefined) checkLogConfig(info.config, options)
   return info
 }
 
@@ -276,7 +276,7 @@ async function awaitLog(
   connection: Connection,
   group: GroupName,
   partition: Partition,
-  options: { readonly environment: Environment; readonly accept: ReadonlyArray<Acceptance> },
+  options: { readonly environment: Environment; readonly accept: ReadonlyArray<AcceptedRisk> },
 ): Promise<StreamInfo> {
   for (let left = 20; left > 0; left--) {
     const info = await readLog(connection, group, partition, options)
@@ -294,7 +294,7 @@ async function awaitLog(
 
 async function groupNames(connection: Connection): Promise<ReadonlyArray<string>> {
   const names: Array<string> = []
-  for await (const name of (await manager(connection)).streams.names()) {
+  for await (const name of (await jetStreamManagerOf(connection)).streams.names()) {
     const group = /^LOG_(.+)_0$/.exec(name)?.[1]
     if (group !== undefined) names.push(group)
   }

@@ -1,20 +1,20 @@
 import {
   encodeReconfiguration,
   type GroupName,
-  objectionTo,
+  rosterRejectionReason,
   OPERATOR,
   type Partition,
   type Roster,
 } from "@lockstep/core"
 import { append, type AppendResult } from "../log/append.ts"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
-import { envelopesOn } from "../log/envelopes.ts"
-import { metadataOf, rosterOf, type StatedRoster } from "./roster.ts"
-import { manager, patiently } from "../log/stream.ts"
+import { readEnvelopes } from "../log/envelopes.ts"
+import { rosterMetadataOf, rosterFromMetadata, type LoggedRoster } from "./roster.ts"
+import { jetStreamManagerOf, retryJetStream } from "../log/stream.ts"
 import { entrySubject, streamName } from "../log/subjects.ts"
 
 /** Identifies the log of one partition of a group. */
-export interface Log {
+export interface LogRef {
   readonly group: GroupName
   readonly partition: Partition
 }
@@ -23,10 +23,12 @@ export interface Log {
  * Reads the copy of the roster in the stream metadata. Rejects with LogUnavailable without retrying; callers
  * retry themselves.
  */
-export async function readRoster(connection: Connection, log: Log): Promise<Roster> {
+export async function readRosterCopy(connection: Connection, log: LogRef): Promise<Roster> {
   try {
-    const { config } = await (await manager(connection)).streams.info(streamName(log.group, log.partition))
-    return rosterOf(config.metadata)
+    const { config } = await (
+      await jetStreamManagerOf(connection)
+    ).streams.info(streamName(log.group, log.partition))
+    return rosterFromMetadata(config.metadata)
   } catch (cause) {
     throw new LogUnavailable(
       connection.nats.getServer(),
@@ -39,26 +41,26 @@ export async function readRoster(connection: Connection, log: Log): Promise<Rost
  * Returns the current roster by applying the valid reconfiguration entries in the log to `copy`, the roster
  * from the stream metadata. Rejects with LogUnavailable.
  */
-export async function statedRoster(
+export async function readLoggedRoster(
   connection: Connection,
-  log: Log,
+  log: LogRef,
   copy: Roster,
   quorum: number,
-): Promise<StatedRoster> {
+): Promise<LoggedRoster> {
   const stream = streamName(log.group, log.partition)
-  let current: StatedRoster = { roster: copy, since: undefined }
+  let current: LoggedRoster = { roster: copy, since: undefined }
   const subject = entrySubject(log.group, log.partition, OPERATOR)
-  for await (const { seq, envelope } of envelopesOn(connection, { stream, subject })) {
+  for await (const { seq, envelope } of readEnvelopes(connection, { stream, subject })) {
     if (envelope._tag !== "Reconfiguration") continue
     const stated = { source: OPERATOR, current: current.roster, quorum }
-    if (objectionTo(envelope.roster, stated) === undefined)
+    if (rosterRejectionReason(envelope.roster, stated) === undefined)
       current = { roster: envelope.roster, since: seq, before: current.roster }
   }
   return current
 }
 
 /** Appends a roster change to the log as the operator. */
-export function stateRoster(connection: Connection, log: Log, roster: Roster): Promise<AppendResult> {
+export function appendRoster(connection: Connection, log: LogRef, roster: Roster): Promise<AppendResult> {
   return append(connection, { ...log, writer: OPERATOR }, encodeReconfiguration(roster))
 }
 
@@ -66,12 +68,12 @@ export function stateRoster(connection: Connection, log: Log, roster: Roster): P
  * Writes a copy of the roster to the stream metadata. Rejects with LogUnavailable, including when permission
  * is denied.
  */
-export function copyRoster(connection: Connection, log: Log, stated: StatedRoster): Promise<void> {
+export function writeRosterCopy(connection: Connection, log: LogRef, stated: LoggedRoster): Promise<void> {
   const stream = streamName(log.group, log.partition)
-  return patiently(connection, `could not update the metadata of stream ${stream}`, async (streams) => {
+  return retryJetStream(connection, `could not update the metadata of stream ${stream}`, async (streams) => {
     const { config } = await streams.info(stream)
     await streams.update(stream, {
-      metadata: { ...config.metadata, ...metadataOf(stated) },
+      metadata: { ...config.metadata, ...rosterMetadataOf(stated) },
     })
   })
 }

@@ -4,14 +4,14 @@ import { Epoch, genesisRoster, Malformed, ReplicaId, type Roster } from "@lockst
 // read the log, and for replicas that start after the log was truncated.
 
 /** Stream metadata key for the replicas that the group was created with. */
-export const GENESIS_KEY = "lockstep.replicas"
+export const INITIAL_REPLICAS_METADATA_KEY = "lockstep.replicas"
 const ROSTER_KEY = "lockstep.roster"
 
 /**
  * A roster and the log position (`since`) of the entry that set it. `since` is undefined if that entry may
  * have been truncated.
  */
-export interface StatedRoster {
+export interface LoggedRoster {
   readonly roster: Roster
   readonly since: number | undefined
   /** The preceding roster. Set only if this roster was read from the log. */
@@ -19,25 +19,25 @@ export interface StatedRoster {
 }
 
 /** Returns the replicas that the group was created with, from stream metadata. */
-export function genesisOf(metadata: Readonly<Record<string, string>> = {}): ReadonlyArray<ReplicaId> {
-  return (metadata[GENESIS_KEY] ?? "").split(",").map(ReplicaId)
+export function initialReplicasOf(metadata: Readonly<Record<string, string>> = {}): ReadonlyArray<ReplicaId> {
+  return (metadata[INITIAL_REPLICAS_METADATA_KEY] ?? "").split(",").map(ReplicaId)
 }
 
 /**
  * Returns the roster copy in the stream metadata, or the initial roster if there is no copy. Throws
  * Malformed.
  */
-export function rosterOf(metadata?: Readonly<Record<string, string>>): Roster {
-  return copyIn(metadata).roster
+export function rosterFromMetadata(metadata?: Readonly<Record<string, string>>): Roster {
+  return parseRosterCopy(metadata).roster
 }
 
 /**
  * Like {@link rosterFromMetadata}, but also returns the log position at which the roster took effect, if
  * recorded. Throws Malformed.
  */
-export function copyIn(metadata: Readonly<Record<string, string>> = {}): StatedRoster {
+export function parseRosterCopy(metadata: Readonly<Record<string, string>> = {}): LoggedRoster {
   const text = metadata[ROSTER_KEY]
-  if (text === undefined) return { roster: genesisRoster(genesisOf(metadata)), since: undefined }
+  if (text === undefined) return { roster: genesisRoster(initialReplicasOf(metadata)), since: undefined }
   try {
     const { epoch, voters, standbys, previous, since } = JSON.parse(text) as Roster & { since?: number } // every field is validated below
     const roster = {
@@ -53,6 +53,6 @@ export function copyIn(metadata: Readonly<Record<string, string>> = {}): StatedR
 }
 
 /** Encodes a roster and its log position as stream metadata. */
-export function metadataOf({ roster, since }: StatedRoster): Readonly<Record<string, string>> {
+export function rosterMetadataOf({ roster, since }: LoggedRoster): Readonly<Record<string, string>> {
   return { [ROSTER_KEY]: JSON.stringify({ ...roster, since }) }
 }

@@ -1,12 +1,12 @@
 import { type Attestation, encodeUpgrade, OPERATOR, type Schema } from "@lockstep/core"
 import { append, type AppendResult } from "../log/append.ts"
 import type { Connection } from "../connection/connection.ts"
-import { envelopesOn } from "../log/envelopes.ts"
-import type { Log } from "./membership.ts"
+import { readEnvelopes } from "../log/envelopes.ts"
+import type { LogRef } from "./membership.ts"
 import { attestationsSubject, entrySubject, streamName } from "../log/subjects.ts"
 
 /** Appends a schema upgrade entry to the log as the operator. */
-export function stateSchema(connection: Connection, log: Log, schema: Schema): Promise<AppendResult> {
+export function appendSchema(connection: Connection, log: LogRef, schema: Schema): Promise<AppendResult> {
   return append(connection, { ...log, writer: OPERATOR }, encodeUpgrade(schema))
 }
 
@@ -14,33 +14,33 @@ export function stateSchema(connection: Connection, log: Log, schema: Schema): P
  * Returns every schema upgrade entry still in the log, whether or not it took effect. Rejects with
  * LogUnavailable.
  */
-export async function statedSchemas(
+export async function readLoggedSchemas(
   connection: Connection,
-  log: Log,
+  log: LogRef,
 ): Promise<ReadonlyArray<{ readonly seq: number; readonly schema: Schema }>> {
-  const stated: Array<{ readonly seq: number; readonly schema: Schema }> = []
+  const schemas: Array<{ readonly seq: number; readonly schema: Schema }> = []
   const [stream, subject] = [
     streamName(log.group, log.partition),
     entrySubject(log.group, log.partition, OPERATOR),
   ]
-  for await (const { seq, envelope } of envelopesOn(connection, { stream, subject }))
-    if (envelope._tag === "Upgrade") stated.push({ seq, schema: envelope.schema })
-  return stated
+  for await (const { seq, envelope } of readEnvelopes(connection, { stream, subject }))
+    if (envelope._tag === "Upgrade") schemas.push({ seq, schema: envelope.schema })
+  return schemas
 }
 
 /**
  * Returns the checkpoint attestations in the log from `fromSeq` on, skipping any that were not written by the
  * replica they name. Rejects with LogUnavailable.
  */
-export async function attestations(
+export async function readAttestations(
   connection: Connection,
-  log: Log,
+  log: LogRef,
   fromSeq: number,
 ): Promise<ReadonlyArray<Attestation>> {
   const found: Array<Attestation> = []
   const stream = streamName(log.group, log.partition)
   const subject = attestationsSubject(log.group, log.partition)
-  for await (const { envelope, source } of envelopesOn(connection, { stream, subject, fromSeq }))
+  for await (const { envelope, source } of readEnvelopes(connection, { stream, subject, fromSeq }))
     if (envelope._tag === "Attestation" && source === `replica.${envelope.replica}`) found.push(envelope)
   return found
 }

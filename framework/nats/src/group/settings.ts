@@ -1,9 +1,9 @@
 import type { GroupName, Partition } from "@lockstep/core"
 import type { StreamConfig } from "@nats-io/jetstream"
 import { type Connection, ServerTooOld } from "../connection/connection.ts"
-import { isNewEnough } from "../dev-server/server-version.mjs"
-import { logIdentityIn } from "../auth/signed-log.ts"
-import { entriesSubject, streamName } from "../log/subjects.ts"
+import { isSupportedServerVersion } from "../dev-server/server-version.mjs"
+import { parseLogIdentity } from "../auth/signed-log.ts"
+import { allEntriesSubject, streamName } from "../log/subjects.ts"
 
 /**
  * The deployment environment. Production rejects unsafe settings that development allows. Any value other
@@ -12,7 +12,7 @@ import { entriesSubject, streamName } from "../log/subjects.ts"
 export type Environment = "development" | "production"
 
 /** The name of an unsafe setting that an operator can explicitly accept in production. */
-export type Acceptance =
+export type AcceptedRisk =
   | "single-copy-log"
   | "sync-interval"
   | "unverified-sync-interval"
@@ -35,14 +35,14 @@ const ENTRY_BYTES_MIN = 8 * 1024
  * Throws a RangeError for invalid log settings. JetStream treats a non-numeric limit as unlimited, and too
  * small an entry limit would create a group that accepts no commands.
  */
-export function checkSizes({ copies, maxBytes, maxEntryBytes }: LogSettings): void {
-  if (![1, 3, 5].includes(copies)) throw wrongSize("copies", "1, 3 or 5", copies)
-  if (!Number.isSafeInteger(maxBytes)) throw wrongSize("maxBytes", "an integer", maxBytes)
+export function checkLogSizes({ copies, maxBytes, maxEntryBytes }: LogSettings): void {
+  if (![1, 3, 5].includes(copies)) throw invalidSizeError("copies", "1, 3 or 5", copies)
+  if (!Number.isSafeInteger(maxBytes)) throw invalidSizeError("maxBytes", "an integer", maxBytes)
   if (!Number.isSafeInteger(maxEntryBytes) || maxEntryBytes < ENTRY_BYTES_MIN)
-    throw wrongSize("maxEntryBytes", `an integer of at least ${ENTRY_BYTES_MIN}`, maxEntryBytes)
+    throw invalidSizeError("maxEntryBytes", `an integer of at least ${ENTRY_BYTES_MIN}`, maxEntryBytes)
 }
 
-function wrongSize(name: keyof LogSettings, wanted: string, found: unknown): RangeError {
+function invalidSizeError(name: keyof LogSettings, wanted: string, found: unknown): RangeError {
   return new RangeError(`log.${name} must be ${wanted}, not ${JSON.stringify(found) ?? "undefined"}`)
 }
 
@@ -60,7 +60,7 @@ export class UnsafeSetting extends Error {
     readonly found: unknown
     readonly wanted: string
     readonly why: string
-    readonly accept?: Acceptance
+    readonly accept?: AcceptedRisk
   }) {
     const found = JSON.stringify(unsafe.found) ?? "not set"
     const accept =
@@ -75,7 +75,7 @@ export class UnsafeSetting extends Error {
 }
 
 /** Returns the JetStream stream configuration for one partition's log. */
-export function logConfig(
+export function logStreamConfig(
   group: GroupName,
   partition: Partition,
   settings: LogSettings,
@@ -83,8 +83,8 @@ export function logConfig(
 ): Partial<StreamConfig> & { readonly name: string } {
   return {
     name: streamName(group, partition),
-    subjects: [entriesSubject(group, partition)],
-    ...ALWAYS,
+    subjects: [allEntriesSubject(group, partition)],
+    ...FIXED_SETTINGS,
     num_replicas: settings.copies,
     max_bytes: settings.maxBytes,
     max_msg_size: settings.maxEntryBytes,
@@ -97,9 +97,9 @@ export function logConfig(
  * Throws {@link UnsafeSetting} for the first stream setting that would break a durability or consistency
  * guarantee.
  */
-export function checkLog(
+export function checkLogConfig(
   config: StreamConfig,
-  options: { readonly environment: Environment; readonly accept: ReadonlyArray<Acceptance> },
+  options: { readonly environment: Environment; readonly accept: ReadonlyArray<AcceptedRisk> },
 ): void {
   const where = `stream ${config.name}`
   const found = config as unknown as Readonly<Record<string, unknown>> // settings are looked up by name
@@ -108,7 +108,7 @@ export function checkLog(
     if (!wanted.includes(value))
       throw new UnsafeSetting({ where, setting, found: value, wanted: JSON.stringify(wanted[0]), why })
   }
-  if (logIdentityIn(config.metadata).logId === "")
+  if (parseLogIdentity(config.metadata).logId === "")
     throw new UnsafeSetting({
       where,
       setting: "metadata.log_id",
@@ -144,7 +144,7 @@ export function checkLog(
 /**
  * One JetStream server's fsync setting: whether it syncs before acknowledging an entry, or only periodically.
  */
-export interface SyncSetting {
+export interface ServerSyncSetting {
   readonly server: string
   /** True for `sync_interval: always`. Undefined if the server replied without its configuration. */
   readonly always: boolean | undefined
@@ -152,7 +152,7 @@ export interface SyncSetting {
   readonly cluster?: string | undefined
 }
 
-interface SettingsAnswer {
+interface SettingsReply {
   readonly server?: { readonly name?: string; readonly ver?: string; readonly cluster?: string }
   readonly data?: { readonly disabled?: boolean; readonly config?: { readonly sync_always?: boolean } }
   readonly error?: unknown
@@ -164,8 +164,8 @@ interface SettingsAnswer {
  */
 export async function readSyncSettings(
   connection: Connection,
-): Promise<ReadonlyArray<SyncSetting> | undefined> {
-  const settings: Array<SyncSetting> = []
+): Promise<ReadonlyArray<ServerSyncSetting> | undefined> {
+  const settings: Array<ServerSyncSetting> = []
   try {
     const answers = await connection.nats.requestMany("lockstep.settings", JSON.stringify({ config: true }), {
       strategy: "stall",
@@ -173,7 +173,7 @@ export async function readSyncSettings(
       stall: 200,
     })
     for await (const answer of answers) {
-      const { server = {}, data, error } = answer.json<SettingsAnswer>()
+      const { server = {}, data, error } = answer.json<SettingsReply>()
       // A server without JetStream holds no logs.
       if (data?.disabled === true) continue
       const isKnown = error === undefined && data?.config !== undefined
@@ -195,22 +195,23 @@ export async function readSyncSettings(
  * Throws {@link ServerTooOld} if any server in the cluster is too old, not only the connected one. Does
  * nothing in development.
  */
-export function checkVersions(
-  settings: ReadonlyArray<SyncSetting> | undefined,
+export function checkServerVersions(
+  settings: ReadonlyArray<ServerSyncSetting> | undefined,
   environment: Environment,
 ): void {
   if (environment === "development") return
   for (const { server, version } of settings ?? [])
-    if (version !== undefined && !isNewEnough(version)) throw new ServerTooOld(`${version} (${server})`)
+    if (version !== undefined && !isSupportedServerVersion(version))
+      throw new ServerTooOld(`${version} (${server})`)
 }
 
 /**
  * Throws {@link UnsafeSetting} if a server acknowledges entries before they reach disk, or if its setting
  * cannot be read. Does nothing in development.
  */
-export function checkSync(
-  settings: ReadonlyArray<SyncSetting> | undefined,
-  options: { readonly environment: Environment; readonly accept: ReadonlyArray<Acceptance> },
+export function checkSyncSettings(
+  settings: ReadonlyArray<ServerSyncSetting> | undefined,
+  options: { readonly environment: Environment; readonly accept: ReadonlyArray<AcceptedRisk> },
 ): void {
   if (options.environment === "development") return
   const unsafe = {
@@ -242,7 +243,7 @@ export function checkSync(
 }
 
 /** Stream settings shared by every log, regardless of its size. */
-const ALWAYS = {
+const FIXED_SETTINGS = {
   retention: "limits",
   storage: "file",
   discard: "new",
@@ -257,27 +258,27 @@ const ALWAYS = {
   allow_msg_ttl: false,
 }
 
-const NEVER = [false, undefined] as const
-const HOLES =
+const DISABLED = [false, undefined] as const
+const WHY_ENTRIES_MUST_NOT_CHANGE =
   "otherwise the server could add or remove entries by itself, and replicas would disagree about the log"
 const REQUIRED: Readonly<Record<string, { readonly wanted: ReadonlyArray<unknown>; readonly why: string }>> =
   {
-    retention: { wanted: ["limits"], why: HOLES },
+    retention: { wanted: ["limits"], why: WHY_ENTRIES_MUST_NOT_CHANGE },
     storage: { wanted: ["file"], why: "an in-memory log is lost when its server stops" },
     discard: { wanted: ["new"], why: "a full log must reject new entries instead of discarding old ones" },
-    max_age: { wanted: [0, undefined], why: HOLES },
-    max_msgs: { wanted: [-1, undefined], why: HOLES },
-    max_msgs_per_subject: { wanted: [-1, undefined], why: HOLES },
-    allow_rollup_hdrs: { wanted: NEVER, why: HOLES },
-    allow_msg_ttl: { wanted: NEVER, why: HOLES },
-    allow_msg_counter: { wanted: NEVER, why: HOLES },
-    allow_msg_schedules: { wanted: NEVER, why: HOLES },
+    max_age: { wanted: [0, undefined], why: WHY_ENTRIES_MUST_NOT_CHANGE },
+    max_msgs: { wanted: [-1, undefined], why: WHY_ENTRIES_MUST_NOT_CHANGE },
+    max_msgs_per_subject: { wanted: [-1, undefined], why: WHY_ENTRIES_MUST_NOT_CHANGE },
+    allow_rollup_hdrs: { wanted: DISABLED, why: WHY_ENTRIES_MUST_NOT_CHANGE },
+    allow_msg_ttl: { wanted: DISABLED, why: WHY_ENTRIES_MUST_NOT_CHANGE },
+    allow_msg_counter: { wanted: DISABLED, why: WHY_ENTRIES_MUST_NOT_CHANGE },
+    allow_msg_schedules: { wanted: DISABLED, why: WHY_ENTRIES_MUST_NOT_CHANGE },
     deny_delete: { wanted: [true], why: "deleting an entry would leave a gap in the log" },
     allow_direct: {
-      wanted: NEVER,
+      wanted: DISABLED,
       why: "otherwise followers could return a stale end of the log",
     },
     mirror: { wanted: [undefined], why: "a mirror does not order entries through its own consensus" },
     sources: { wanted: [undefined], why: "otherwise entries from other streams would enter the log" },
-    sealed: { wanted: NEVER, why: "a sealed stream accepts no new entries" },
+    sealed: { wanted: DISABLED, why: "a sealed stream accepts no new entries" },
   }

@@ -1,16 +1,16 @@
-import type { GroupName, Partition, Signer } from "@lockstep/core"
+import type { GroupName, Partition, MessageSigner } from "@lockstep/core"
 import type { Msg } from "@nats-io/transport-node"
 import type { Connection } from "../connection/connection.ts"
-import { patienceWith } from "../connection/patience.ts"
+import { failoverTimerFor } from "../connection/failover-timer.ts"
 import { signerOf } from "../auth/signed-log.ts"
-import { streamState } from "./stream.ts"
-import { entrySubject, sourceOf, streamName, type Writer } from "./subjects.ts"
+import { readStreamState } from "./stream.ts"
+import { entrySubject, entrySourceOf, streamName, type LogWriter } from "./subjects.ts"
 
 /**
  * Why the log rejected an entry: storage is full, the entry is too large, or the log accepts no entries at
  * all.
  */
-export type Refusal = "full" | "too-large" | "closed"
+export type AppendRefusal = "full" | "too-large" | "closed"
 
 /** The result of appending one entry to the log. */
 export type AppendResult =
@@ -18,13 +18,13 @@ export type AppendResult =
   /** The entry is definitely not in the log. */
   | {
       readonly _tag: "Refused"
-      readonly reason: Refusal
+      readonly reason: AppendRefusal
       readonly detail: string
     }
   /** The entry may or may not be in the log. */
   | { readonly _tag: "Unknown"; readonly detail: string }
 
-export interface Appender {
+export interface LogAppender {
   /**
    * Sends one entry. Its result is reported with the same `token`, or never; the caller is responsible for
    * timeouts.
@@ -37,35 +37,35 @@ export interface Appender {
  * Creates an appender for one partition's log. All acknowledgements share one subscription, which is 1.3–5
  * times faster than the client library's JetStream publish.
  */
-export function openAppender(
+export function openLogAppender(
   connection: Connection,
   log: {
     readonly group: GroupName
     readonly partition: Partition
-    readonly writer: Writer
-    readonly signer?: Signer | undefined
+    readonly writer: LogWriter
+    readonly signer?: MessageSigner | undefined
   },
   onResult: (token: number, result: AppendResult) => void,
-): Appender {
+): LogAppender {
   const { nats } = connection
   const stream = streamName(log.group, log.partition)
   const subject = entrySubject(log.group, log.partition, log.writer)
   const inbox = `${connection.inbox()}.`
-  const patience = patienceWith(connection, stream)
+  const failoverTimer = failoverTimerFor(connection, stream)
   const acks = nats.subscribe(`${inbox}*`, {
     callback: (error, message) => {
       if (error !== null) return
       const token = Number(message.subject.slice(inbox.length))
       const result = resultOf(message, stream)
-      if (result._tag !== "Unknown") patience.answered()
+      if (result._tag !== "Unknown") failoverTimer.replyReceived()
       if (Number.isSafeInteger(token)) onResult(token, result)
     },
   })
   return {
     append(payload, token) {
       if (nats.isClosed()) return onResult(token, { _tag: "Unknown", detail: "the connection is closed" })
-      patience.asked(performance.now())
-      const bytes = log.signer?.entry(sourceOf(log.writer), payload) ?? payload
+      failoverTimer.requestSent(performance.now())
+      const bytes = log.signer?.signEntry(entrySourceOf(log.writer), payload) ?? payload
       try {
         nats.publish(subject, bytes, { reply: `${inbox}${token}` })
       } catch {
@@ -85,13 +85,16 @@ export function openAppender(
  */
 export async function append(
   connection: Connection,
-  log: { readonly group: GroupName; readonly partition: Partition; readonly writer: Writer },
+  log: { readonly group: GroupName; readonly partition: Partition; readonly writer: LogWriter },
   payload: Uint8Array,
 ): Promise<AppendResult> {
-  let signer: Signer | undefined
+  let signer: MessageSigner | undefined
   try {
     if (connection.key?.issued !== undefined)
-      signer = signerOf(connection.key, await streamState(connection, streamName(log.group, log.partition)))
+      signer = signerOf(
+        connection.key,
+        await readStreamState(connection, streamName(log.group, log.partition)),
+      )
   } catch (cause) {
     return { _tag: "Unknown", detail: `could not determine whether the log is signed: ${String(cause)}` }
   }
@@ -101,17 +104,20 @@ export async function append(
       appender.close()
       resolve(result)
     }
-    const appender = openAppender(connection, { ...log, signer }, (_, result) => end(result))
+    const appender = openLogAppender(connection, { ...log, signer }, (_, result) => end(result))
     const timer = setTimeout(
       () =>
-        end({ _tag: "Unknown", detail: `the log did not acknowledge the entry within ${APPEND_MS_MAX} ms` }),
-      APPEND_MS_MAX,
+        end({
+          _tag: "Unknown",
+          detail: `the log did not acknowledge the entry within ${APPEND_TIMEOUT_MS} ms`,
+        }),
+      APPEND_TIMEOUT_MS,
     )
     appender.append(payload, 0)
   })
 }
 
-const APPEND_MS_MAX = 5000
+const APPEND_TIMEOUT_MS = 5000
 const TOO_LARGE = "the entry exceeds the log's maximum entry size"
 
 function resultOf(message: Msg, stream: string): AppendResult {
@@ -119,8 +125,8 @@ function resultOf(message: Msg, stream: string): AppendResult {
     return { _tag: "Unknown", detail: "no NATS server is currently accepting entries for the log" }
   const text = message.string()
   // Fast path for the server's exact format. JSON.parse would add 8 µs per call for a sequential caller.
-  const taken = `{"stream":"${stream}","seq":`
-  const seq = text.startsWith(taken) ? Number.parseInt(text.slice(taken.length), 10) : 0
+  const ackPrefix = `{"stream":"${stream}","seq":`
+  const seq = text.startsWith(ackPrefix) ? Number.parseInt(text.slice(ackPrefix.length), 10) : 0
   if (seq > 0) return { _tag: "Appended", seq }
   let ack: PubAck
   try {
@@ -146,7 +152,7 @@ interface PubAck {
  * JetStream error codes which guarantee that the entry was not stored. After any other error the result is
  * unknown.
  */
-const REFUSALS: ReadonlyMap<number, readonly [reason: Refusal, said: string]> = new Map([
+const REFUSALS: ReadonlyMap<number, readonly [reason: AppendRefusal, said: string]> = new Map([
   [10077, ["full", "the log is full: truncate it or raise log.maxBytes"]], // with discard: new
   [10054, ["too-large", TOO_LARGE]], // larger than max_msg_size
   // disk full, or max_file reached
@@ -161,8 +167,12 @@ function refusalOf(error: { readonly err_code?: number; readonly description?: s
   const detail = `${error.description ?? "no reason given"} (${error.err_code ?? 0})`
   const refusal = REFUSALS.get(error.err_code ?? 0)
   if (refusal === undefined) return { _tag: "Unknown", detail }
-  const [reason, said] = refusal
+  const [reason, explanation] = refusal
   // For the stream's own limits, the server's message adds nothing.
-  const isOfLog = error.err_code === 10077 || reason === "too-large"
-  return { _tag: "Refused", reason, detail: isOfLog ? said : `${said} (server error: ${detail})` }
+  const isStreamLimit = error.err_code === 10077 || reason === "too-large"
+  return {
+    _tag: "Refused",
+    reason,
+    detail: isStreamLimit ? explanation : `${explanation} (server error: ${detail})`,
+  }
 }

@@ -5,7 +5,7 @@ import type { Connection } from "../connection/connection.ts"
  * An unreplicated, in-memory JetStream push consumer of a log. Delivery starts when a client subscribes to
  * its inbox.
  */
-export interface Consumer {
+export interface LogConsumer {
   readonly name: string
   readonly inbox: string
   /** The server that hosts the consumer, chosen by the cluster. Undefined without a cluster. */
@@ -17,10 +17,10 @@ export interface Consumer {
 }
 
 /** Interval at which an idle JetStream consumer sends heartbeats. */
-export const HEARTBEAT_MS = 500
+export const CONSUMER_HEARTBEAT_MS = 500
 
 /** The server deletes a consumer that has had no subscriber for this long. */
-const UNHEARD_MS_MAX = 10_000
+const INACTIVE_MS_MAX = 10_000
 /** A spare consumer is replaced after this long, because it may be far behind or its server may have died. */
 const SPARE_MS_MAX = 60_000
 /**
@@ -29,25 +29,25 @@ const SPARE_MS_MAX = 60_000
  */
 const SPARE_ENTRIES_MAX = 20_000
 /** Minimum interval between attempts to create a spare consumer. */
-const SPARE_WAIT_MS = 5000
+const SPARE_RETRY_MS = 5000
 /**
  * The cluster places consumers at random, so creation is retried up to this many times to get a suitable
  * server.
  */
-const PLACES_TRIED_MAX = 12
+const PLACEMENT_ATTEMPTS_MAX = 12
 
 /**
  * Manages the JetStream consumers of one log reader: an active one, and a spare on another server. Creating a
  * consumer after a server dies may have to wait seconds for an election; the spare avoids that wait.
  */
-export class Consumers {
+export class LogConsumerPool {
   readonly #connection: Connection
   readonly #stream: string
   /** Servers that hold the log and are online. */
   #hosts: ReadonlyArray<string> = []
   /** Servers whose copy of the log is suspect, most recent last. */
   #suspects: ReadonlyArray<string>
-  #spare: (Consumer & { readonly sinceMs: number }) | undefined
+  #spare: (LogConsumer & { readonly sinceMs: number }) | undefined
   #spareTriedAtMs = Number.NEGATIVE_INFINITY
   #isClosed = false
 
@@ -62,70 +62,70 @@ export class Consumers {
   }
 
   /** Updates the list of online servers that hold the log. */
-  found(hosts: ReadonlyArray<string>): void {
+  setHosts(hosts: ReadonlyArray<string>): void {
     this.#hosts = hosts
     // An in-memory consumer is lost when its server goes down.
     if (this.#spare !== undefined && !hosts.includes(this.#spare.host ?? "")) this.#spare = undefined
   }
 
   /** Places future consumers on other servers than `host`, if possible. */
-  suspect(host: string): void {
+  markSuspect(host: string): void {
     this.#suspects = [...this.#suspects.filter((other) => other !== host), host]
-    if (this.#spare?.host === host) this.#drop()
+    if (this.#spare?.host === host) this.#dropSpare()
   }
 
   /**
    * Returns a consumer that starts at or before `fromSeq`, using the spare if possible. Rejects if the
    * cluster cannot create one right now.
    */
-  async take(fromSeq: number, besides?: string): Promise<Consumer> {
+  async take(fromSeq: number, avoidHost?: string): Promise<LogConsumer> {
     const spare = this.#spare
     if (spare !== undefined && spare.fromSeq <= fromSeq) {
       this.#spare = undefined
       return { ...spare, isNew: false }
     }
-    this.#drop() // the spare starts after `fromSeq`
+    this.#dropSpare() // the spare starts after `fromSeq`
     // If every server is suspect, avoid only the most recent suspect.
     if (this.#hosts.every((host) => this.#suspects.includes(host))) this.#suspects = this.#suspects.slice(-1)
-    return this.#make(fromSeq, UNHEARD_MS_MAX, [
+    return this.#createAvoiding(fromSeq, INACTIVE_MS_MAX, [
       ...this.#suspects,
-      ...(besides === undefined ? [] : [besides]),
+      ...(avoidHost === undefined ? [] : [avoidHost]),
     ])
   }
 
   /** Ensures that a spare consumer starting near `fromSeq` exists on a server other than `avoidHost`. */
-  async keepSpare(besides: string | undefined, fromSeq: number): Promise<void> {
+  async ensureSpare(avoidHost: string | undefined, fromSeq: number): Promise<void> {
     const [former, nowMs] = [this.#spare, performance.now()]
-    if (besides === undefined || this.#isClosed || nowMs - this.#spareTriedAtMs < SPARE_WAIT_MS) return
-    const unwanted = [...this.#suspects, besides]
+    if (avoidHost === undefined || this.#isClosed || nowMs - this.#spareTriedAtMs < SPARE_RETRY_MS) return
+    const unwanted = [...this.#suspects, avoidHost]
     if (this.#hosts.every((host) => unwanted.includes(host))) return
     const isNear = former !== undefined && fromSeq - former.fromSeq < SPARE_ENTRIES_MAX
-    if (isNear && former.host !== besides && nowMs - former.sinceMs < SPARE_MS_MAX) return
+    if (isNear && former.host !== avoidHost && nowMs - former.sinceMs < SPARE_MS_MAX) return
     this.#spareTriedAtMs = nowMs
     try {
-      const spare = await this.#make(fromSeq, 2 * SPARE_MS_MAX, unwanted)
-      if (this.#isClosed || unwanted.includes(spare.host ?? besides)) return this.delete(spare)
-      this.#drop()
+      const spare = await this.#createAvoiding(fromSeq, 2 * SPARE_MS_MAX, unwanted)
+      if (this.#isClosed || unwanted.includes(spare.host ?? avoidHost)) return this.delete(spare)
+      this.#dropSpare()
       this.#spare = { ...spare, sinceMs: performance.now() }
     } catch (cause) {
-      if (!(cause instanceof NoMoreConsumers)) return // retried on a later call
+      if (!(cause instanceof ConsumerLimitReached)) return // retried on a later call
       // Free the slot: another reader may have no consumer at all.
-      this.#drop()
-      this.#spareTriedAtMs = nowMs + NO_SPARE_MS
+      this.#dropSpare()
+      this.#spareTriedAtMs = nowMs + SPARE_PAUSE_MS
     }
   }
 
-  delete({ name }: Consumer): void {
+  delete({ name }: LogConsumer): void {
     if (!this.#connection.nats.isClosed())
       this.#connection.nats.publish(`$JS.API.CONSUMER.DELETE.${this.#stream}.${name}`)
   }
 
   close(): void {
     this.#isClosed = true
-    this.#drop()
+    this.#dropSpare()
   }
 
-  #drop(): void {
+  #dropSpare(): void {
     if (this.#spare !== undefined) this.delete(this.#spare)
     this.#spare = undefined
   }
@@ -134,16 +134,20 @@ export class Consumers {
    * Creates a consumer, retrying a limited number of times until the cluster places it on a server outside
    * `unwanted`.
    */
-  async #make(fromSeq: number, unheardMs: number, unwanted: ReadonlyArray<string>): Promise<Consumer> {
+  async #createAvoiding(
+    fromSeq: number,
+    inactiveMs: number,
+    unwanted: ReadonlyArray<string>,
+  ): Promise<LogConsumer> {
     const isChoice = this.#hosts.some((host) => !unwanted.includes(host))
-    for (let left = PLACES_TRIED_MAX; ; left--) {
-      const consumer = await this.#create(fromSeq, unheardMs)
+    for (let left = PLACEMENT_ATTEMPTS_MAX; ; left--) {
+      const consumer = await this.#create(fromSeq, inactiveMs)
       if (!isChoice || left <= 1 || !unwanted.includes(consumer.host ?? "")) return consumer
       this.delete(consumer)
     }
   }
 
-  async #create(fromSeq: number, unheardMs: number): Promise<Consumer> {
+  async #create(fromSeq: number, inactiveMs: number): Promise<LogConsumer> {
     const [name, inbox] = [nuid.next(), this.#connection.inbox()]
     const request = {
       stream_name: this.#stream,
@@ -154,11 +158,11 @@ export class Consumers {
         opt_start_seq: fromSeq,
         ack_policy: "none",
         flow_control: true,
-        idle_heartbeat: HEARTBEAT_MS * 1e6,
+        idle_heartbeat: CONSUMER_HEARTBEAT_MS * 1e6,
         max_deliver: 1,
         mem_storage: true,
         num_replicas: 1,
-        inactive_threshold: unheardMs * 1e6,
+        inactive_threshold: inactiveMs * 1e6,
       },
     }
     const subject = `$JS.API.CONSUMER.CREATE.${this.#stream}.${name}`
@@ -172,17 +176,17 @@ export class Consumers {
       readonly error?: { readonly description?: string; readonly err_code?: number }
       readonly cluster?: { readonly leader?: string }
     }>()
-    if (error?.err_code === CONSUMERS_LIMIT) throw new NoMoreConsumers(error.description)
+    if (error?.err_code === CONSUMERS_LIMIT) throw new ConsumerLimitReached(error.description)
     if (error !== undefined) throw new Error(error.description ?? "the server refused to create a consumer")
     return { name, inbox, host: cluster?.leader, fromSeq, isNew: true }
   }
 }
 
 /** The stream or account has reached its maximum number of consumers. */
-class NoMoreConsumers extends Error {}
+class ConsumerLimitReached extends Error {}
 
 /** JetStream error code for "maximum consumers limit reached". */
 const CONSUMERS_LIMIT = 10026
 /** After hitting the consumer limit, no spare is created for this long. */
-const NO_SPARE_MS = 600_000
+const SPARE_PAUSE_MS = 600_000
 const CREATE_MS_MAX = 2000

@@ -1,6 +1,6 @@
 import { type GroupName, Partition } from "@lockstep/core"
 import type { Connection } from "../connection/connection.ts"
-import { streamInfo } from "./stream.ts"
+import { readStreamInfo } from "./stream.ts"
 import { streamName } from "./subjects.ts"
 
 /** The state of one NATS server's copy of a log, as reported by that server. */
@@ -26,17 +26,17 @@ export interface LogCopy {
  * has detected. For followers only gaps between stored entries are visible, and only if the account may query
  * them (infra/nats shows how to allow it).
  */
-export async function readCopies(
+export async function readLogCopies(
   connection: Connection,
   { group, partitions }: { readonly group: GroupName; readonly partitions: number },
 ): Promise<ReadonlyArray<ReadonlyArray<LogCopy>>> {
-  const answers = await askAll(connection)
+  const replies = await requestStreamDetails(connection)
   const read = async (name: string): Promise<ReadonlyArray<LogCopy>> => {
     // The server reports lost entries only if `deleted_details` is set.
-    const info: Described | undefined = await streamInfo(connection, name, { deleted_details: true })
+    const info: StreamDetail | undefined = await readStreamInfo(connection, name, { deleted_details: true })
     if (info === undefined) return []
-    const leader = info.cluster?.leader ?? answers[0]?.server ?? "the only server"
-    const others = answers.flatMap(({ server, streams }) => {
+    const leader = info.cluster?.leader ?? replies[0]?.server ?? "the only server"
+    const others = replies.flatMap(({ server, streams }) => {
       const stream = streams.find((each) => each.name === name)
       return stream === undefined || server === leader ? [] : [copyOf(server, stream, "follows")]
     })
@@ -48,7 +48,7 @@ export async function readCopies(
 }
 
 /** The fields of a server's stream description that this module reads. */
-interface Described {
+interface StreamDetail {
   readonly name?: string
   readonly config?: { readonly max_bytes?: number }
   readonly cluster?: { readonly leader?: string }
@@ -61,22 +61,22 @@ interface Described {
   }
 }
 
-interface Answer {
+interface JszReply {
   readonly server?: { readonly name?: string }
   readonly data?: {
-    readonly account_details?: ReadonlyArray<{ readonly stream_detail?: ReadonlyArray<Described> }>
+    readonly account_details?: ReadonlyArray<{ readonly stream_detail?: ReadonlyArray<StreamDetail> }>
   }
 }
 
-async function askAll(
+async function requestStreamDetails(
   connection: Connection,
-): Promise<ReadonlyArray<{ readonly server: string; readonly streams: ReadonlyArray<Described> }>> {
-  const question = JSON.stringify({ accounts: true, streams: true, config: true })
+): Promise<ReadonlyArray<{ readonly server: string; readonly streams: ReadonlyArray<StreamDetail> }>> {
+  const request = JSON.stringify({ accounts: true, streams: true, config: true })
   const found = []
   try {
     const options = { strategy: "stall", maxWait: 1000, stall: 200 } as const
-    for await (const answer of await connection.nats.requestMany("lockstep.settings", question, options)) {
-      const { server, data } = answer.json<Answer>()
+    for await (const reply of await connection.nats.requestMany("lockstep.settings", request, options)) {
+      const { server, data } = reply.json<JszReply>()
       const streams = (data?.account_details ?? []).flatMap((account) => account.stream_detail ?? [])
       found.push({ server: server?.name ?? "unknown", streams })
     }
@@ -86,7 +86,7 @@ async function askAll(
   return found
 }
 
-function copyOf(server: string, { state, config }: Described, role: "leads" | "follows"): LogCopy {
+function copyOf(server: string, { state, config }: StreamDetail, role: "leads" | "follows"): LogCopy {
   const { messages, bytes, first_seq: first, last_seq: last, lost } = state
   const bytesMax = config?.max_bytes ?? 0
   // An empty stream reports a first sequence of 0 or past its last.

@@ -2,7 +2,7 @@ import type { Entry } from "@lockstep/core"
 import type { Msg } from "@nats-io/transport-node"
 
 /** A log entry with its JetStream delivery metadata. */
-export interface Delivery {
+export interface EntryDelivery {
   readonly entry: Entry
   /** The consumer's delivery sequence number, starting at 1. */
   readonly ordinal: number
@@ -16,7 +16,7 @@ export interface Delivery {
  * - `$JS.ACK.<stream>.<consumer>.<delivered>.<stream seq>.<consumer seq>.<timestamp ns>.<pending>`
  * - `$JS.ACK.<domain>.<account>.<stream>.…` (feature flag `js_ack_fc_v2`); extra tokens may follow.
  */
-export function deliveryOf({ reply = "", subject, data }: Msg): Delivery | undefined {
+export function parseDelivery({ reply = "", subject, data }: Msg): EntryDelivery | undefined {
   if (!reply.startsWith("$JS.ACK.")) return undefined
   const tokens = findDots(reply) + 1
   if (tokens !== SHORT_TOKENS && tokens < LONG_TOKENS_MIN) return undefined

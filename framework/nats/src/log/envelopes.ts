@@ -1,13 +1,13 @@
 import { decodeEnvelope, type Envelope, Malformed } from "@lockstep/core"
 import type { Connection } from "../connection/connection.ts"
-import { logIdentityIn, verifierOf } from "../auth/signed-log.ts"
-import { patiently, streamInfo } from "./stream.ts"
+import { parseLogIdentity, verifierOf } from "../auth/signed-log.ts"
+import { retryJetStream, readStreamInfo } from "./stream.ts"
 
 /**
  * Iterates over the envelopes on a subject, in log order, up to the end of the log. Skips malformed and
  * forged entries. Rejects with LogUnavailable.
  */
-export async function* envelopesOn(
+export async function* readEnvelopes(
   connection: Connection,
   {
     stream,
@@ -15,21 +15,21 @@ export async function* envelopesOn(
     fromSeq = 1,
   }: { readonly stream: string; readonly subject: string; readonly fromSeq?: number },
 ): AsyncGenerator<{ readonly seq: number; readonly source: string; readonly envelope: Envelope }> {
-  const verifier = verifierOf(logIdentityIn((await streamInfo(connection, stream))?.config.metadata))
+  const verifier = verifierOf(parseLogIdentity((await readStreamInfo(connection, stream))?.config.metadata))
   for (let seq = fromSeq; ;) {
     const query = { seq, next_by_subj: subject }
-    const message = await patiently(connection, `could not read log ${stream}`, (streams) =>
+    const message = await retryJetStream(connection, `could not read log ${stream}`, (streams) =>
       streams.getMessage(stream, query),
     )
     if (message === null) return
     seq = message.seq + 1
     const source = message.subject.split(".").slice(3).join(".")
-    const envelope = understood(verifier?.entry(source, message.data) ?? message.data)
+    const envelope = tryDecodeEnvelope(verifier?.verifyEntry(source, message.data) ?? message.data)
     if (envelope !== undefined) yield { seq: message.seq, source, envelope }
   }
 }
 
-function understood(bytes: Uint8Array): Envelope | undefined {
+function tryDecodeEnvelope(bytes: Uint8Array): Envelope | undefined {
   try {
     return decodeEnvelope(bytes)
   } catch (cause) {

@@ -8,14 +8,14 @@ import {
 import { PermissionViolationError } from "@nats-io/transport-node"
 import type { GroupName, Partition, Roster } from "@lockstep/core"
 import { type Connection, LogUnavailable } from "../connection/connection.ts"
-import { copyIn } from "../group/roster.ts"
-import { logIdentityIn } from "../auth/signed-log.ts"
+import { parseRosterCopy } from "../group/roster.ts"
+import { parseLogIdentity } from "../auth/signed-log.ts"
 import { streamName } from "./subjects.ts"
 
 /**
  * Reads a log's identity, bounds and roster copy. The result may be stale, depending on which server replies.
  */
-export async function streamState(
+export async function readStreamState(
   connection: Connection,
   stream: string,
 ): Promise<{
@@ -33,11 +33,11 @@ export async function streamState(
   /** The online servers that hold the stream. Empty without a cluster. */
   readonly hosts: ReadonlyArray<string>
 }> {
-  const info = await (await manager(connection)).streams.info(stream)
+  const info = await (await jetStreamManagerOf(connection)).streams.info(stream)
   const { first_seq: firstSeq, last_seq: lastSeq } = info.state
   const { metadata } = info.config
-  const { roster, since: rosterSince } = copyIn(metadata)
-  const identity = logIdentityIn(metadata)
+  const { roster, since: rosterSince } = parseRosterCopy(metadata)
+  const identity = parseLogIdentity(metadata)
   return { ...identity, firstSeq, lastSeq, roster, rosterSince, isLed: isLed(info), hosts: hostsOf(info) }
 }
 
@@ -54,26 +54,26 @@ function hostsOf({ cluster }: StreamInfo): ReadonlyArray<string> {
 function isLed({ cluster }: StreamInfo): boolean {
   if (cluster === undefined) return true // single server
   const { leader = "", replicas: followers = [] } = cluster
-  const heard = followers.filter(({ active }) => active < UNHEARD_NS_MAX).length
-  return leader !== "" && 2 * (1 + heard) > 1 + followers.length
+  const responsive = followers.filter(({ active }) => active < FOLLOWER_SILENCE_NS_MAX).length
+  return leader !== "" && 2 * (1 + responsive) > 1 + followers.length
 }
 
 /**
  * A follower that has been silent for this long counts as unreachable. Followers normally reply to their
  * leader every second.
  */
-const UNHEARD_NS_MAX = 4e9
+const FOLLOWER_SILENCE_NS_MAX = 4e9
 
 /**
  * Returns the JetStream stream info, or undefined if the stream does not exist. Rejects with
  * {@link LogUnavailable}.
  */
-export function streamInfo(
+export function readStreamInfo(
   connection: Connection,
   stream: string,
   details: { readonly deleted_details?: boolean } = {},
 ): Promise<StreamInfo | undefined> {
-  return patiently(connection, `could not read stream ${stream}`, async (streams) => {
+  return retryJetStream(connection, `could not read stream ${stream}`, async (streams) => {
     try {
       return await streams.info(stream, details)
     } catch (cause) {
@@ -88,7 +88,7 @@ export function addStream(
   connection: Connection,
   config: Partial<StreamConfig> & { readonly name: string },
 ): Promise<void> {
-  return patiently(connection, `could not create stream ${config.name}`, async (streams) => {
+  return retryJetStream(connection, `could not create stream ${config.name}`, async (streams) => {
     try {
       await streams.add(config)
     } catch (cause) {
@@ -98,11 +98,11 @@ export function addStream(
 }
 
 /** Returns a log's current size, size limit and first position. Rejects with {@link LogUnavailable}. */
-export async function readSize(
+export async function readLogSize(
   connection: Connection,
   log: { readonly group: GroupName; readonly partition: Partition },
 ): Promise<{ readonly bytes: number; readonly bytesMax: number; readonly firstSeq: number }> {
-  const info = await streamInfo(connection, streamName(log.group, log.partition))
+  const info = await readStreamInfo(connection, streamName(log.group, log.partition))
   const { bytes = 0, first_seq: firstSeq = 0 } = info?.state ?? {}
   const bytesMax = info?.config.max_bytes ?? 0
   return { bytes, bytesMax: bytesMax > 0 ? bytesMax : Number.POSITIVE_INFINITY, firstSeq }
@@ -118,7 +118,7 @@ export function truncateLog(
   below: number,
 ): Promise<void> {
   const stream = streamName(log.group, log.partition)
-  return patiently(connection, `could not truncate stream ${stream}`, async (streams) => {
+  return retryJetStream(connection, `could not truncate stream ${stream}`, async (streams) => {
     await streams.purge(stream, { seq: below })
   })
 }
@@ -128,19 +128,19 @@ export function truncateLog(
  * while a cluster starts or elects a leader. Rejects with {@link LogUnavailable}, using `failure` as the
  * start of its detail.
  */
-export async function patiently<Result>(
+export async function retryJetStream<Result>(
   connection: Connection,
   failure: string,
   attempt: (streams: JetStreamManager["streams"]) => Promise<Result>,
 ): Promise<Result> {
-  const deadlineMs = performance.now() + PATIENCE_MS
+  const deadlineMs = performance.now() + RETRY_TIMEOUT_MS
   for (;;) {
     try {
-      return await attempt((await manager(connection)).streams)
+      return await attempt((await jetStreamManagerOf(connection)).streams)
     } catch (cause) {
       const final =
         cause instanceof PermissionViolationError ||
-        (cause instanceof JetStreamApiError && !NOT_YET.has(cause.code))
+        (cause instanceof JetStreamApiError && !TRANSIENT_CODES.has(cause.code))
       if (performance.now() > deadlineMs || final || connection.nats.isClosed())
         throw new LogUnavailable(
           connection.nats.getServer(),
@@ -154,7 +154,7 @@ export async function patiently<Result>(
   }
 }
 
-const PATIENCE_MS = 10_000
+const RETRY_TIMEOUT_MS = 10_000
 const ATTEMPT_WAIT_MS = 200
 const STREAM_NOT_FOUND = 10059
 /**
@@ -171,8 +171,8 @@ const NAME_IN_USE = 10058
  * JetStream error codes that a starting cluster returns: no suitable peers, no leader, insufficient
  * resources, temporarily unavailable.
  */
-const NOT_YET = new Set([10004, 10005, 10008, 10009, 10023, 10047, NO_CLUSTER])
+const TRANSIENT_CODES = new Set([10004, 10005, 10008, 10009, 10023, 10047, NO_CLUSTER])
 
-export function manager(connection: Connection): Promise<JetStreamManager> {
+export function jetStreamManagerOf(connection: Connection): Promise<JetStreamManager> {
   return jetstreamManager(connection.nats, { checkAPI: false, timeout: 2000 })
 }

@@ -6,13 +6,13 @@ export function streamName(group: GroupName, partition: Partition): string {
 }
 
 /** Returns the wildcard subject that matches all entries of a partition. */
-export function entriesSubject(group: GroupName, partition: Partition): string {
+export function allEntriesSubject(group: GroupName, partition: Partition): string {
   return `cmd.${group}.${partition}.>`
 }
 
 /** Returns the subject on which one writer (a client, a replica or the operator) appends entries. */
-export function entrySubject(group: GroupName, partition: Partition, writer: Writer): string {
-  return `cmd.${group}.${partition}.${sourceOf(writer)}`
+export function entrySubject(group: GroupName, partition: Partition, writer: LogWriter): string {
+  return `cmd.${group}.${partition}.${entrySourceOf(writer)}`
 }
 
 /**
@@ -23,10 +23,10 @@ export function attestationsSubject(group: GroupName, partition: Partition): str
 }
 
 /** The author of a log entry: a client, a replica or the operator. */
-export type Writer = { readonly client: ClientId } | { readonly replica: ReplicaId } | typeof OPERATOR
+export type LogWriter = { readonly client: ClientId } | { readonly replica: ReplicaId } | typeof OPERATOR
 
 /** Returns the `source` that replicas see on this writer's entries. */
-export function sourceOf(writer: Writer): string {
+export function entrySourceOf(writer: LogWriter): string {
   if (writer === OPERATOR) return OPERATOR
   return "client" in writer ? `client.${writer.client}` : `replica.${writer.replica}`
 }

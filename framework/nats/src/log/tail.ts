@@ -1,15 +1,15 @@
-import type { Entry, GroupName, Partition, Roster, Verifier } from "@lockstep/core"
+import type { Entry, GroupName, Partition, Roster, MessageVerifier } from "@lockstep/core"
 import type { Msg, Subscription } from "@nats-io/transport-node"
 import type { Connection } from "../connection/connection.ts"
-import { type Consumer, Consumers, HEARTBEAT_MS } from "./consumer.ts"
-import { deliveryOf } from "./delivery.ts"
-import { type Patience, patienceWith } from "../connection/patience.ts"
+import { type LogConsumer, LogConsumerPool, CONSUMER_HEARTBEAT_MS } from "./consumer.ts"
+import { parseDelivery } from "./delivery.ts"
+import { type FailoverTimer, failoverTimerFor } from "../connection/failover-timer.ts"
 import { verifierOf } from "../auth/signed-log.ts"
-import { streamState } from "./stream.ts"
+import { readStreamState } from "./stream.ts"
 import { streamName } from "./subjects.ts"
 
 /** A log's identity, bounds and roster at the time a reader attaches to it. */
-export interface FoundLog {
+export interface LogInfo {
   readonly logId: string
   readonly firstSeq: number
   readonly lastSeq: number
@@ -17,16 +17,16 @@ export interface FoundLog {
   readonly rosterSince: number | undefined
 }
 
-export interface TailHandlers {
+export interface LogTailHandlers {
   /**
    * Called before each attempt to attach, just before `from()` is asked for the start position. May be called
    * several times before any entries arrive.
    */
-  onFound(log: FoundLog): void
+  onLogInfo(log: LogInfo): void
   /** Called each time reading starts or resumes. */
-  onAttached?(log: FoundLog): void
+  onAttached?(log: LogInfo): void
   /** Called once per outage when the log cannot be read. The tail keeps retrying. */
-  onAway(detail: string): void
+  onUnavailable(detail: string): void
   /**
    * Called with the entries received in one event loop turn, in delivery order. Entries that were already in
    * the log at attach time are never batched with newer ones.
@@ -34,7 +34,7 @@ export interface TailHandlers {
   onEntries(entries: ReadonlyArray<Entry>): void
 }
 
-export interface Tail {
+export interface LogTail {
   /** Number of entries not yet delivered, as reported by the server with the latest entry. */
   readonly pending: number
   /**
@@ -55,16 +55,16 @@ export interface Tail {
 }
 
 /** A JetStream consumer that sends no entry or heartbeat for this long is considered dead. */
-export const SILENCE_MS_MAX = 1250
+export const CONSUMER_SILENCE_MS_MAX = 1250
 /** After this long without an entry, the stream leader is asked whether the log has grown. */
 const IDLE_MS_MAX = 2500
 /** Interval between checks for a silent or idle consumer. */
-const WATCH_MS = HEARTBEAT_MS / 2
+const WATCH_MS = CONSUMER_HEARTBEAT_MS / 2
 const RETRY_MS = 100
 /**
  * A spare consumer is created only after the log has been read for this long. Short reads do not need one.
  */
-const FOLLOWED_MS_MIN = 1000
+const SPARE_AFTER_MS = 1000
 /**
  * Maximum entries per `onEntries` call. Their results, possibly megabytes each, stay in memory until all of
  * them have executed.
@@ -79,7 +79,7 @@ const BATCH_ENTRIES_MAX = 32
  * The client library's ordered consumer is unsuitable: it can stay silent for over a minute after its server
  * dies.
  */
-export function openTail(
+export function openLogTail(
   connection: Connection,
   log: {
     readonly group: GroupName
@@ -88,28 +88,28 @@ export function openTail(
     /** Servers whose copy of the log should be avoided if possible. */
     readonly suspects?: ReadonlyArray<string>
   },
-  handlers: TailHandlers,
-): Tail {
+  handlers: LogTailHandlers,
+): LogTail {
   return new PushTail(connection, log, handlers)
 }
 
-class PushTail implements Tail {
+class PushTail implements LogTail {
   readonly #connection: Connection
   readonly #stream: string
   readonly #from: () => number
-  readonly #handlers: TailHandlers
-  readonly #patience: Patience
+  readonly #handlers: LogTailHandlers
+  readonly #failoverTimer: FailoverTimer
   readonly #stopWatching: () => void
   readonly #watchdog: NodeJS.Timeout
-  readonly #consumers: Consumers
+  readonly #consumers: LogConsumerPool
   /** Incremented on each attachment. Callbacks from earlier attachments are ignored. */
   #attempt = 0
-  #consumer: (Consumer & { readonly subscription: Subscription }) | undefined
+  #consumer: (LogConsumer & { readonly subscription: Subscription }) | undefined
   /** The server whose copy of the log was read most recently. */
   #host: string | undefined
-  #found: FoundLog | undefined
+  #logInfo: LogInfo | undefined
   /** Set for a signed log. Strips signatures from entries and empties the payload of forged ones. */
-  #verifier: Verifier | undefined
+  #verifier: MessageVerifier | undefined
   /** When the current consumer was confirmed to be working; undefined until then. */
   #readingSinceMs: number | undefined
   /**
@@ -118,11 +118,11 @@ class PushTail implements Tail {
    */
   #arrived = 0
   #pending = 0
-  #heardAtMs = performance.now()
+  #lastMessageAtMs = performance.now()
   /** When the last entry arrived, or the stream leader last reported the end of the log. */
   #currentAtMs = performance.now()
-  #asking = false
-  #confirming = false
+  #isCheckingEnd = false
+  #isConfirmingSilence = false
   /** The log's last position according to the previous check with the stream leader. */
   #endSeq = 0
   /** Position of the last entry received; initially the position just before the start. */
@@ -136,15 +136,15 @@ class PushTail implements Tail {
   /** The log's last position at attach time. */
   #lastSeq = 0
   #closed = false
-  #away = false
+  #isUnavailable = false
 
-  constructor(connection: Connection, log: Parameters<typeof openTail>[1], handlers: TailHandlers) {
+  constructor(connection: Connection, log: Parameters<typeof openLogTail>[1], handlers: LogTailHandlers) {
     this.#connection = connection
     this.#stream = streamName(log.group, log.partition)
     this.#from = log.from
     this.#handlers = handlers
-    this.#consumers = new Consumers(connection, this.#stream, log.suspects ?? [])
-    this.#patience = patienceWith(connection, this.#stream)
+    this.#consumers = new LogConsumerPool(connection, this.#stream, log.suspects ?? [])
+    this.#failoverTimer = failoverTimerFor(connection, this.#stream)
     this.#stopWatching = connection.onReconnect(() => this.reattach())
     this.#watchdog = setInterval(() => this.#watch(performance.now()), WATCH_MS)
     this.reattach()
@@ -164,7 +164,7 @@ class PushTail implements Tail {
   }
 
   suspect(): void {
-    if (this.#host !== undefined) this.#consumers.suspect(this.#host)
+    if (this.#host !== undefined) this.#consumers.markSuspect(this.#host)
   }
 
   reattach(): void {
@@ -191,33 +191,34 @@ class PushTail implements Tail {
   #watch(nowMs: number): void {
     const lateMs = nowMs - this.#watchedAtMs - WATCH_MS
     this.#watchedAtMs = nowMs
-    if (lateMs > WATCH_MS) this.#heardAtMs = Math.min(nowMs, this.#heardAtMs + lateMs)
+    if (lateMs > WATCH_MS) this.#lastMessageAtMs = Math.min(nowMs, this.#lastMessageAtMs + lateMs)
     if (this.#consumer === undefined) return
     const { host } = this.#consumer
-    if (nowMs - (this.#readingSinceMs ?? nowMs) > FOLLOWED_MS_MIN)
-      void this.#consumers.keepSpare(host, Math.max(1, this.#from()))
-    if (nowMs - this.#heardAtMs > SILENCE_MS_MAX) void this.#endSilence(this.#attempt)
-    else if (nowMs - this.#currentAtMs > IDLE_MS_MAX && !this.#asking) void this.#askForEnd(this.#attempt)
+    if (nowMs - (this.#readingSinceMs ?? nowMs) > SPARE_AFTER_MS)
+      void this.#consumers.ensureSpare(host, Math.max(1, this.#from()))
+    if (nowMs - this.#lastMessageAtMs > CONSUMER_SILENCE_MS_MAX) void this.#handleSilence(this.#attempt)
+    else if (nowMs - this.#currentAtMs > IDLE_MS_MAX && !this.#isCheckingEnd)
+      void this.#checkLogEnd(this.#attempt)
   }
 
   /**
    * Replaces a silent consumer. Flushes first, because heartbeats may only be delayed by a backlogged
    * connection.
    */
-  async #endSilence(attempt: number): Promise<void> {
-    if (this.#confirming) return
-    this.#confirming = true
+  async #handleSilence(attempt: number): Promise<void> {
+    if (this.#isConfirmingSilence) return
+    this.#isConfirmingSilence = true
     const isAnswered = await this.#connection.flush().then(
       () => true,
       () => false,
     )
-    this.#confirming = false
-    const isSilent = performance.now() - this.#heardAtMs > SILENCE_MS_MAX
+    this.#isConfirmingSilence = false
+    const isSilent = performance.now() - this.#lastMessageAtMs > CONSUMER_SILENCE_MS_MAX
     if (attempt !== this.#attempt || (isAnswered && !isSilent)) return
     const host = this.#consumer?.host
     // A consumer that never delivered anything means that the log is unavailable.
     if (!this.isReading)
-      this.#tellAway(`the log consumer on ${host ?? "the server"} sent no entries or heartbeats`)
+      this.#reportUnavailable(`the log consumer on ${host ?? "the server"} sent no entries or heartbeats`)
     this.#silentHost = host
     this.reattach()
   }
@@ -226,15 +227,15 @@ class PushTail implements Tail {
    * Asks the stream leader for the log's last position. A consumer on a partitioned or lagging server sends
    * the same heartbeats as an idle one, so only the leader can reveal that it is behind.
    */
-  async #askForEnd(attempt: number): Promise<void> {
-    this.#asking = true
-    this.#patience.asked(performance.now())
+  async #checkLogEnd(attempt: number): Promise<void> {
+    this.#isCheckingEnd = true
+    this.#failoverTimer.requestSent(performance.now())
     try {
-      const { lastSeq, isLed, hosts } = await streamState(this.#connection, this.#stream)
+      const { lastSeq, isLed, hosts } = await readStreamState(this.#connection, this.#stream)
       if (!isLed) return
-      this.#patience.answered()
+      this.#failoverTimer.replyReceived()
       if (attempt !== this.#attempt) return
-      this.#consumers.found(hosts)
+      this.#consumers.setHosts(hosts)
       this.#currentAtMs = performance.now()
       // Entries that existed at the previous check should have arrived by now.
       if (this.#endSeq > this.#arrivedSeq) this.reattach()
@@ -242,20 +243,20 @@ class PushTail implements Tail {
     } catch {
       // Retried at the next check. The failover timer switches servers if this keeps failing.
     } finally {
-      this.#asking = false
+      this.#isCheckingEnd = false
     }
   }
 
   async #attach(attempt: number): Promise<void> {
-    this.#patience.asked(performance.now())
+    this.#failoverTimer.requestSent(performance.now())
     try {
-      const { hosts, ...found } = await streamState(this.#connection, this.#stream)
+      const { hosts, ...found } = await readStreamState(this.#connection, this.#stream)
       if (attempt !== this.#attempt) return
-      this.#consumers.found(hosts)
-      this.#found = found
+      this.#consumers.setHosts(hosts)
+      this.#logInfo = found
       this.#verifier = verifierOf(found)
       this.#lastSeq = found.lastSeq
-      this.#handlers.onFound(found)
+      this.#handlers.onLogInfo(found)
       if (attempt !== this.#attempt) return
       const fromSeq = Math.max(1, this.#from())
       const consumer = await this.#consumers.take(fromSeq, this.#silentHost)
@@ -264,7 +265,8 @@ class PushTail implements Tail {
     } catch (cause) {
       // JetStream is unavailable (no leader, connection or stream). Retry until it recovers or `close()` is
       // called.
-      if (attempt === this.#attempt) this.#tellAway(cause instanceof Error ? cause.message : String(cause))
+      if (attempt === this.#attempt)
+        this.#reportUnavailable(cause instanceof Error ? cause.message : String(cause))
       setTimeout(() => {
         if (attempt === this.#attempt) this.reattach()
       }, RETRY_MS)
@@ -273,7 +275,7 @@ class PushTail implements Tail {
 
   #listen(
     attempt: number,
-    consumer: Consumer,
+    consumer: LogConsumer,
     log: { readonly firstSeq: number; readonly lastSeq: number; readonly fromSeq: number },
   ): void {
     this.#arrived = 0
@@ -281,7 +283,7 @@ class PushTail implements Tail {
     this.#fromSeq = log.fromSeq
     this.#endSeq = 0
     this.#pending = Math.max(0, log.lastSeq - log.fromSeq)
-    this.#heardAtMs = this.#currentAtMs = performance.now()
+    this.#lastMessageAtMs = this.#currentAtMs = performance.now()
     const subscription = this.#connection.nats.subscribe(consumer.inbox, {
       callback: (error, message) => {
         if (error === null && attempt === this.#attempt) this.#receive(message)
@@ -291,24 +293,24 @@ class PushTail implements Tail {
     this.#host = consumer.host
     // If there is nothing to deliver, creating the consumer is proof enough that it works. Otherwise wait for
     // the first entry.
-    if (consumer.isNew && this.#arrivedSeq >= this.#lastSeq) this.#reads()
+    if (consumer.isNew && this.#arrivedSeq >= this.#lastSeq) this.#markReading()
   }
 
-  #tellAway(detail: string): void {
+  #reportUnavailable(detail: string): void {
     this.#readingSinceMs = undefined
-    if (this.#away) return
-    this.#away = true
-    this.#handlers.onAway(this.#connection.refusal ?? detail)
+    if (this.#isUnavailable) return
+    this.#isUnavailable = true
+    this.#handlers.onUnavailable(this.#connection.refusal ?? detail)
   }
 
   /** Marks the consumer as working and calls `onAttached`, once per attachment. */
-  #reads(): void {
+  #markReading(): void {
     if (this.#readingSinceMs !== undefined) return
-    this.#readingSinceMs = this.#heardAtMs
-    this.#away = false
+    this.#readingSinceMs = this.#lastMessageAtMs
+    this.#isUnavailable = false
     this.#silentHost = undefined
-    this.#patience.answered()
-    if (this.#found !== undefined) this.#handlers.onAttached?.(this.#found)
+    this.#failoverTimer.replyReceived()
+    if (this.#logInfo !== undefined) this.#handlers.onAttached?.(this.#logInfo)
   }
 
   #detach(): void {
@@ -322,25 +324,25 @@ class PushTail implements Tail {
   }
 
   #receive(message: Msg): void {
-    this.#heardAtMs = performance.now()
+    this.#lastMessageAtMs = performance.now()
     // Control messages have no payload. Checking that first avoids parsing the headers of entries, which
     // costs 12 µs each.
-    if (message.data.length === 0 && message.headers?.code === 100) return this.#control(message)
-    const delivery = deliveryOf(message)
+    if (message.data.length === 0 && message.headers?.code === 100) return this.#handleControl(message)
+    const delivery = parseDelivery(message)
     if (delivery === undefined)
-      return this.#tellAway(
+      return this.#reportUnavailable(
         `the server delivered an entry with an unrecognized reply subject: ${message.reply}`,
       )
     const { ordinal, entry, pending } = delivery
     this.#pending = pending
-    this.#currentAtMs = this.#heardAtMs
+    this.#currentAtMs = this.#lastMessageAtMs
     if (ordinal !== ++this.#arrived) return this.reattach()
     // A spare consumer may start before the requested position.
     if (entry.seq < this.#fromSeq) return
     this.#arrivedSeq = entry.seq
-    this.#reads()
+    this.#markReading()
     if (this.#batch.length === 0) queueMicrotask(() => this.#deliver())
-    const payload = this.#verifier?.entry(entry.source, entry.payload)
+    const payload = this.#verifier?.verifyEntry(entry.source, entry.payload)
     this.#batch.push(payload === undefined ? entry : { ...entry, payload })
     if (entry.seq === this.#lastSeq || this.#batch.length >= BATCH_ENTRIES_MAX) this.#deliver()
   }
@@ -355,16 +357,16 @@ class PushTail implements Tail {
   /**
    * Handles a heartbeat or flow control request. Replies only after all earlier entries have been executed.
    */
-  #control(message: Msg): void {
+  #handleControl(message: Msg): void {
     // A heartbeat carries the number of deliveries sent before it.
     const delivered = Number(message.headers?.get("Nats-Last-Consumer"))
     if (delivered > this.#arrived) return this.reattach()
-    if (delivered === this.#arrived && this.#arrivedSeq >= this.#lastSeq) this.#reads()
+    if (delivered === this.#arrived && this.#arrivedSeq >= this.#lastSeq) this.#markReading()
     const stalled = message.headers?.get("Nats-Consumer-Stalled")
-    const answerTo = message.reply !== undefined && message.reply !== "" ? message.reply : stalled
-    if (answerTo === undefined || answerTo === "") return
+    const replyTo = message.reply !== undefined && message.reply !== "" ? message.reply : stalled
+    if (replyTo === undefined || replyTo === "") return
     this.#deliver()
-    this.#connection.publish(answerTo, NOTHING)
+    this.#connection.publish(replyTo, NOTHING)
   }
 }
 

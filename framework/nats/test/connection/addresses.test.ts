@@ -1,13 +1,13 @@
 import type { ServerInfo } from "@nats-io/transport-node"
 import { describe, expect, it, onTestFinished, vi } from "vitest"
-import { Addresses, addressesIn } from "../../src/connection/addresses.ts"
+import { ServerAddressList, parseServerAddresses } from "../../src/connection/addresses.ts"
 
 describe("addresses", () => {
   const announcing = (...urls: ReadonlyArray<string>) => ({ connect_urls: urls }) as unknown as ServerInfo // the rest is not looked at
-  const known = (addresses: Addresses) => addresses.known.map(({ listen }) => listen).toSorted()
+  const known = (addresses: ServerAddressList) => addresses.dialOrder.map(({ listen }) => listen).toSorted()
 
   it("that servers announced are known as long as they do, and given ones for ever", () => {
-    const addresses = new Addresses(["given:1"])
+    const addresses = new ServerAddressList(["given:1"])
     for (const round of [1, 2, 3]) {
       addresses.update(announcing(`10.0.${round}.1:1`, `10.0.${round}.2:1`))
       expect(known(addresses)).toEqual([`10.0.${round}.1:1`, `10.0.${round}.2:1`, "given:1"])
@@ -17,19 +17,19 @@ describe("addresses", () => {
   it("that a server which is cut off announces no longer are remembered for some minutes", () => {
     onTestFinished(() => void vi.useRealTimers())
     vi.useFakeTimers()
-    const addresses = new Addresses(["given:1"])
+    const addresses = new ServerAddressList(["given:1"])
     addresses.update(announcing("10.0.0.1:1", "10.0.0.2:1"))
     addresses.update(announcing("10.0.0.1:1"))
-    addresses.recall()
+    addresses.restoreWithdrawn()
     expect(known(addresses)).toEqual(["10.0.0.1:1", "10.0.0.2:1", "given:1"])
     addresses.update(announcing("10.0.0.1:1"))
     vi.advanceTimersByTime(10 * 60_000)
-    addresses.recall()
+    addresses.restoreWithdrawn()
     expect(known(addresses)).toEqual(["10.0.0.1:1", "given:1"])
   })
 
   it("are read from a list or a text, with commas, and without whom they are for", () => {
-    expect(addressesIn(" nats://a:1/, b:2,,c")).toEqual(["nats://a:1", "b:2", "c"])
-    expect(addressesIn(["nats://user:4@ss@[::1]:1,a", ""])).toEqual(["nats://[::1]:1", "a"])
+    expect(parseServerAddresses(" nats://a:1/, b:2,,c")).toEqual(["nats://a:1", "b:2", "c"])
+    expect(parseServerAddresses(["nats://user:4@ss@[::1]:1,a", ""])).toEqual(["nats://[::1]:1", "a"])
   })
 })

@@ -56,9 +56,9 @@ describe("a line that is busy for seconds with one message", () => {
     const isUnderway = () => (direction === "to" ? relay.sentBytes < BYTES : heard.length === 0)
     expect(isUnderway()).toBe(true)
     while (isUnderway()) {
-      expect(slow.heardMs).toBeLessThan(sinceMs)
+      expect(slow.receivedUpToMs).toBeLessThan(sinceMs)
       await sleep(20)
     }
-    await expect.poll(() => slow.heardMs, { timeout: 5000 }).toBeGreaterThan(sinceMs)
+    await expect.poll(() => slow.receivedUpToMs, { timeout: 5000 }).toBeGreaterThan(sinceMs)
   })
 })

@@ -1,5 +1,5 @@
 import { setImmediate as turn, setTimeout as sleep } from "node:timers/promises"
-import { openConnection, SILENCE_MS_MAX, startServer } from "@lockstep/nats"
+import { openConnection, CONSUMER_SILENCE_MS_MAX, startServer } from "@lockstep/nats"
 import { describe, expect, it } from "vitest"
 import { appending, deleteConsumers, following, makeLog } from "../log.ts"
 
@@ -15,13 +15,13 @@ describe("a partition's log", () => {
     await expect.poll(seqs).toEqual([1])
     // such as one that writes a large checkpoint, when an entry has arrived
     log.connection.subscribe("busy", () => {
-      const until = performance.now() + SILENCE_MS_MAX + 500
+      const until = performance.now() + CONSUMER_SILENCE_MS_MAX + 500
       while (performance.now() < until);
     })
     log.connection.publish("busy", Buffer.of())
     await append("two")
     await expect.poll(seqs).toEqual([1, 2])
-    await sleep(SILENCE_MS_MAX / 2)
+    await sleep(CONSUMER_SILENCE_MS_MAX / 2)
     expect(attached).toHaveLength(1)
     tail.close()
   })
@@ -33,11 +33,11 @@ describe("a partition's log", () => {
     await expect.poll(() => attached.length).toBe(1)
     await sleep(100)
     // in the turn of a timer: what has arrived meanwhile is heard before the watchdog looks
-    const until = performance.now() + 4 * SILENCE_MS_MAX
+    const until = performance.now() + 4 * CONSUMER_SILENCE_MS_MAX
     while (performance.now() < until);
     await sleep(100)
     await deleteConsumers(log)
-    await expect.poll(() => attached.length, { timeout: 3 * SILENCE_MS_MAX }).toBe(2)
+    await expect.poll(() => attached.length, { timeout: 3 * CONSUMER_SILENCE_MS_MAX }).toBe(2)
     tail.close()
   })
 })

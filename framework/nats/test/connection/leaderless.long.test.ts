@@ -2,11 +2,11 @@ import { ClientId, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
   append,
   createGroup,
-  openAppender,
+  openLogAppender,
   openConnection,
   startCluster,
   streamName,
-  streamState,
+  readStreamState,
 } from "@lockstep/nats"
 import { setTimeout as sleep } from "node:timers/promises"
 import { expect, it } from "vitest"
@@ -25,14 +25,14 @@ it("a server that is well is not left because the log's leader died", async () =
     accept: [],
   })
   expect((await append(connection, log, Buffer.from("a")))._tag).toBe("Appended")
-  const { hosts } = await streamState(connection, streamName(log.group, log.partition))
+  const { hosts } = await readStreamState(connection, streamName(log.group, log.partition))
   const leader = Number(hosts[0]?.slice(1))
   const others = cluster.urls.filter((_, node) => node !== leader)
   await using caller = await openConnection({ servers: others, name: "caller" })
   let left = 0
   caller.onReconnect(() => left++)
   const appended = new Set<number>()
-  const appender = openAppender(
+  const appender = openLogAppender(
     caller,
     log,
     (token, { _tag }) => void (_tag === "Appended" && appended.add(token)),

@@ -99,7 +99,7 @@ describe("several servers", () => {
     for (let times = 0; times < 4; times++) {
       const id = connection.nats.info?.server_id
       const reconnected = back(connection)
-      connection.leave()
+      connection.switchServer()
       await reconnected
       expect(connection.nats.info?.server_id).not.toBe(id)
     }

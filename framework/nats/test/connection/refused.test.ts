@@ -6,7 +6,7 @@ import { expect, it } from "vitest"
 import { openConnection } from "../../src/connection/connection.ts"
 import { createGroup } from "../../src/group/group.ts"
 import { startServer } from "../../src/dev-server/server.ts"
-import { openTail } from "../../src/log/tail.ts"
+import { openLogTail } from "../../src/log/tail.ts"
 
 it(
   "a connection that is refused again and again comes back once it is not",
@@ -93,13 +93,13 @@ it("whoever reads a log is told that its password is no longer right", { timeout
     accept: [],
   })
   const told: Array<string> = []
-  const tail = openTail(
+  const tail = openLogTail(
     connection,
     { group, partition: Partition(0), from: () => 1 },
     {
-      onFound: () => undefined,
+      onLogInfo: () => undefined,
       onAttached: () => told.push("attached"),
-      onAway: (detail) => told.push(detail),
+      onUnavailable: (detail) => told.push(detail),
       onEntries: () => undefined,
     },
   )

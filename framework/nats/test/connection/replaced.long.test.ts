@@ -1,6 +1,6 @@
 import { once } from "node:events"
 import { createServer, type Socket } from "node:net"
-import { type Connection, freePorts, openConnection, type Server, startServer } from "@lockstep/nats"
+import { type Connection, findFreePorts, openConnection, type Server, startServer } from "@lockstep/nats"
 import { expect, it, onTestFinished } from "vitest"
 
 const NAMES = ["n0", "n1", "n2"]
@@ -34,7 +34,7 @@ async function startNode(name: string, port: number, others: ReadonlyArray<numbe
 const announced = ({ nats }: Connection): ReadonlyArray<string> => (nats.info?.connect_urls ?? []).toSorted()
 
 it("whoever loses a server finds another one quickly after all were replaced three times, and looks for none that is gone", async () => {
-  const ports = [...(await freePorts(NAMES.length))]
+  const ports = [...(await findFreePorts(NAMES.length))]
   const servers = await Promise.all(NAMES.map((name, node) => startNode(name, ports[node] ?? 0, ports)))
   const hosts = () => servers.map(({ url }) => new URL(url).host).toSorted()
   await using connection = await openConnection({ servers: servers.map(({ url }) => url), name: "test" })
@@ -48,13 +48,13 @@ it("whoever loses a server finds another one quickly after all were replaced thr
       const silence = await silenceAt(old?.url ?? "")
       // those of the first round were given, and are tried for ever
       if (round > 1) gone.push(silence)
-      const [port = 0] = await freePorts(1)
+      const [port = 0] = await findFreePorts(1)
       ports[node] = port
       servers[node] = await startNode(name, port, ports)
       await expect.poll(() => announced(connection), { timeout: 30_000 }).toEqual(hosts())
     }
     const before = reconnections
-    connection.leave()
+    connection.switchServer()
     await expect.poll(() => reconnections, { timeout: 30_000 }).toBeGreaterThan(before)
   }
   await expect.poll(() => announced(connection), { timeout: 30_000 }).toEqual(hosts())

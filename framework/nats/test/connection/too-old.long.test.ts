@@ -3,7 +3,7 @@ import { createServer } from "node:net"
 import type { AddressInfo } from "node:net"
 import { openConnection, ServerTooOld } from "@lockstep/nats"
 import { expect, it } from "vitest"
-import { checkVersions } from "../../src/group/settings.ts"
+import { checkServerVersions } from "../../src/group/settings.ts"
 
 /** Greets as a nats-server does, and answers pings: more is not needed to refuse it. */
 async function greeting(version: string): Promise<AsyncDisposable & { readonly url: string }> {
@@ -45,7 +45,7 @@ it("a server that is too old is refused where another one of its cluster is conn
     { server: "n0", always: true, version: "2.15.1" },
     { server: "n1", always: true, version: "2.14.7" },
   ]
-  expect(() => checkVersions(settings, "production")).toThrow(/nats-server 2\.14\.7 \(n1\) is too old/)
-  expect(() => checkVersions(settings, "development")).not.toThrow()
-  expect(() => checkVersions(undefined, "production")).not.toThrow()
+  expect(() => checkServerVersions(settings, "production")).toThrow(/nats-server 2\.14\.7 \(n1\) is too old/)
+  expect(() => checkServerVersions(settings, "development")).not.toThrow()
+  expect(() => checkServerVersions(undefined, "production")).not.toThrow()
 })

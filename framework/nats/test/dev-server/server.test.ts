@@ -5,7 +5,7 @@ import { connect } from "@nats-io/transport-node"
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest"
 import {
   type Cluster,
-  findServer,
+  findServerBinary,
   LogUnavailable,
   NatsServerMissing,
   openConnection,
@@ -44,8 +44,8 @@ describe("the development server", () => {
   it("names the ways to get a nats-server when NATS_SERVER points at something else", async () => {
     onTestFinished(() => void vi.unstubAllEnvs())
     vi.stubEnv("NATS_SERVER", "/bin/true")
-    expect(() => findServer()).toThrow(NatsServerMissing)
-    expect(() => findServer()).toThrow(/npm run setup:nats/)
+    expect(() => findServerBinary()).toThrow(NatsServerMissing)
+    expect(() => findServerBinary()).toThrow(/npm run setup:nats/)
     await expect(startServer()).rejects.toThrow(NatsServerMissing)
   })
 })
@@ -79,14 +79,14 @@ describe("a connection", () => {
     for (let times = 0; times < 3; times++) {
       const left = connection.nats.getServer()
       const back = new Promise<void>((resolve) => connection.onReconnect(resolve))
-      connection.leave()
+      connection.switchServer()
       await back
       expect(connection.nats.getServer()).not.toBe(left)
     }
     const [url = ""] = cluster.urls
     await using alone = await openConnection({ servers: [url], name: "test" })
     alone.nats.setServers([alone.nats.getServer()]) // a server tells of its peers
-    alone.leave()
+    alone.switchServer()
     await alone.flush()
   })
 

@@ -1,8 +1,8 @@
-import { openConnection, startSites } from "@lockstep/nats"
+import { openConnection, startSiteCluster } from "@lockstep/nats"
 import { expect, it, vi } from "vitest"
 
 it("sites hear of each other, but not while the network between them is cut", async () => {
-  await using sites = await startSites()
+  await using sites = await startSiteCluster()
   await using stack = new AsyncDisposableStack()
   const heard: Array<string> = []
   const connections = await Promise.all(

@@ -4,25 +4,25 @@ import { join } from "node:path"
 import { Epoch, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
   type Connection,
-  copyRoster,
+  writeRosterCopy,
   createGroup,
   describeGroup,
   GroupMismatch,
   openConnection,
-  readRoster,
+  readRosterCopy,
   ServerTooOld,
   startCluster,
   type Server,
   startServer,
-  statedRoster,
-  stateRoster,
-  streamState,
+  readLoggedRoster,
+  appendRoster,
+  readStreamState,
   UnknownGroup,
   UnsafeSetting,
 } from "@lockstep/nats"
 import { jetstreamManager, type StreamConfig } from "@nats-io/jetstream"
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest"
-import { checkLog, checkSync, readSyncSettings } from "../../src/group/settings.ts"
+import { checkLogConfig, checkSyncSettings, readSyncSettings } from "../../src/group/settings.ts"
 
 let server: Server
 let connection: Connection
@@ -104,23 +104,23 @@ describe("a group", () => {
     const partition = { group: GroupName("moved"), partition: Partition(1) }
     await createGroup(connection, wanted("moved"))
     const roster = { epoch: Epoch(2), voters: ["r0", "r3"].map(ReplicaId), standbys: [ReplicaId("r1")] }
-    await copyRoster(connection, partition, { roster, since: 17 })
+    await writeRosterCopy(connection, partition, { roster, since: 17 })
     const found = await createGroup(connection, wanted("moved"))
     expect(found).toMatchObject({ replicas, rosters: [{ epoch: 1, voters: replicas }, roster] })
-    expect(await readRoster(connection, partition)).toEqual(roster)
-    expect(await streamState(connection, "LOG_moved_1")).toMatchObject({
+    expect(await readRosterCopy(connection, partition)).toEqual(roster)
+    expect(await readStreamState(connection, "LOG_moved_1")).toMatchObject({
       roster,
       rosterSince: 17,
       lastSeq: 0,
     })
-    expect(await streamState(connection, "LOG_moved_0")).toMatchObject({ rosterSince: undefined })
+    expect(await readStreamState(connection, "LOG_moved_0")).toMatchObject({ rosterSince: undefined })
   })
 
   it("has the roster that operators stated in its log, of which the first one for each epoch counts", async () => {
     const partition = { group: GroupName("stated"), partition: Partition(0) }
     await createGroup(connection, wanted("stated"))
-    const genesis = await readRoster(connection, partition)
-    expect(await statedRoster(connection, partition, genesis, 2)).toEqual({
+    const genesis = await readRosterCopy(connection, partition)
+    expect(await readLoggedRoster(connection, partition, genesis, 2)).toEqual({
       roster: genesis,
       since: undefined,
     })
@@ -129,9 +129,9 @@ describe("a group", () => {
     }
     const refused = [next(2, "r0"), next(3, "r0", "r1")]
     for (const roster of [...refused, next(2, "r0", "r1"), next(2, "r1", "r2"), next(3, "r0", "r3")])
-      expect(await stateRoster(connection, partition, roster)).toMatchObject({ _tag: "Appended" })
+      expect(await appendRoster(connection, partition, roster)).toMatchObject({ _tag: "Appended" })
     // two were refused before, and of those for the second epoch the second came too late
-    expect(await statedRoster(connection, partition, genesis, 2)).toEqual({
+    expect(await readLoggedRoster(connection, partition, genesis, 2)).toEqual({
       roster: next(3, "r0", "r3"),
       since: 5,
       before: next(2, "r0", "r1"),
@@ -184,14 +184,14 @@ describe("the settings of a log", () => {
 
   it.each(unsafe)("are refused where %s is %j, by name", async (setting, value) => {
     const config = await configOf("safe")
-    expect(() => checkLog(config, development)).not.toThrow()
+    expect(() => checkLogConfig(config, development)).not.toThrow()
     const changed = { ...config, [setting]: value }
-    expect(() => checkLog(changed, development)).toThrow(UnsafeSetting)
-    expect(() => checkLog(changed, development)).toThrow(setting)
+    expect(() => checkLogConfig(changed, development)).toThrow(UnsafeSetting)
+    expect(() => checkLogConfig(changed, development)).toThrow(setting)
   })
 
   it("are refused where the log has no id", async () => {
-    expect(() => checkLog({ ...configWithoutId }, development)).toThrow(/log_id/)
+    expect(() => checkLogConfig({ ...configWithoutId }, development)).toThrow(/log_id/)
   })
 
   it("are refused when somebody changed a real stream behind our back", async () => {
@@ -224,26 +224,30 @@ describe("how the servers write to disk", () => {
   it("is read from the server itself", async () => {
     const settings = await readSyncSettings(connection)
     expect(settings?.map(({ always }) => always)).toEqual([true])
-    expect(() => checkSync(settings, production)).not.toThrow()
+    expect(() => checkSyncSettings(settings, production)).not.toThrow()
   })
 
   it("is refused in production where it is an interval, and where it cannot be read", async () => {
     await using lax = await startServer({ syncInterval: "2m" })
     await using other = await openConnection({ servers: lax.url, name: "test" })
     const settings = await readSyncSettings(other)
-    expect(() => checkSync(settings, production)).toThrow(/sync_interval.*accept "sync-interval"/)
-    expect(() => checkSync(settings, { ...production, accept: ["sync-interval"] })).not.toThrow()
-    expect(() => checkSync(undefined, production)).toThrow(/accept "unverified-sync-interval"/)
-    expect(() => checkSync(settings, development)).not.toThrow()
+    expect(() => checkSyncSettings(settings, production)).toThrow(/sync_interval.*accept "sync-interval"/)
+    expect(() => checkSyncSettings(settings, { ...production, accept: ["sync-interval"] })).not.toThrow()
+    expect(() => checkSyncSettings(undefined, production)).toThrow(/accept "unverified-sync-interval"/)
+    expect(() => checkSyncSettings(settings, development)).not.toThrow()
   })
 
   it("is refused where one server does not say, which hides none that is lax", () => {
     const silent = { server: "n0", always: undefined }
     const accept = ["unverified-sync-interval"] as const
-    expect(() => checkSync([silent], production)).toThrow(/server n0: .*accept "unverified-sync-interval"/)
-    expect(() => checkSync([silent], { ...production, accept })).not.toThrow()
+    expect(() => checkSyncSettings([silent], production)).toThrow(
+      /server n0: .*accept "unverified-sync-interval"/,
+    )
+    expect(() => checkSyncSettings([silent], { ...production, accept })).not.toThrow()
     const lax = { server: "n1", always: false }
-    expect(() => checkSync([silent, lax], { ...production, accept })).toThrow(/server n1: .*"sync-interval"/)
+    expect(() => checkSyncSettings([silent, lax], { ...production, accept })).toThrow(
+      /server n1: .*"sync-interval"/,
+    )
   })
 
   it("is not asked of a server that is too old: production refuses it, whichever server is connected to", async () => {
@@ -273,7 +277,7 @@ describe("how the servers write to disk", () => {
     const { config } = await (await jetstreamManager(connection.nats)).streams.info("LOG_async_0")
     const hasty = { ...config, persist_mode: "async" } as StreamConfig
     const accept = ["single-copy-log"] as const
-    expect(() => checkLog(hasty, { ...production, accept })).toThrow(/persist_mode is "async"/)
-    expect(() => checkLog(config, { ...production, accept })).not.toThrow()
+    expect(() => checkLogConfig(hasty, { ...production, accept })).toThrow(/persist_mode is "async"/)
+    expect(() => checkLogConfig(config, { ...production, accept })).not.toThrow()
   })
 })

@@ -6,7 +6,7 @@ import {
   type Connection,
   createGroup,
   describeGroup,
-  freePorts,
+  findFreePorts,
   openConnection,
   type Server,
   startCluster,
@@ -34,7 +34,7 @@ beforeAll(async () => {
     )
     return join(folder, name)
   }
-  const [port = 0] = await freePorts(1)
+  const [port = 0] = await findFreePorts(1)
   const nodes = write(
     "node.conf",
     "server_name: $NATS_NAME\njetstream { store_dir: $NATS_STORE, sync_interval: always }",

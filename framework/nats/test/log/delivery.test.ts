@@ -1,13 +1,13 @@
 import type { Msg } from "@nats-io/transport-node"
 import { describe, expect, it } from "vitest"
-import { deliveryOf } from "../../src/log/delivery.ts"
+import { parseDelivery } from "../../src/log/delivery.ts"
 
 const delivered = (reply: string): Partial<Msg> => ({
   reply,
   subject: "cmd.main.0.client.c",
   data: new Uint8Array([7]),
 })
-const read = (reply: string) => deliveryOf(delivered(reply) as Msg) // it looks at nothing else
+const read = (reply: string) => parseDelivery(delivered(reply) as Msg) // it looks at nothing else
 
 describe("a delivery", () => {
   it.each([

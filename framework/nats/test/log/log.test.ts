@@ -2,8 +2,8 @@ import { setTimeout as sleep } from "node:timers/promises"
 import {
   type AppendResult,
   type Connection,
-  openAppender,
-  openTail,
+  openLogAppender,
+  openLogTail,
   type Server,
   startServer,
 } from "@lockstep/nats"
@@ -122,7 +122,7 @@ describe("a partition's log", () => {
   it("says that it does not know when nobody answers for the log", async () => {
     await using log = await makeLog(server)
     const appender: Array<AppendResult> = []
-    const other = openAppender(
+    const other = openLogAppender(
       log.connection,
       { ...log, group: GroupName("nobody"), writer: { client: ClientId("c") } },
       (_, result) => appender.push(result),
@@ -232,12 +232,12 @@ describe("a partition's log", () => {
     const append = appending(log)
     for (let i = 0; i < 20; i++) await append("before")
     const batches: Array<ReadonlyArray<string>> = []
-    const tail = openTail(
+    const tail = openLogTail(
       log.connection,
       { ...log, from: () => 1 },
       {
-        onFound: () => void Promise.all(Array.from({ length: 20 }, () => append("after"))),
-        onAway: () => undefined,
+        onLogInfo: () => void Promise.all(Array.from({ length: 20 }, () => append("after"))),
+        onUnavailable: () => undefined,
         onEntries: (batch) => batches.push(batch.map(({ payload }) => Buffer.from(payload).toString())),
       },
     )

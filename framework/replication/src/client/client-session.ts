@@ -1,20 +1,20 @@
 import {
-  clientClosed,
-  encodeOpening,
+  clientClosedError,
+  encodeSessionOpening,
   FifoMap,
   type LockstepError,
   SessionExpired,
   SessionId,
 } from "@lockstep/core"
-import type { Batch, Sealed } from "./batch.ts"
-import type { ClientCounts, ClientOptions, ClientOutput, Reads, Submission } from "../protocol/mode.ts"
-import type { Draft, Outbox, RouteOf } from "./outbox.ts"
+import type { ClientBatch, SealedBatch } from "./client-batch.ts"
+import type { ClientCounts, ClientOptions, ClientOutput, Reads, SubmittedCall } from "../protocol/mode.ts"
+import type { BatchDraft, Outbox, RouteOf } from "./outbox.ts"
 import { Outboxes } from "./outboxes.ts"
-import { Undecided } from "./undecided.ts"
-import { executedOf, isExpired, Window } from "./window.ts"
+import { UndecidedBatches } from "./undecided-batches.ts"
+import { executedOutcomesOf, isSessionExpired, SendWindow } from "./send-window.ts"
 
 /** A sent batch, with the state that the mode's client adds to it. */
-interface InFlight<Call> extends Batch<Call> {
+interface InFlightBatch<Call> extends ClientBatch<Call> {
   /** The batch was sent once, recently, so its reply is expected soon. */
   readonly isPrompt: boolean
   /** The client holds the batch's outcomes for callers that retry, so replicas may discard them. */
@@ -22,13 +22,13 @@ interface InFlight<Call> extends Batch<Call> {
 }
 
 /** The decided result of a batch. */
-type Answer = Pick<ClientOutput<never> & { readonly _tag: "Settle" }, "outcomes" | "seq" | "decision">
+type BatchResult = Pick<ClientOutput<never> & { readonly _tag: "Settle" }, "outcomes" | "seq" | "decision">
 
 /** Builds the error for the call at `index` in the batch. */
 type ErrorOf<Sent> = (batch: Sent, index: number) => LockstepError
 
 const NO_SESSION = SessionId(0)
-const LONG_MAX = 1024 // long-running batches exempt from the window, so that they do not block others
+const LONG_BATCHES_MAX = 1024 // long-running batches exempt from the window, so that they do not block others
 
 /**
  * Tracks one client's calls to one partition as they move through numbered batches:
@@ -44,13 +44,13 @@ const LONG_MAX = 1024 // long-running batches exempt from the window, so that th
  * number. A batch keeps its number when it is resent, so replicas execute it once. The mode decides where to
  * send it, when to retry, and which reply to trust.
  */
-export class ClientSession<Call extends Submission, Sent extends InFlight<Call>> {
+export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatch<Call>> {
   readonly inFlight = new FifoMap<Sent>()
-  readonly undecided: Undecided<Sent>
+  readonly undecided: UndecidedBatches<Sent>
   readonly #options: ClientOptions
-  readonly #sentAs: (batch: Sealed<Call>) => Sent
+  readonly #sentAs: (batch: SealedBatch<Call>) => Sent
   readonly #outboxes: Outboxes<Call>
-  readonly #window: Window
+  readonly #window: SendWindow
   /** Numbers of the in-flight batches that are long-running. */
   readonly #long = new Set<number>()
   /**
@@ -63,12 +63,12 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
   #outputs: Array<ClientOutput<Call>> = []
 
   /** `sentAs` wraps a sealed batch in the mode's own in-flight state. */
-  constructor(options: ClientOptions, sentAs: (batch: Sealed<Call>) => Sent, routeOf?: RouteOf<Call>) {
+  constructor(options: ClientOptions, sentAs: (batch: SealedBatch<Call>) => Sent, routeOf?: RouteOf<Call>) {
     this.#options = options
     this.#sentAs = sentAs
     this.#outboxes = new Outboxes(options.limits, routeOf)
-    this.#window = new Window(options.limits.windowMax)
-    this.undecided = new Undecided(options.limits.undecidedMax)
+    this.#window = new SendWindow(options.limits.windowMax)
+    this.undecided = new UndecidedBatches(options.limits.undecidedMax)
   }
 
   get busy(): boolean {
@@ -83,14 +83,14 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     return { ...this.#counts, ...this.#outboxes.counts }
   }
 
-  say(output: ClientOutput<Call>): void {
+  emit(output: ClientOutput<Call>): void {
     this.#outputs.push(output)
   }
 
   /** Returns and clears the outputs emitted since the last call. */
-  take(): ReadonlyArray<ClientOutput<Call>> {
+  takeOutputs(): ReadonlyArray<ClientOutput<Call>> {
     // Fast path: most inputs are submissions, which emit nothing.
-    if (this.#outputs.length === 0) return NOTHING
+    if (this.#outputs.length === 0) return NO_OUTPUTS
     const outputs = this.#outputs
     this.#outputs = []
     return outputs
@@ -109,23 +109,23 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
   next(nowMs: number, order: "queries-first" | "oldest-first" = "queries-first"): Sent | undefined {
     const { commands, queries } = this.#outboxes
     for (const { reads, outbox } of queries) {
-      if (outbox.isEmpty || !this.#window.admits(this.#size)) continue
+      if (outbox.isEmpty || !this.#window.admits(this.#windowUsed)) continue
       // With a full window, a stream of queries would otherwise starve commands.
-      const yields = order === "oldest-first" && commands.firstDeadlineMs < outbox.firstDeadlineMs
-      if (!yields || !this.#window.admits(this.#size, this.#prompt))
+      const defersToCommands = order === "oldest-first" && commands.firstDeadlineMs < outbox.firstDeadlineMs
+      if (!defersToCommands || !this.#window.admits(this.#windowUsed, this.#countPrompt))
         return this.#seal(outbox, NO_SESSION, reads)
     }
-    if (commands.isEmpty || !this.#window.admits(this.#size, this.#prompt)) return undefined
+    if (commands.isEmpty || !this.#window.admits(this.#windowUsed, this.#countPrompt)) return undefined
     return this.#id === undefined ? this.#open(nowMs) : this.#seal(commands, this.#id)
   }
 
   /** Number of in-flight batches that count against the window. */
-  get #size(): number {
-    return this.inFlight.size - Math.min(this.#long.size, LONG_MAX)
+  get #windowUsed(): number {
+    return this.inFlight.size - Math.min(this.#long.size, LONG_BATCHES_MAX)
   }
 
   /** Counts the in-flight batches whose replies are expected soon. */
-  readonly #prompt = (): number =>
+  readonly #countPrompt = (): number =>
     this.inFlight.values().filter(({ isPrompt, number }) => isPrompt && !this.#long.has(number)).length
 
   #seal(outbox: Outbox<Call>, session: SessionId, reads?: Reads): Sent | undefined {
@@ -141,7 +141,7 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     this.#counts.commands += calls.length
     if (draft.isLong) this.#long.add(number)
     const kind = reads === undefined ? "command" : "query"
-    return this.#sent({ kind, number, session, payload, reads, bytes, calls, deadlineMs })
+    return this.#trackInFlight({ kind, number, session, payload, reads, bytes, calls, deadlineMs })
   }
 
   /** Returns the lowest unsettled number of the session. Replicas may discard the results below it. */
@@ -157,20 +157,20 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
   #open(nowMs: number): Sent | undefined {
     if (this.inFlight.values().some(({ kind }) => kind === "opening")) return undefined
     const number = this.#number++
-    const payload = encodeOpening({ client: this.#options.client, number })
+    const payload = encodeSessionOpening({ client: this.#options.client, number })
     const deadlineMs = nowMs + this.#options.limits.deadlineMs
     const nothing = { session: NO_SESSION, reads: undefined, bytes: 0, calls: [] }
-    return this.#sent({ kind: "opening", number, payload, deadlineMs, ...nothing })
+    return this.#trackInFlight({ kind: "opening", number, payload, deadlineMs, ...nothing })
   }
 
-  #sent(batch: Sealed<Call>): Sent {
+  #trackInFlight(batch: SealedBatch<Call>): Sent {
     const sent = this.#sentAs(batch)
     this.inFlight.set(sent.number, sent)
     return sent
   }
 
   /** Handles the reply to a session opening. If several were sent, the first reply wins. */
-  opened(opening: Sent, id: SessionId): void {
+  handleOpened(opening: Sent, id: SessionId): void {
     this.forget(opening)
     this.#id ??= id
   }
@@ -179,14 +179,14 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
    * Delivers a batch's result. `isOnlyCopy`: no other copy of the batch can have been executed, or had its
    * result discarded.
    */
-  settle(batch: Sent, answer: Answer, { isOnlyCopy }: { readonly isOnlyCopy: boolean }): void {
+  settle(batch: Sent, answer: BatchResult, { isOnlyCopy }: { readonly isOnlyCopy: boolean }): void {
     this.forget(batch)
-    if (isExpired(answer.outcomes)) return this.#expired(batch, isOnlyCopy)
-    const outcomes = executedOf(answer.outcomes)
-    const isFull = batch.kind === "command" && this.#window.answered(outcomes.length, this.#prompt)
-    if (isFull) this.#leave(batch.session) // a new session has capacity for results
+    if (isSessionExpired(answer.outcomes)) return this.#handleExpired(batch, isOnlyCopy)
+    const outcomes = executedOutcomesOf(answer.outcomes)
+    const isFull = batch.kind === "command" && this.#window.handleReply(outcomes.length, this.#countPrompt)
+    if (isFull) this.#dropSession(batch.session) // a new session has capacity for results
     if (outcomes.length < answer.outcomes.length) this.#putBack(batch, outcomes.length)
-    this.say({ _tag: "Settle", calls: batch.calls, ...answer, outcomes })
+    this.emit({ _tag: "Settle", calls: batch.calls, ...answer, outcomes })
     // Callers that already got an "undecided" error for this batch may still retry.
     if (batch.calls.includes(undefined)) this.undecided.add(batch)
   }
@@ -196,13 +196,13 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
    * new session, transparently. It fails instead if one of its callers already got an "undecided" error,
    * because that caller may have reissued the call.
    */
-  #expired(batch: Sent, isOnlyCopy: boolean): void {
-    this.#leave(batch.session)
+  #handleExpired(batch: Sent, isOnlyCopy: boolean): void {
+    this.#dropSession(batch.session)
     if (isOnlyCopy && !batch.calls.includes(undefined)) this.#putBack(batch)
     else this.#failAll(batch.calls, () => new SessionExpired(`number ${batch.number}`))
   }
 
-  #leave(session: SessionId): void {
+  #dropSession(session: SessionId): void {
     if (this.#id === session) this.#id = undefined
   }
 
@@ -238,7 +238,7 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     this.forget(batch)
     const { calls } = batch
     for (const [index, call] of calls.entries())
-      if (call !== undefined) this.say({ _tag: "Fail", call, error: errorOf(batch, index), calls })
+      if (call !== undefined) this.emit({ _tag: "Fail", call, error: errorOf(batch, index), calls })
     this.undecided.add(batch)
   }
 
@@ -268,7 +268,7 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
 
   /** Fails all unsent calls, and moves the deadline of every in-flight batch to now. */
   close(nowMs: number): void {
-    this.#failDrafts(this.#outboxes.drop(), clientClosed)
+    this.#failDrafts(this.#outboxes.drop(), clientClosedError)
     for (const batch of this.inFlight.values()) batch.deadlineMs = nowMs
   }
 
@@ -278,7 +278,7 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
     if (this.inFlight.delete(number)) this.#outboxes.for(reads).release(calls.length, bytes)
   }
 
-  #failDrafts(drafts: ReadonlyArray<Draft<Call>>, error: () => LockstepError): void {
+  #failDrafts(drafts: ReadonlyArray<BatchDraft<Call>>, error: () => LockstepError): void {
     for (const { calls } of drafts) this.#failAll(calls, error)
   }
 
@@ -287,8 +287,8 @@ export class ClientSession<Call extends Submission, Sent extends InFlight<Call>>
   }
 
   #fail(call: Call, error: LockstepError): void {
-    this.say({ _tag: "Fail", call, error })
+    this.emit({ _tag: "Fail", call, error })
   }
 }
 
-const NOTHING: ReadonlyArray<never> = []
+const NO_OUTPUTS: ReadonlyArray<never> = []

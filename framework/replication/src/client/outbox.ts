@@ -2,20 +2,20 @@ import {
   BatchWriter,
   decodeEnvelope,
   type ClientId,
-  HEADER_BYTES_MAX,
+  BATCH_HEADER_BYTES_MAX,
   InvalidArgument,
   invariant,
   type LockstepError,
   Overloaded,
   type SessionId,
   sliceOf,
-  traceWithin,
+  commandTraceOf,
 } from "@lockstep/core"
 import type { ClientLimits } from "../protocol/limits.ts"
-import type { Submission } from "../protocol/mode.ts"
+import type { SubmittedCall } from "../protocol/mode.ts"
 
 /** A batch that is still collecting calls. */
-export interface Draft<Call> {
+export interface BatchDraft<Call> {
   readonly writer: BatchWriter
   /** The caller waiting for each command; undefined once that caller has been notified. */
   readonly calls: ReadonlyArray<Call | undefined>
@@ -44,7 +44,7 @@ interface Header {
  * Collects unsent commands into batches, and enforces the client's limits. A command counts against the
  * limits from `add` until `release`, so also while it is in flight.
  */
-export class Outbox<Call extends Submission> {
+export class Outbox<Call extends SubmittedCall> {
   readonly #limits: ClientLimits
   readonly #routeOf: RouteOf<Call> | undefined
   /** Oldest first. The last draft of each route still accepts calls. */
@@ -82,17 +82,17 @@ export class Outbox<Call extends Submission> {
     const { batchBytesMax } = this.#limits
     const length = args.end - args.start
     const bare = length + COMMAND_OVERHEAD_BYTES
-    if (bare + HEADER_BYTES_MAX > batchBytesMax)
+    if (bare + BATCH_HEADER_BYTES_MAX > batchBytesMax)
       return new InvalidArgument(
         `${type}/${member}`,
-        `the arguments are ${length} bytes, but the limit is ${batchBytesMax - HEADER_BYTES_MAX - COMMAND_OVERHEAD_BYTES} bytes`,
+        `the arguments are ${length} bytes, but the limit is ${batchBytesMax - BATCH_HEADER_BYTES_MAX - COMMAND_OVERHEAD_BYTES} bytes`,
       )
     const { bytesMax, commandsMax } = this.#limits
     if (this.#commands >= commandsMax || this.#bytes + length > bytesMax)
       return new Overloaded(
         `This client already has ${this.#commands} pending commands (${this.#bytes} bytes of arguments); the limits are ${commandsMax} commands and ${bytesMax} bytes`,
       )
-    const draft = this.#gather(call, bare, nowMs)
+    const draft = this.#writeCommand(call, bare, nowMs)
     draft.calls.push(call)
     draft.bytes += length
     this.hold(1, length)
@@ -103,11 +103,11 @@ export class Outbox<Call extends Submission> {
    * Writes the command into a draft with enough capacity. `size` bounds its encoded size, excluding a long
    * trace context.
    */
-  #gather(call: Call, size: number, nowMs: number): OpenDraft<Call> {
+  #writeCommand(call: Call, size: number, nowMs: number): OpenDraft<Call> {
     const { batchBytesMax } = this.#limits
     const withTrace = size + lengthBeyond(TRACE_BYTES_SHORT, call.trace)
     // Drop the trace context if it would make the command too large to send.
-    const isTraced = withTrace + HEADER_BYTES_MAX <= batchBytesMax
+    const isTraced = withTrace + BATCH_HEADER_BYTES_MAX <= batchBytesMax
     const draft = this.#draftFor(isTraced ? withTrace : size, nowMs, call)
     draft.writer.add(call.type, call.member, call.key, call.args, isTraced ? call.trace : undefined)
     return draft
@@ -151,12 +151,12 @@ export class Outbox<Call extends Submission> {
   }
 
   /** Removes and returns the oldest draft. */
-  take(): Draft<Call> | undefined {
+  take(): BatchDraft<Call> | undefined {
     return this.#drafts.shift()
   }
 
   /** Encodes a draft returned by `take`, and recycles its writer. */
-  seal(draft: Draft<Call>, header: Header): Buffer {
+  seal(draft: BatchDraft<Call>, header: Header): Buffer {
     const payload = draft.writer.seal(header)
     this.#spareWriters.push(draft.writer)
     return payload
@@ -166,7 +166,7 @@ export class Outbox<Call extends Submission> {
    * Requeues a batch's commands from index `from`, as if they had never been sent. Skips commands whose
    * callers have stopped waiting.
    */
-  putBack(payload: Buffer, of: Pick<Draft<Call>, "calls" | "deadlineMs">, from = 0): void {
+  putBack(payload: Buffer, of: Pick<BatchDraft<Call>, "calls" | "deadlineMs">, from = 0): void {
     const batch = decodeEnvelope(payload)
     invariant(batch._tag === "Batch", "a requeued payload must be a batch")
     const drafts = new Map<string | undefined, OpenDraft<Call>>()
@@ -175,7 +175,7 @@ export class Outbox<Call extends Submission> {
       if (method === undefined || call === undefined || index < from) continue
       const draft = drafts.get(this.#routeOf?.(call)) ?? this.#open(of.deadlineMs, call)
       const args = sliceOf(command.args)
-      draft.writer.add(method.type, method.member, command.key, args, traceWithin(batch, command))
+      draft.writer.add(method.type, method.member, command.key, args, commandTraceOf(batch, command))
       draft.calls.push(call)
       draft.bytes += args.end
       drafts.set(draft.route, draft)
@@ -185,13 +185,13 @@ export class Outbox<Call extends Submission> {
   }
 
   /** Removes and returns the drafts whose deadline has passed. None of their commands was sent. */
-  expired(nowMs: number): ReadonlyArray<Draft<Call>> {
+  dropExpired(nowMs: number): ReadonlyArray<BatchDraft<Call>> {
     // Check all drafts: a requeued one may have a later deadline than those behind it.
     return this.drop((draft) => nowMs >= draft.deadlineMs)
   }
 
   /** Removes and returns the drafts that match `isOver`; by default, all of them. */
-  drop(isOver: (draft: Draft<Call>) => boolean = () => true): ReadonlyArray<Draft<Call>> {
+  drop(isOver: (draft: BatchDraft<Call>) => boolean = () => true): ReadonlyArray<BatchDraft<Call>> {
     const dropped = this.#drafts.filter(isOver)
     if (dropped.length === 0) return dropped
     this.#drafts = this.#drafts.filter((draft) => !dropped.includes(draft))
@@ -223,7 +223,7 @@ function lengthBeyond(bytes: number, text: string | undefined): number {
   return text === undefined ? 0 : Math.max(0, Buffer.byteLength(text) - bytes)
 }
 
-interface OpenDraft<Call> extends Draft<Call> {
+interface OpenDraft<Call> extends BatchDraft<Call> {
   readonly calls: Array<Call | undefined>
   readonly route: string | undefined
   bytes: number

@@ -1,15 +1,15 @@
 import type { ClientLimits } from "../protocol/limits.ts"
-import type { Reads, Submission } from "../protocol/mode.ts"
-import { type Draft, Outbox, type RouteOf } from "./outbox.ts"
+import type { Reads, SubmittedCall } from "../protocol/mode.ts"
+import { type BatchDraft, Outbox, type RouteOf } from "./outbox.ts"
 
 /** Soft limit on query outboxes (one per read consistency). Idle ones are removed when it is reached. */
-const IDLE_MAX = 16
+const QUERY_OUTBOXES_MAX = 16
 
 /**
  * A client's unsent calls: one outbox for commands, and one per read consistency for queries, because these
  * go to different replicas.
  */
-export class Outboxes<Call extends Submission> {
+export class Outboxes<Call extends SubmittedCall> {
   readonly commands: Outbox<Call>
   readonly #limits: ClientLimits
   readonly #routeOf: RouteOf<Call> | undefined
@@ -48,15 +48,15 @@ export class Outboxes<Call extends Submission> {
     let queries = this.#queries.get(id)
     if (queries === undefined) {
       // A caller may compute its staleness bounds, and never use the same one twice.
-      if (this.#queries.size >= IDLE_MAX) this.#forgetIdle()
+      if (this.#queries.size >= QUERY_OUTBOXES_MAX) this.#forgetIdle()
       this.#queries.set(id, (queries = { reads, outbox: new Outbox(this.#limits, this.#routeOf) }))
     }
     return queries.outbox
   }
 
   /** Removes and returns the drafts that have expired at `nowMs`; all drafts if `nowMs` is omitted. */
-  drop(nowMs?: number): ReadonlyArray<Draft<Call>> {
-    return this.#all.flatMap((outbox) => (nowMs === undefined ? outbox.drop() : outbox.expired(nowMs)))
+  drop(nowMs?: number): ReadonlyArray<BatchDraft<Call>> {
+    return this.#all.flatMap((outbox) => (nowMs === undefined ? outbox.drop() : outbox.dropExpired(nowMs)))
   }
 
   #forgetIdle(): void {

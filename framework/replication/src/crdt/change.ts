@@ -1,40 +1,40 @@
 import { deflateRawSync, inflateRawSync } from "node:zlib"
-import { ByteReader, ByteWriter, DEPTH_MAX, decodeFrom, encodeInto, Malformed } from "@lockstep/core"
-import { isKind, Kind } from "./kind.ts"
-import { kindOf, type PlaceName, placeName } from "./places.ts"
+import { ByteReader, ByteWriter, NESTING_DEPTH_MAX, decodeFrom, encodeInto, Malformed } from "@lockstep/core"
+import { isNodeKind, NodeKind } from "./node-kind.ts"
+import { nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
 
 /** The combined effect of one record's commands on one node of a CRDT document. */
-export interface Change {
+export interface NodeChange {
   /** If true, first removes the node's content that the commands had seen. */
   readonly clears: boolean
   /** The value written to a leaf node. See `DottedValue.value`. */
   readonly value?: bigint | string | undefined
   /** Changes to the children of a map node. */
-  readonly inner?: Changes | undefined
+  readonly inner?: NodeChanges | undefined
 }
 
 /** Changes by node name, with at most one per name. */
-export type Changes = Iterable<readonly [PlaceName, Change]>
+export type NodeChanges = Iterable<readonly [NodeName, NodeChange]>
 
 // The first byte of an encoded change holds the node kind and two flags.
-const KIND = 0b0111
-const CLEARS = 0b1000
-const LEAVES = 0b1_0000
+const KIND_MASK = 0b0111
+const CLEARS_BIT = 0b1000
+const WRITES_BIT = 0b1_0000
 
 /** Encodes the changes to one actor. The encoding is canonical: equal changes give equal bytes. */
-export function encodeChanges(changes: Changes): Buffer {
+export function encodeChanges(changes: NodeChanges): Buffer {
   scratch.reset()
   writeChanges(scratch, changes)
-  return scratch.length < DEFLATED ? scratch.take() : deflated(scratch.view())
+  return scratch.length < DEFLATE_BYTES_MIN ? scratch.take() : deflated(scratch.view())
 }
 
 /**
  * Encoded changes of at least this size are deflated. They are repetitive, mostly travel between sites, and
  * stay in buffers.
  */
-const DEFLATED = 1024
+const DEFLATE_BYTES_MIN = 1024
 /** Limit on the inflated size of changes. A larger record could not have been sent. */
-const INFLATED_MAX = 256 * 1024 * 1024
+const INFLATED_BYTES_MAX = 256 * 1024 * 1024
 
 /** Deflates changes behind a zero byte. Uncompressed changes start with their count, which is never zero. */
 function deflated(bytes: Uint8Array): Buffer {
@@ -43,7 +43,7 @@ function deflated(bytes: Uint8Array): Buffer {
 
 function inflated(bytes: Uint8Array): Buffer {
   try {
-    return inflateRawSync(bytes.subarray(1), { maxOutputLength: INFLATED_MAX })
+    return inflateRawSync(bytes.subarray(1), { maxOutputLength: INFLATED_BYTES_MAX })
   } catch (cause) {
     throw new Malformed("CRDT changes cannot be decompressed", { cause })
   }
@@ -51,68 +51,68 @@ function inflated(bytes: Uint8Array): Buffer {
 
 const scratch = new ByteWriter(1024)
 
-function writeChanges(writer: ByteWriter, changes: Changes): void {
-  const sorted: Array<readonly [PlaceName, Change]> = []
+function writeChanges(writer: ByteWriter, changes: NodeChanges): void {
+  const sorted: Array<readonly [NodeName, NodeChange]> = []
   for (const entry of changes) sorted.push(entry) // faster than spreading a Map
   if (sorted.length > 1) sorted.sort(([a], [b]) => (a < b ? -1 : 1))
   writer.varint(sorted.length)
   for (const [name, change] of sorted) {
-    const kind = kindOf(name)
-    const leaves = change.value !== undefined || change.inner !== undefined
-    writer.byte(kind | (change.clears ? CLEARS : 0) | (leaves ? LEAVES : 0))
+    const kind = nodeKindOf(name)
+    const writes = change.value !== undefined || change.inner !== undefined
+    writer.byte(kind | (change.clears ? CLEARS_BIT : 0) | (writes ? WRITES_BIT : 0))
     writer.ascii(name.slice(1))
     if (change.inner !== undefined) writeChanges(writer, change.inner)
-    else if (change.value !== undefined) writeValue(writer, kind, change.value)
+    else if (change.value !== undefined) writeLeafValue(writer, kind, change.value)
   }
 }
 
 /** Decodes the output of {@link encodeChanges}. Throws {@link Malformed}. */
-export function decodeChanges(bytes: Uint8Array): Changes {
+export function decodeChanges(bytes: Uint8Array): NodeChanges {
   const plain = bytes[0] === 0 ? inflated(bytes) : bytes
   const reader = new ByteReader(plain)
-  if (plain.length <= SHORT) reader.cutTexts()
+  if (plain.length <= SHARED_TEXT_BYTES_MAX) reader.enableStringSlicing()
   const changes = readChanges(reader, 0)
   reader.end()
   return changes
 }
 
 /** Up to this input size, decoded strings may be slices that keep the whole input in memory. */
-const SHORT = 256
+const SHARED_TEXT_BYTES_MAX = 256
 
-function readChanges(reader: ByteReader, depth: number): ReadonlyArray<readonly [PlaceName, Change]> {
-  if (depth > DEPTH_MAX) throw new Malformed("CRDT maps are nested too deeply")
-  const changes: Array<readonly [PlaceName, Change]> = []
+function readChanges(reader: ByteReader, depth: number): ReadonlyArray<readonly [NodeName, NodeChange]> {
+  if (depth > NESTING_DEPTH_MAX) throw new Malformed("CRDT maps are nested too deeply")
+  const changes: Array<readonly [NodeName, NodeChange]> = []
   let before = ""
   for (let count = reader.count(); count > 0; count--) {
     const head = reader.byte()
-    const name = readName(reader, head & KIND)
-    const [clears, leaves] = [(head & CLEARS) !== 0, (head & LEAVES) !== 0]
-    if (name <= before || head > (KIND | CLEARS | LEAVES) || !(clears || leaves))
+    const name = readName(reader, head & KIND_MASK)
+    const [clears, writes] = [(head & CLEARS_BIT) !== 0, (head & WRITES_BIT) !== 0]
+    if (name <= before || head > (KIND_MASK | CLEARS_BIT | WRITES_BIT) || !(clears || writes))
       throw new Malformed("CRDT changes are not canonically encoded")
     before = name
-    if (!leaves) changes.push([name, { clears }])
-    else if (kindOf(name) === Kind.Map) {
+    if (!writes) changes.push([name, { clears }])
+    else if (nodeKindOf(name) === NodeKind.Map) {
       const inner = readChanges(reader, depth + 1)
       if (inner.length === 0) throw new Malformed("a change to a CRDT map is empty")
       changes.push([name, { clears, inner }])
-    } else changes.push([name, { clears, value: readValue(reader, kindOf(name)) }])
+    } else changes.push([name, { clears, value: readLeafValue(reader, nodeKindOf(name)) }])
   }
   return changes
 }
 
-function readName(reader: ByteReader, kind: number): PlaceName {
-  if (!isKind(kind)) throw new Malformed(`unknown CRDT node kind ${kind}`)
-  return placeName(kind, readCanonical(reader))
+function readName(reader: ByteReader, kind: number): NodeName {
+  if (!isNodeKind(kind)) throw new Malformed(`unknown CRDT node kind ${kind}`)
+  return nodeName(kind, readCanonical(reader))
 }
 
-export function writeValue(writer: ByteWriter, kind: Kind, value: bigint | string): void {
+export function writeLeafValue(writer: ByteWriter, kind: NodeKind, value: bigint | string): void {
   if (typeof value === "bigint") encodeInto(writer, value)
-  else if (kind !== Kind.Flag) writer.ascii(value)
+  else if (kind !== NodeKind.Flag) writer.ascii(value)
 }
 
-export function readValue(reader: ByteReader, kind: Kind): bigint | string {
-  if (kind === Kind.Flag) return ""
-  if (kind !== Kind.Counter) return readCanonical(reader)
+export function readLeafValue(reader: ByteReader, kind: NodeKind): bigint | string {
+  if (kind === NodeKind.Flag) return ""
+  if (kind !== NodeKind.Counter) return readCanonical(reader)
   const value = decodeFrom(reader)
   if (typeof value !== "bigint") throw new Malformed("a counter increment is not an integer")
   return value

@@ -1,16 +1,16 @@
-import type { Writer } from "./version.ts"
+import type { WriterId } from "./version.ts"
 
 /** Hybrid logical clock timestamp of a record, with its writer as the tie-breaker. Unique per record. */
-export interface Stamp {
+export interface HlcStamp {
   /** Milliseconds since the Unix epoch. */
   readonly ms: number
   /** Logical counter that orders writes within one millisecond. */
   readonly count: number
-  readonly writer: Writer
+  readonly writer: WriterId
 }
 
 /** Orders timestamps by time, then by logical counter, then by writer id. */
-export function compareStamps(a: Stamp, b: Stamp): number {
+export function compareStamps(a: HlcStamp, b: HlcStamp): number {
   return a.ms - b.ms || a.count - b.count || (a.writer < b.writer ? -1 : a.writer > b.writer ? 1 : 0)
 }
 
@@ -23,12 +23,12 @@ export const CLOCK_ERROR_MS = 500
  * of the wall clock.
  */
 export class HybridClock {
-  readonly #writer: Writer
+  readonly #writer: WriterId
   readonly #clockErrorMs: number
   #ms = 0
   #count = 0
 
-  constructor(writer: Writer, options: { readonly clockErrorMs?: number } = {}) {
+  constructor(writer: WriterId, options: { readonly clockErrorMs?: number } = {}) {
     this.#writer = writer
     this.#clockErrorMs = options.clockErrorMs ?? CLOCK_ERROR_MS
   }
@@ -44,7 +44,7 @@ export class HybridClock {
   }
 
   /** Returns the timestamp for the next record. */
-  tick(wallMs: number): Stamp {
+  tick(wallMs: number): HlcStamp {
     const ms = Math.floor(wallMs)
     this.#count = ms > this.#ms ? 0 : this.#count + 1
     this.#ms = Math.max(ms, this.#ms)
@@ -55,12 +55,12 @@ export class HybridClock {
    * Whether a timestamp is more than `clockErrorMs` ahead of the wall clock. Observing it would push this
    * clock into the future, and in turn the clocks of all peers.
    */
-  isTooFarAhead(stamp: Pick<Stamp, "ms">, wallMs: number): boolean {
+  isTooFarAhead(stamp: Pick<HlcStamp, "ms">, wallMs: number): boolean {
     return stamp.ms > wallMs + this.#clockErrorMs
   }
 
   /** Advances the clock so that all future timestamps are later than the given one. */
-  hear({ ms, count }: Pick<Stamp, "ms" | "count">): void {
+  observe({ ms, count }: Pick<HlcStamp, "ms" | "count">): void {
     if (ms < this.#ms || (ms === this.#ms && count <= this.#count)) return
     this.#ms = ms
     this.#count = count

@@ -1,22 +1,22 @@
-import { ByteReader, ByteWriter, decodeFrom, DEPTH_MAX, Malformed } from "@lockstep/core"
-import { readValue, writeValue } from "./change.ts"
-import { isKind, Kind, type LeafKind } from "./kind.ts"
-import { compareDots, type Part, Parts } from "./parts.ts"
-import { type Entry, kindOf, type PlaceName, Places } from "./places.ts"
-import { type Dot, readWriter, type Writer } from "./version.ts"
+import { ByteReader, ByteWriter, decodeFrom, NESTING_DEPTH_MAX, Malformed } from "@lockstep/core"
+import { readLeafValue, writeLeafValue } from "./change.ts"
+import { isNodeKind, NodeKind, type LeafKind } from "./node-kind.ts"
+import { compareDots, type DottedValue, LeafNode } from "./leaf-node.ts"
+import { type NodeEntry, nodeKindOf, type NodeName, MapNode } from "./map-node.ts"
+import { type Dot, readWriterId, type WriterId } from "./version.ts"
 
 /** Encodes a tree of nodes canonically: equal trees give equal bytes. */
-export function encodePlaces(places: Places): Buffer {
+export function encodeMapNode(places: MapNode): Buffer {
   scratch.reset()
-  writePlaces({ writer: scratch, writers: new Map(), dot: undefined, time: NO_TIME }, places)
+  writeMapNode({ writer: scratch, writers: new Map(), dot: undefined, time: NO_TIME }, places)
   return scratch.take()
 }
 
 /** Throws {@link Malformed} for any bytes that {@link encodeMapNode} would not produce. */
-export function decodePlaces(bytes: Uint8Array): Places {
+export function decodeMapNode(bytes: Uint8Array): MapNode {
   const reader = new ByteReader(bytes)
-  reader.cutTexts()
-  const places = readPlaces({ reader, writers: [], dot: undefined, time: NO_TIME }, 0)
+  reader.enableStringSlicing()
+  const places = readMapNode({ reader, writers: [], dot: undefined, time: NO_TIME }, 0)
   reader.end()
   return places
 }
@@ -27,14 +27,14 @@ const scratch = new ByteWriter(4096)
  * Compression state of the encoder. A writer id is written in full once, and as an index after that. A dot or
  * time that equals the previous one is written as `SAME`, because values from one record are often adjacent.
  */
-interface Output {
+interface EncoderState {
   readonly writer: ByteWriter
-  readonly writers: Map<Writer, number>
+  readonly writers: Map<WriterId, number>
   dot: Dot | undefined
   time: Time
 }
 
-type Time = Pick<Part, "ms" | "count">
+type Time = Pick<DottedValue, "ms" | "count">
 const NO_TIME: Time = { ms: 0, count: -1 }
 
 // First varint of a dot or time that equals the previous one. Other values start at 1.
@@ -42,32 +42,32 @@ const SAME = 0
 // Written instead of a time if the assignment is stable, so that its time is irrelevant.
 const STABLE = 1
 
-function writePlaces(output: Output, places: Places): void {
+function writeMapNode(output: EncoderState, places: MapNode): void {
   const { writer } = output
   const entries = places.entries()
   writer.varint(entries.length)
-  for (const [name, place] of entries) {
+  for (const [name, node] of entries) {
     writer.ascii(name)
-    if (place instanceof Places) writePlaces(output, place)
+    if (node instanceof MapNode) writeMapNode(output, node)
     else {
-      writer.varint(place.all.length)
-      for (const part of place.all) writePart(output, place.kind, part)
+      writer.varint(node.all.length)
+      for (const item of node.all) writeDottedValue(output, node.kind, item)
     }
   }
 }
 
-function writePart(output: Output, kind: LeafKind, part: Part): void {
+function writeDottedValue(output: EncoderState, kind: LeafKind, item: DottedValue): void {
   const { writer } = output
-  writeDot(output, part)
-  if (kind === Kind.Counter) writer.byte(part.isStable ? 1 : 0)
-  if (kind === Kind.LastWrite) {
-    if (part.isStable) writer.varint(STABLE)
-    else writeTime(output, part)
+  writeDot(output, item)
+  if (kind === NodeKind.Counter) writer.byte(item.isStable ? 1 : 0)
+  if (kind === NodeKind.LastWrite) {
+    if (item.isStable) writer.varint(STABLE)
+    else writeTime(output, item)
   }
-  writeValue(writer, kind, part.value)
+  writeLeafValue(writer, kind, item.value)
 }
 
-function writeDot(output: Output, dot: Dot): void {
+function writeDot(output: EncoderState, dot: Dot): void {
   const { writer, writers } = output
   if (output.dot !== undefined && compareDots(output.dot, dot) === 0) return writer.varint(SAME)
   output.dot = dot
@@ -80,7 +80,7 @@ function writeDot(output: Output, dot: Dot): void {
   writer.varint(dot.seq)
 }
 
-function writeTime(output: Output, { ms, count }: Time): void {
+function writeTime(output: EncoderState, { ms, count }: Time): void {
   const { writer, time } = output
   if (ms === time.ms && count === time.count) return writer.varint(SAME)
   const since = ms - time.ms
@@ -89,66 +89,70 @@ function writeTime(output: Output, { ms, count }: Time): void {
   output.time = { ms, count }
 }
 
-interface Input {
+interface DecoderState {
   readonly reader: ByteReader
-  readonly writers: Array<Writer>
+  readonly writers: Array<WriterId>
   dot: Dot | undefined
   time: Time
 }
 
-function readPlaces(input: Input, depth: number): Places {
-  if (depth > DEPTH_MAX) throw new Malformed("CRDT maps are nested too deeply")
+function readMapNode(input: DecoderState, depth: number): MapNode {
+  if (depth > NESTING_DEPTH_MAX) throw new Malformed("CRDT maps are nested too deeply")
   const { reader } = input
-  const entries: Array<Entry> = []
-  let before: PlaceName = ""
+  const entries: Array<NodeEntry> = []
+  let before: NodeName = ""
   for (let count = reader.count(); count > 0; count--) {
     const name = readName(reader)
     if (name <= before) throw new Malformed("CRDT nodes are not sorted by name")
     before = name
-    const kind = kindOf(name)
-    const place = kind === Kind.Map ? readPlaces(input, depth + 1) : new Parts(kind, readParts(input, kind))
-    if (place.isEmpty) throw new Malformed("a CRDT document contains an empty node")
-    entries.push([name, place])
+    const kind = nodeKindOf(name)
+    const node =
+      kind === NodeKind.Map
+        ? readMapNode(input, depth + 1)
+        : new LeafNode(kind, readDottedValues(input, kind))
+    if (node.isEmpty) throw new Malformed("a CRDT document contains an empty node")
+    entries.push([name, node])
   }
-  return Places.of(entries)
+  return MapNode.of(entries)
 }
 
 /** Reads a node name, which is its encoded bytes as a Latin-1 string. */
-function readName(reader: ByteReader): PlaceName {
+function readName(reader: ByteReader): NodeName {
   const start = reader.position
   const kind = reader.byte()
-  if (!isKind(kind)) throw new Malformed(`unknown CRDT node kind ${kind}`)
+  if (!isNodeKind(kind)) throw new Malformed(`unknown CRDT node kind ${kind}`)
   decodeFrom(reader)
   return reader.latin1Since(start)
 }
 
-function readParts(input: Input, kind: LeafKind): Array<Part> {
-  const parts: Array<Part> = []
+function readDottedValues(input: DecoderState, kind: LeafKind): Array<DottedValue> {
+  const items: Array<DottedValue> = []
   for (let count = input.reader.count(); count > 0; count--) {
-    const part = readPart(input, kind)
-    const before = parts.at(-1)
-    if (before !== undefined && compareDots(before, part) >= 0)
+    const item = readDottedValue(input, kind)
+    const before = items.at(-1)
+    if (before !== undefined && compareDots(before, item) >= 0)
       throw new Malformed("CRDT values are not sorted by dot")
-    parts.push(part)
+    items.push(item)
   }
-  return parts
+  return items
 }
 
-function readPart(input: Input, kind: LeafKind): Part {
+function readDottedValue(input: DecoderState, kind: LeafKind): DottedValue {
   const { reader } = input
   const { writer, seq } = readDot(input)
-  const time = kind === Kind.LastWrite ? readTime(input) : undefined
-  const isStable = kind === Kind.Counter ? reader.flag() : kind === Kind.LastWrite && time === undefined
+  const time = kind === NodeKind.LastWrite ? readTime(input) : undefined
+  const isStable =
+    kind === NodeKind.Counter ? reader.flag() : kind === NodeKind.LastWrite && time === undefined
   const { ms, count } = time ?? { ms: 0, count: 0 }
-  return { writer, seq, value: readValue(reader, kind), ms, count, isStable }
+  return { writer, seq, value: readLeafValue(reader, kind), ms, count, isStable }
 }
 
-function readDot(input: Input): Dot {
+function readDot(input: DecoderState): Dot {
   const { reader, writers, dot: before } = input
   const head = reader.varint()
   if (head === SAME && before !== undefined) return before
   if (head === writers.length + 1) {
-    const named = readWriter(reader)
+    const named = readWriterId(reader)
     if (writers.includes(named)) throw new Malformed("a CRDT document defines a writer id twice")
     writers.push(named)
   }
@@ -162,7 +166,7 @@ function readDot(input: Input): Dot {
 }
 
 /** Returns undefined for a stable assignment, which has no time. */
-function readTime(input: Input): Time | undefined {
+function readTime(input: DecoderState): Time | undefined {
   const { reader, time: before } = input
   const head = reader.varint()
   if (head === SAME && before !== NO_TIME) return before

@@ -1,23 +1,23 @@
 import { Unsupported } from "@lockstep/core"
-import type { Change } from "./change.ts"
-import type { Kind } from "./kind.ts"
-import type { Part, Parts } from "./parts.ts"
-import { kindOf, type Place, type PlaceName, placeName, Places } from "./places.ts"
-import type { Writer } from "./version.ts"
+import type { NodeChange } from "./change.ts"
+import type { NodeKind } from "./node-kind.ts"
+import type { DottedValue, LeafNode } from "./leaf-node.ts"
+import { nodeKindOf, type CrdtNode, type NodeName, nodeName, MapNode } from "./map-node.ts"
+import type { WriterId } from "./version.ts"
 
 export type CallKind = "command" | "query"
 
-interface DraftedChange extends Change {
-  readonly inner?: Map<PlaceName, DraftedChange> | undefined
+interface DraftedChange extends NodeChange {
+  readonly inner?: Map<NodeName, DraftedChange> | undefined
 }
 
 /**
  * One batch's working copy of a document, with the changes made so far. The replica's own document is not
  * modified.
  */
-export class Draft {
-  places: Places
-  #changes: Map<PlaceName, DraftedChange> | undefined
+export class DocumentDraft {
+  places: MapNode
+  #changes: Map<NodeName, DraftedChange> | undefined
   /** Writer id under which the batch is recorded. Undefined if the batch is not recorded. */
   readonly writer: string | undefined
   /** See `CrdtDocument.lineage`. */
@@ -29,13 +29,13 @@ export class Draft {
   #afterCall: Array<(kind: CallKind) => void> | undefined
   #afterBatch: Array<() => void> | undefined
 
-  constructor(places = Places.EMPTY, writer?: string, lineage?: object) {
+  constructor(places = MapNode.EMPTY, writer?: string, lineage?: object) {
     this.places = places
     this.writer = writer
     this.lineage = lineage
   }
 
-  get changes(): Map<PlaceName, DraftedChange> {
+  get changes(): Map<NodeName, DraftedChange> {
     return (this.#changes ??= new Map())
   }
 
@@ -75,12 +75,12 @@ export class Draft {
    * with. The rollback detaches this draft, so a failed asynchronous command that keeps running cannot change
    * anything.
    */
-  savepoint(): () => Draft {
+  savepoint(): () => DocumentDraft {
     const { places } = this
     const undo: Array<() => void> = (this.undo = [])
     return () => {
       for (const step of undo.toReversed()) step()
-      const restored = new Draft(places, this.writer, this.lineage)
+      const restored = new DocumentDraft(places, this.writer, this.lineage)
       restored.#changes = this.#changes
       this.#changes = undefined
       return restored
@@ -92,74 +92,74 @@ export class Draft {
  * A value written by the current batch. The value has no dot until the batch ends, and is later than
  * everything that the batch sees.
  */
-function pending(value: bigint | string): Part {
-  return { writer: NOBODY, seq: 0, value, ms: Number.POSITIVE_INFINITY, count: 0, isStable: false }
+function pending(value: bigint | string): DottedValue {
+  return { writer: PENDING_WRITER, seq: 0, value, ms: Number.POSITIVE_INFINITY, count: 0, isStable: false }
 }
 
-const NOBODY = "" as Writer // sorts before every writer id
+const PENDING_WRITER = "" as WriterId // sorts before every writer id
 const PENDING = pending("")
 
 /**
  * Connects a user's CRDT object to its node in a draft. The node is looked up on every access, because the
  * first write creates it and a remove deletes it, while the CRDT object stays usable.
  */
-export class Site {
-  readonly draft: Draft
-  readonly name: PlaceName
+export class NodeRef {
+  readonly draft: DocumentDraft
+  readonly name: NodeName
   /** The map that contains this node. Undefined for an actor field. */
-  readonly #parent: Site | undefined
+  readonly #parent: NodeRef | undefined
 
-  constructor(draft: Draft, name: PlaceName, parent?: Site) {
+  constructor(draft: DocumentDraft, name: NodeName, parent?: NodeRef) {
     this.draft = draft
     this.name = name
     this.#parent = parent
   }
 
   /** Creates the reference for a CRDT that is not yet part of an actor or a map. */
-  static alone(kind: Kind): Site {
-    return new Site(new Draft(), placeName(kind, ""))
+  static standalone(kind: NodeKind): NodeRef {
+    return new NodeRef(new DocumentDraft(), nodeName(kind, ""))
   }
 
-  get isAlone(): boolean {
+  get isStandalone(): boolean {
     return this.name.length === 1 // every real name also has a key
   }
 
   /** The referenced node, or undefined if it is empty. */
-  get place(): Place | undefined {
+  get node(): CrdtNode | undefined {
     return this.#siblings.get(this.name)
   }
 
   /** The referenced node as a map. Only valid for map kinds. */
-  get places(): Places {
-    return this.#siblings.at(this.name) as Places // only called for maps
+  get places(): MapNode {
+    return this.#siblings.at(this.name) as MapNode // only called for maps
   }
 
   /** The referenced node as a leaf. Only valid for leaf kinds. */
-  get parts(): Parts {
-    return this.#siblings.at(this.name) as Parts // only called for leaves
+  get leaf(): LeafNode {
+    return this.#siblings.at(this.name) as LeafNode // only called for leaves
   }
 
   /** The value that the current batch has written to this node, if any. */
-  get drafted(): Part["value"] | undefined {
-    return this.parts.get(PENDING)?.value
+  get pendingValue(): DottedValue["value"] | undefined {
+    return this.leaf.get(PENDING)?.value
   }
 
   /** Returns a reference to a child of this map node. */
-  within(name: PlaceName): Site {
-    return new Site(this.draft, name, this)
+  child(name: NodeName): NodeRef {
+    return new NodeRef(this.draft, name, this)
   }
 
   /** Returns the sorted names of this map's children of the given kind. */
-  namesOf(kind: Kind): ReadonlyArray<PlaceName> {
+  namesOf(kind: NodeKind): ReadonlyArray<NodeName> {
     return this.places
       .entries()
       .map(([name]) => name)
-      .filter((name) => kindOf(name) === kind)
+      .filter((name) => nodeKindOf(name) === kind)
   }
 
   /** Removes the node's observed content. Concurrent writes survive. */
   clear(): void {
-    if (this.place === undefined) return
+    if (this.node === undefined) return
     this.#replace(undefined)
     this.#changes().set(this.name, { clears: true })
   }
@@ -171,7 +171,7 @@ export class Site {
   }
 
   add(amount: bigint): void {
-    const before = this.drafted
+    const before = this.pendingValue
     this.put(typeof before === "bigint" ? before + amount : amount)
   }
 
@@ -180,17 +180,17 @@ export class Site {
    * earlier.
    */
   put(value: bigint | string): void {
-    this.#replace(this.parts.with(pending(value)))
+    this.#replace(this.leaf.with(pending(value)))
     const changes = this.#changes()
     changes.set(this.name, { clears: changes.get(this.name)?.clears ?? false, value })
   }
 
-  get #siblings(): Places {
+  get #siblings(): MapNode {
     return (this.#parent ?? this.draft).places
   }
 
-  #replace(place: Place | undefined): void {
-    const siblings = this.#siblings.with(this.name, place)
+  #replace(node: CrdtNode | undefined): void {
+    const siblings = this.#siblings.with(this.name, node)
     if (this.#parent === undefined) this.draft.places = siblings
     else this.#parent.#replace(siblings)
   }
@@ -198,7 +198,7 @@ export class Site {
   /**
    * Returns the map that holds this node's change, and records an undo step for the change about to be made.
    */
-  #changes(): Map<PlaceName, DraftedChange> {
+  #changes(): Map<NodeName, DraftedChange> {
     const changes = this.#parent === undefined ? this.draft.changes : this.#parent.#innerChanges()
     const before = changes.get(this.name)
     this.draft.undo?.push(() =>
@@ -207,9 +207,9 @@ export class Site {
     return changes
   }
 
-  #innerChanges(): Map<PlaceName, DraftedChange> {
+  #innerChanges(): Map<NodeName, DraftedChange> {
     const changes = this.#changes()
-    const { clears = false, inner = new Map<PlaceName, DraftedChange>() } = changes.get(this.name) ?? {}
+    const { clears = false, inner = new Map<NodeName, DraftedChange>() } = changes.get(this.name) ?? {}
     changes.set(this.name, { clears, inner })
     return inner
   }

@@ -1,5 +1,5 @@
-import { Converging, SITE } from "./converging.ts"
-import { Kind } from "./kind.ts"
+import { Crdt, NODE_REF } from "./crdt.ts"
+import { NodeKind } from "./node-kind.ts"
 
 /**
  * Enable-wins flag: a boolean CRDT, initially false. If `enable` and `disable` are concurrent, `enable` wins.
@@ -13,20 +13,20 @@ import { Kind } from "./kind.ts"
  * console.log(starred.value) // true
  * ```
  */
-export class EWFlag extends Converging {
+export class EWFlag extends Crdt {
   constructor() {
-    super(Kind.Flag)
+    super(NodeKind.Flag)
   }
 
   enable(): void {
-    this[SITE].assign("")
+    this[NODE_REF].assign("")
   }
 
   disable(): void {
-    this[SITE].clear()
+    this[NODE_REF].clear()
   }
 
   get value(): boolean {
-    return this[SITE].place !== undefined
+    return this[NODE_REF].node !== undefined
   }
 }

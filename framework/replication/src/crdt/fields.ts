@@ -1,28 +1,28 @@
 import { type ActorDefinition, checkPlainFields, DefinitionError, newActor } from "@lockstep/actor"
-import { hasConvergingProperty, isConverging, SITE } from "./converging.ts"
+import { hasCrdtProperty, isCrdt, NODE_REF } from "./crdt.ts"
 
 /** Description of an invalid field, and how to fix it. */
-type Fault = readonly [problem: string, remedy: string]
+type FieldProblem = readonly [problem: string, remedy: string]
 
 /**
  * Checks that every field of a class is an empty CRDT that is not shared between instances. Throws
  * {@link DefinitionError}.
  */
-export function checkConvergingFields(definition: ActorDefinition): void {
+export function checkCrdtFields(definition: ActorDefinition): void {
   refuseMigrations(definition)
   const [actor, another] = [newActor(definition.actorClass), newActor(definition.actorClass)]
   for (const [field, value] of Object.entries(actor))
-    refuse(definition, field, faultOf(value, Reflect.get(another, field)))
+    refuse(definition, field, problemOf(value, Reflect.get(another, field)))
 }
 
 /**
  * Checks that every field of a class is plain data, as `lastWriteWins()` requires. Throws
  * {@link DefinitionError}.
  */
-export function checkLastWrittenFields(definition: ActorDefinition): void {
+export function checkLastWriteWinsFields(definition: ActorDefinition): void {
   refuseMigrations(definition)
   for (const [field, value] of Object.entries(newActor(definition.actorClass)))
-    if (isConverging(value))
+    if (isCrdt(value))
       refuse(definition, field, [
         `the field is a CRDT (${value.constructor.name}), but lastWriteWins() requires plain data`,
         "Use conflicts: crdt(), or make the field plain data",
@@ -30,7 +30,7 @@ export function checkLastWrittenFields(definition: ActorDefinition): void {
   checkPlainFields(definition.actorClass)
 }
 
-function refuse({ actorClass }: ActorDefinition, member: string, fault: Fault | undefined): void {
+function refuse({ actorClass }: ActorDefinition, member: string, fault: FieldProblem | undefined): void {
   if (fault === undefined) return
   const [problem, remedy] = fault
   throw new DefinitionError({ actorClass: actorClass.name, member, problem, remedy })
@@ -46,20 +46,20 @@ function refuseMigrations({ actorClass, migrations }: ActorDefinition): void {
   })
 }
 
-function faultOf(value: unknown, another: unknown): Fault | undefined {
-  if (!isConverging(value))
+function problemOf(value: unknown, another: unknown): FieldProblem | undefined {
+  if (!isCrdt(value))
     return [
-      `the field is ${nameOf(value)}, not a CRDT, so concurrent writes would not converge`,
-      `Make it ${substituteFor(value)}, or use conflicts: lastWriteWins()`,
+      `the field is ${describeValue(value)}, not a CRDT, so concurrent writes would not converge`,
+      `Make it ${suggestedCrdtFor(value)}, or use conflicts: lastWriteWins()`,
     ]
   if (value === another)
     return ["all instances share the same CRDT object", "Create a new one for each instance"]
-  if (hasConvergingProperty(value))
+  if (hasCrdtProperty(value))
     return [
       "the field's CRDT has another CRDT as a property, which would not be stored",
       "Move that property to a field of the actor",
     ]
-  if (value[SITE].place !== undefined)
+  if (value[NODE_REF].node !== undefined)
     return [
       "the field is not empty in a new actor, so every replica would add the initial content again",
       "Add the initial content in a command",
@@ -67,13 +67,13 @@ function faultOf(value: unknown, another: unknown): Fault | undefined {
   return undefined
 }
 
-function nameOf(value: unknown): string {
+function describeValue(value: unknown): string {
   if (typeof value !== "object" || value === null) return value == null ? String(value) : `a ${typeof value}`
   const made: unknown = Reflect.get(value, "constructor")
   return typeof made === "function" && made !== Object ? `of type ${made.name}` : "a plain object"
 }
 
-function substituteFor(value: unknown): string {
+function suggestedCrdtFor(value: unknown): string {
   if (value instanceof Map) return "an ORMap"
   if (value instanceof Set) return "an ORSet"
   if (typeof value === "boolean") return "an EWFlag"

@@ -1,8 +1,8 @@
-import { bind, Converging, ELEMENT_KINDS, hasConvergingProperty, isConverging, SITE } from "./converging.ts"
-import { textOf } from "./text.ts"
-import { keysOf } from "./keys.ts"
-import { Kind } from "./kind.ts"
-import { kindOf, type PlaceName, placeName } from "./places.ts"
+import { bindToNode, Crdt, ELEMENT_KINDS, hasCrdtProperty, isCrdt, NODE_REF } from "./crdt.ts"
+import { toByteString } from "./byte-string.ts"
+import { trackedKeysOf } from "./keys.ts"
+import { NodeKind } from "./node-kind.ts"
+import { nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
 
 /**
  * Observed-remove map: a CRDT that maps plain-data keys to CRDT values. `remove` deletes only the changes
@@ -17,32 +17,32 @@ import { kindOf, type PlaceName, placeName } from "./places.ts"
  * console.log(cart.get("apples")?.value) // 3
  * ```
  */
-export class ORMap<K, V extends Converging> extends Converging {
+export class ORMap<K, V extends Crdt> extends Crdt {
   readonly #make: () => V
-  readonly #made = new Map<PlaceName, V>()
+  readonly #valueCache = new Map<NodeName, V>()
   /** Node kind of the map's values. */
-  readonly #kind: Kind
+  readonly #kind: NodeKind
 
   /** `make` returns the empty value for a new key, such as `() => new PNCounter()`. */
   constructor(make: () => V) {
-    super(Kind.Map)
+    super(NodeKind.Map)
     this.#make = make
     const value: unknown = make()
-    if (!isConverging(value))
+    if (!isCrdt(value))
       throw new TypeError(
         "ORMap values must be CRDTs. Pass a factory such as new ORMap(() => new PNCounter()).",
       )
-    checkNew(value)
-    this.#kind = kindOf(value[SITE].name)
+    checkEmptyValue(value)
+    this.#kind = nodeKindOf(value[NODE_REF].name)
     // Updates concurrent with a remove would depend on the removed content.
-    if (this.#kind === Kind.Updates)
+    if (this.#kind === NodeKind.Updates)
       throw new TypeError(
         `An ORMap cannot hold a ${value.constructor.name}. Make it a field of an actor instead.`,
       )
   }
 
   /** @internal */
-  override get [ELEMENT_KINDS](): ReadonlyArray<Kind> {
+  override get [ELEMENT_KINDS](): ReadonlyArray<NodeKind> {
     return [this.#kind, ...this.#make()[ELEMENT_KINDS]]
   }
 
@@ -52,14 +52,15 @@ export class ORMap<K, V extends Converging> extends Converging {
    */
   at(key: K): V {
     const name = this.#nameOf(key)
-    const known = this.#made.get(name)
+    const known = this.#valueCache.get(name)
     // a value cached by a constructor has another draft
-    if (known?.[SITE].draft === this[SITE].draft) return known
+    if (known?.[NODE_REF].draft === this[NODE_REF].draft) return known
     const made = this.#make()
-    if (!made[SITE].isAlone) throw new TypeError("The ORMap factory must return a new value for each key.")
-    checkNew(made)
-    bind(made, this[SITE].within(name))
-    this.#made.set(name, made)
+    if (!made[NODE_REF].isStandalone)
+      throw new TypeError("The ORMap factory must return a new value for each key.")
+    checkEmptyValue(made)
+    bindToNode(made, this[NODE_REF].child(name))
+    this.#valueCache.set(name, made)
     return made
   }
 
@@ -68,37 +69,37 @@ export class ORMap<K, V extends Converging> extends Converging {
   }
 
   has(key: K): boolean {
-    return this[SITE].within(this.#nameOf(key)).place !== undefined
+    return this[NODE_REF].child(this.#nameOf(key)).node !== undefined
   }
 
   remove(key: K): void {
-    this[SITE].within(this.#nameOf(key)).clear()
+    this[NODE_REF].child(this.#nameOf(key)).clear()
   }
 
   get size(): number {
-    return this[SITE].places.count(this.#kind)
+    return this[NODE_REF].places.count(this.#kind)
   }
 
   /** The keys, in the same order on every replica. */
   get keys(): ReadonlyArray<K> {
-    return keysOf(this[SITE], this.#kind) as ReadonlyArray<K> // written as K
+    return trackedKeysOf(this[NODE_REF], this.#kind) as ReadonlyArray<K> // written as K
   }
 
   *[Symbol.iterator](): IterableIterator<[K, V]> {
     for (const key of this.keys) yield [key, this.at(key)]
   }
 
-  #nameOf(key: K): PlaceName {
-    return placeName(this.#kind, textOf(key, "key"))
+  #nameOf(key: K): NodeName {
+    return nodeName(this.#kind, toByteString(key, "key"))
   }
 }
 
-function checkNew(value: Converging): void {
-  if (value[SITE].place !== undefined)
+function checkEmptyValue(value: Crdt): void {
+  if (value[NODE_REF].node !== undefined)
     throw new TypeError(
       "The ORMap factory must return an empty value, because every replica would add the initial content again. Apply the default when you read the value.",
     )
-  if (hasConvergingProperty(value))
+  if (hasCrdtProperty(value))
     throw new TypeError(
       "An ORMap value has another CRDT as a property, which would not be stored. Put that CRDT in a separate ORMap.",
     )

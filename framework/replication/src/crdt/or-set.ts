@@ -1,8 +1,8 @@
-import { Converging, ELEMENT_KINDS, SITE } from "./converging.ts"
-import { textOf } from "./text.ts"
-import { keysOf } from "./keys.ts"
-import { Kind } from "./kind.ts"
-import { placeName } from "./places.ts"
+import { Crdt, ELEMENT_KINDS, NODE_REF } from "./crdt.ts"
+import { toByteString } from "./byte-string.ts"
+import { trackedKeysOf } from "./keys.ts"
+import { NodeKind } from "./node-kind.ts"
+import { nodeName } from "./map-node.ts"
 
 /**
  * Observed-remove set: a CRDT set of plain data. If an element is added and removed concurrently, `add` wins.
@@ -16,36 +16,36 @@ import { placeName } from "./places.ts"
  * console.log(tags.has("urgent")) // true
  * ```
  */
-export class ORSet<T> extends Converging {
+export class ORSet<T> extends Crdt {
   constructor() {
-    super(Kind.Map)
+    super(NodeKind.Map)
   }
 
   /** @internal */
-  override get [ELEMENT_KINDS](): ReadonlyArray<Kind> {
-    return [Kind.Flag]
+  override get [ELEMENT_KINDS](): ReadonlyArray<NodeKind> {
+    return [NodeKind.Flag]
   }
 
   /** Adds a copy of `element`. Throws Unsupported if it is not plain data. */
   add(element: T): void {
-    this[SITE].within(nameOf(element)).assign("")
+    this[NODE_REF].child(nameOf(element)).assign("")
   }
 
   remove(element: T): void {
-    this[SITE].within(nameOf(element)).clear()
+    this[NODE_REF].child(nameOf(element)).clear()
   }
 
   has(element: T): boolean {
-    return this[SITE].within(nameOf(element)).place !== undefined
+    return this[NODE_REF].child(nameOf(element)).node !== undefined
   }
 
   get size(): number {
-    return this[SITE].places.count(Kind.Flag)
+    return this[NODE_REF].places.count(NodeKind.Flag)
   }
 
   /** The elements, in the same order on every replica. */
   get values(): ReadonlyArray<T> {
-    return keysOf(this[SITE], Kind.Flag) as ReadonlyArray<T> // written as T
+    return trackedKeysOf(this[NODE_REF], NodeKind.Flag) as ReadonlyArray<T> // written as T
   }
 
   [Symbol.iterator](): IterableIterator<T> {
@@ -54,5 +54,5 @@ export class ORSet<T> extends Converging {
 }
 
 function nameOf(element: unknown): string {
-  return placeName(Kind.Flag, textOf(element, "element"))
+  return nodeName(NodeKind.Flag, toByteString(element, "element"))
 }

@@ -1,5 +1,5 @@
-import { Converging, SITE } from "./converging.ts"
-import { Kind } from "./kind.ts"
+import { Crdt, NODE_REF } from "./crdt.ts"
+import { NodeKind } from "./node-kind.ts"
 
 /**
  * An integer CRDT that replicas can increment and decrement concurrently. Every increment counts exactly
@@ -15,9 +15,9 @@ import { Kind } from "./kind.ts"
  * console.log(likes.value) // 3
  * ```
  */
-export class PNCounter extends Converging {
+export class PNCounter extends Crdt {
   constructor() {
-    super(Kind.Counter)
+    super(NodeKind.Counter)
   }
 
   /** Adds an integer, which may be negative. */
@@ -26,7 +26,7 @@ export class PNCounter extends Converging {
       throw new TypeError(
         `PNCounter.add() takes a safe integer, but got ${String(amount)}. Pass a bigint for amounts beyond ±(2^53 − 1).`,
       )
-    this[SITE].add(BigInt(amount))
+    this[NODE_REF].add(BigInt(amount))
   }
 
   /** The counter's value. Throws a RangeError beyond ±(2^53 − 1): use {@link exact} for such values. */
@@ -41,6 +41,6 @@ export class PNCounter extends Converging {
 
   /** The counter's value as a bigint, with no size limit. */
   get exact(): bigint {
-    return this[SITE].parts.total
+    return this[NODE_REF].leaf.total
   }
 }

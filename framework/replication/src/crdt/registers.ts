@@ -1,9 +1,9 @@
 import { Unsupported } from "@lockstep/core"
-import { Converging, SITE } from "./converging.ts"
-import type { Site } from "./draft.ts"
-import { Kind } from "./kind.ts"
-import { latestOf, type Parts } from "./parts.ts"
-import { textOf, valueOf } from "./text.ts"
+import { Crdt, NODE_REF } from "./crdt.ts"
+import type { NodeRef } from "./draft.ts"
+import { NodeKind } from "./node-kind.ts"
+import { latestAssignmentOf, type LeafNode } from "./leaf-node.ts"
+import { toByteString, fromByteString } from "./byte-string.ts"
 
 /**
  * Last-write-wins register: a CRDT that holds one value. Among concurrent assignments, the latest by the
@@ -18,16 +18,16 @@ import { textOf, valueOf } from "./text.ts"
  * console.log(title.value) // "Draft"
  * ```
  */
-export class LWWRegister<T> extends Converging {
-  #reading: Reading | undefined
+export class LWWRegister<T> extends Crdt {
+  #lastRead: RegisterRead | undefined
 
   constructor() {
-    super(Kind.LastWrite)
+    super(NodeKind.LastWrite)
   }
 
   /** Stores a copy of `value`. Throws Unsupported if it is not plain data. */
   set(value: T): void {
-    this[SITE].assign(textOf(value, "value"))
+    this[NODE_REF].assign(toByteString(value, "value"))
   }
 
   /**
@@ -35,11 +35,11 @@ export class LWWRegister<T> extends Converging {
    * `set`.
    */
   get value(): T | undefined {
-    const site = this[SITE]
-    const latest = latestOf(site.parts.all)
+    const ref = this[NODE_REF]
+    const latest = latestAssignmentOf(ref.leaf.all)
     if (latest === undefined) return undefined
-    if (this.#reading?.parts !== site.parts) this.#reading = read(site, [String(latest.value)])
-    return this.#reading.values[0] as T // written as T
+    if (this.#lastRead?.leaf !== ref.leaf) this.#lastRead = trackRead(ref, [String(latest.value)])
+    return this.#lastRead.values[0] as T // written as T
   }
 }
 
@@ -56,16 +56,16 @@ export class LWWRegister<T> extends Converging {
  * console.log(address.values) // ["home"], or several values after concurrent sets
  * ```
  */
-export class MVRegister<T> extends Converging {
-  #reading: Reading | undefined
+export class MVRegister<T> extends Crdt {
+  #lastRead: RegisterRead | undefined
 
   constructor() {
-    super(Kind.MultiValue)
+    super(NodeKind.MultiValue)
   }
 
   /** Stores a copy of `value`. Throws Unsupported if it is not plain data. */
   set(value: T): void {
-    this[SITE].assign(textOf(value, "value"))
+    this[NODE_REF].assign(toByteString(value, "value"))
   }
 
   /**
@@ -74,37 +74,37 @@ export class MVRegister<T> extends Converging {
    * `set`, or it is refused.
    */
   get values(): ReadonlyArray<T> {
-    const site = this[SITE]
-    const { parts } = site
-    if (this.#reading?.parts !== parts)
-      this.#reading = read(site, [...new Set(parts.all.map(({ value }) => String(value)))].toSorted())
-    return [...this.#reading.values] as Array<T> // written as T
+    const ref = this[NODE_REF]
+    const { leaf } = ref
+    if (this.#lastRead?.leaf !== leaf)
+      this.#lastRead = trackRead(ref, [...new Set(leaf.all.map(({ value }) => String(value)))].toSorted())
+    return [...this.#lastRead.values] as Array<T> // written as T
   }
 }
 
 /** The values that the current call has read from a register. */
-interface Reading {
+interface RegisterRead {
   /** The node that the values were read from. Undefined once the call has ended. */
-  parts: Parts | undefined
+  leaf: LeafNode | undefined
   readonly values: ReadonlyArray<unknown>
 }
 
-function read(site: Site, texts: ReadonlyArray<string>): Reading {
-  const { parts } = site
-  const values = texts.map(valueOf)
-  const reading: Reading = { parts, values }
-  if (site.isAlone || values.every((value) => typeof value !== "object")) return reading
-  site.draft.afterCall((call) => {
-    reading.parts = undefined
-    if (call === "query" || site.place !== parts) return // a later `set` or `remove` wins
-    const changed = values.map((value) => textOf(value, "value")).find((text, i) => text !== texts[i])
+function trackRead(ref: NodeRef, texts: ReadonlyArray<string>): RegisterRead {
+  const { leaf } = ref
+  const values = texts.map(fromByteString)
+  const reading: RegisterRead = { leaf, values }
+  if (ref.isStandalone || values.every((value) => typeof value !== "object")) return reading
+  ref.draft.afterCall((call) => {
+    reading.leaf = undefined
+    if (call === "query" || ref.node !== leaf) return // a later `set` or `remove` wins
+    const changed = values.map((value) => toByteString(value, "value")).find((text, i) => text !== texts[i])
     if (changed === undefined) return
     if (texts.length > 1)
       throw new Unsupported(
         "one of several values of an MVRegister",
         "was mutated in place. Call set() instead",
       )
-    site.assign(changed)
+    ref.assign(changed)
   })
   return reading
 }

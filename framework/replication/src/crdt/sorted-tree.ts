@@ -1,11 +1,11 @@
 /** Compares an item with a key: negative if the item comes first. */
-export type Compare<T, Key> = (item: T, key: Key) => number
+export type KeyComparator<T, Key> = (item: T, key: Key) => number
 
 /**
  * An aggregate over all items of a tree, such as a sum. Subtrees cache it, so a change recomputes only one
  * path.
  */
-export interface Summary<T, Value> {
+export interface TreeSummary<T, Value> {
   readonly of: (item: T) => Value
   readonly combine: (values: ReadonlyArray<Value>) => Value
 }
@@ -51,18 +51,18 @@ export class SortedTree<T> {
     return undefined
   }
 
-  get<Key>(key: Key, compare: Compare<T, Key>): T | undefined {
+  get<Key>(key: Key, compare: KeyComparator<T, Key>): T | undefined {
     const at = this.#search(key, compare)
     if (this.#children !== undefined) return this.#children[childIndex(at)]?.get(key, compare)
     return at < 0 ? undefined : this.#items[at]
   }
 
   /** Returns a tree with the item for `key` added or replaced, or removed if `item` is undefined. */
-  with<Key>(key: Key, item: T | undefined, compare: Compare<T, Key>): SortedTree<T> {
+  with<Key>(key: Key, item: T | undefined, compare: KeyComparator<T, Key>): SortedTree<T> {
     return this.#with(key, item, compare).#asRoot()
   }
 
-  summarize<Value>(summary: Summary<T, Value>): Value {
+  summarize<Value>(summary: TreeSummary<T, Value>): Value {
     const cached = this.#summaries?.get(summary)
     if (cached !== undefined) return cached as Value // stored below
     const value = summary.combine(
@@ -73,7 +73,7 @@ export class SortedTree<T> {
   }
 
   /** The items whose summary passes the test. Subtrees whose summary fails it are skipped. */
-  select<Value>(summary: Summary<T, Value>, test: (value: Value) => boolean): ReadonlyArray<T> {
+  select<Value>(summary: TreeSummary<T, Value>, test: (value: Value) => boolean): ReadonlyArray<T> {
     if (this.#children === undefined) return this.#items.filter((item) => test(summary.of(item)))
     return this.#children.flatMap((child) =>
       test(child.summarize(summary)) ? child.select(summary, test) : [],
@@ -83,7 +83,7 @@ export class SortedTree<T> {
   /**
    * Returns the items added and removed since `earlier`, compared by identity. Shared subtrees are skipped.
    */
-  since(earlier: SortedTree<T>): Record<"added" | "removed", ReadonlyArray<T>> {
+  diff(earlier: SortedTree<T>): Record<"added" | "removed", ReadonlyArray<T>> {
     let ours: ReadonlyArray<SortedTree<T>> = [this]
     let theirs: ReadonlyArray<SortedTree<T>> = [earlier]
     while ([...ours, ...theirs].some((node) => node.#children !== undefined))
@@ -96,7 +96,7 @@ export class SortedTree<T> {
    * Binary search. Returns the key's index or, if the key is missing, the bitwise complement of its insertion
    * index.
    */
-  #search<Key>(key: Key, compare: Compare<T, Key>): number {
+  #search<Key>(key: Key, compare: KeyComparator<T, Key>): number {
     let low = 0
     let high = this.#items.length
     while (low < high) {
@@ -111,12 +111,12 @@ export class SortedTree<T> {
   }
 
   /** Like `with`, but the returned node may be empty or overfull. */
-  #with<Key>(key: Key, item: T | undefined, compare: Compare<T, Key>): SortedTree<T> {
+  #with<Key>(key: Key, item: T | undefined, compare: KeyComparator<T, Key>): SortedTree<T> {
     const items = this.#items
     const at = this.#search(key, compare)
     if (this.#children === undefined) {
       if (item === undefined) return at < 0 ? this : new SortedTree(items.toSpliced(at, 1))
-      return new SortedTree(at < 0 ? items.toSpliced(~at, 0, item) : replaced(items, at, item))
+      return new SortedTree(at < 0 ? items.toSpliced(~at, 0, item) : withItemAt(items, at, item))
     }
     const index = childIndex(at)
     const child = this.#children[index] as SortedTree<T> // a branch is never empty
@@ -155,7 +155,7 @@ function childIndex(found: number): number {
 }
 
 /** A faster equivalent of `Array.prototype.with`. */
-export function replaced<T>(items: ReadonlyArray<T>, index: number, item: T): ReadonlyArray<T> {
+export function withItemAt<T>(items: ReadonlyArray<T>, index: number, item: T): ReadonlyArray<T> {
   const copy = items.slice()
   copy[index] = item
   return copy

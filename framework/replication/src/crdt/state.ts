@@ -1,39 +1,48 @@
-import type { ActorDefinition, ConvergingState } from "@lockstep/actor"
+import type { ActorDefinition, CrdtAdapter } from "@lockstep/actor"
 import { digest, encode, Unsupported } from "@lockstep/core"
 import { encodeChanges } from "./change.ts"
-import { bind, type Converging, isConverging, SITE } from "./converging.ts"
-import { textOf, valueOf } from "./text.ts"
-import { Document } from "./document.ts"
-import { type CallKind, Draft, Site } from "./draft.ts"
-import { checkStoredFields, checkStoredType, type FieldType, typeName, typeOf } from "./stored-fields.ts"
-import { checkConvergingFields, checkLastWrittenFields } from "./fields.ts"
-import { Kind } from "./kind.ts"
-import { latestOf } from "./parts.ts"
-import { keyOf, kindOf, type PlaceName, placeName } from "./places.ts"
+import { bindToNode, type Crdt, isCrdt, NODE_REF } from "./crdt.ts"
+import { toByteString, fromByteString } from "./byte-string.ts"
+import { CrdtDocument } from "./document.ts"
+import { type CallKind, DocumentDraft, NodeRef } from "./draft.ts"
+import {
+  checkStoredFields,
+  checkStoredType,
+  type FieldType,
+  fieldTypeName,
+  fieldTypeOf,
+} from "./stored-fields.ts"
+import { checkCrdtFields, checkLastWriteWinsFields } from "./fields.ts"
+import { NodeKind } from "./node-kind.ts"
+import { latestAssignmentOf } from "./leaf-node.ts"
+import { nodeKeyOf, nodeKindOf, type NodeName, nodeName } from "./map-node.ts"
 
 /** State handling for actors whose fields are CRDTs, under `crdt()`. */
-export const convergingFields: ConvergingState = {
-  checkFields: checkConvergingFields,
+export const crdtFields: CrdtAdapter = {
+  checkFields: checkCrdtFields,
   checkStored: checkStoredFields,
-  describeField: (initial) => ({ type: typeName(typeOf(initial as Converging)) }), // checkFields has passed
-  wake(definition, row, writer) {
+  describeField: (initial) => ({ type: fieldTypeName(fieldTypeOf(initial as Crdt)) }), // checkFields has passed
+  activate(definition, row, writer) {
     const draft = draftOfRow(row, writer)
     const actor = new definition.actorClass() as Fields // true of any object
     const layout = layoutOf(definition)
     const fields: Fields = {}
     for (const name of Object.keys(actor)) {
       const value = actor[name]
-      if (!isConverging(value)) continue
+      if (!isCrdt(value)) continue
       let slot = layout.get(name)
       if (slot === undefined) {
-        slot = { place: placeName(kindOf(value[SITE].name), textOf(name, "name")), type: typeOf(value) }
+        slot = {
+          nodeName: nodeName(nodeKindOf(value[NODE_REF].name), toByteString(name, "name")),
+          type: fieldTypeOf(value),
+        }
         layout.set(name, slot)
       }
-      checkStoredType(definition.type, draft.places, slot.place, slot.type)
-      bind(value, new Site(draft, slot.place))
+      checkStoredType(definition.type, draft.places, slot.nodeName, slot.type)
+      bindToNode(value, new NodeRef(draft, slot.nodeName))
       fields[name] = value
     }
-    return begin(actor, { draft, settle: () => refuseOthers(actor, fields) })
+    return attachBinding(actor, { draft, settle: () => refuseReplacedFields(actor, fields) })
   },
   endCall,
   changesOf,
@@ -41,17 +50,17 @@ export const convergingFields: ConvergingState = {
 }
 
 /** State handling for actors with plain fields, under `lastWriteWins()`. */
-export const lastWrittenFields: ConvergingState = {
-  checkFields: checkLastWrittenFields,
+export const lastWriteWinsFields: CrdtAdapter = {
+  checkFields: checkLastWriteWinsFields,
   // A field that was never assigned is not stored, so existing actors read the running build's default.
   describeField: (initial) => ({ type: "plain data", default: digest(encode(initial)) }),
-  wake(definition, row) {
+  activate(definition, row) {
     const draft = draftOfRow(row)
     const actor = new definition.actorClass()
-    const fields = new Map<string, Field>()
-    for (const name of new Set([...Object.keys(actor), ...writtenIn(draft)]))
-      fields.set(name, new Field(actor, name, siteOf(draft, name)))
-    return begin(actor, { draft, settle: () => settleFields(actor, draft, fields) })
+    const fields = new Map<string, TrackedField>()
+    for (const name of new Set([...Object.keys(actor), ...storedFieldNames(draft)]))
+      fields.set(name, new TrackedField(actor, name, fieldRefOf(draft, name)))
+    return attachBinding(actor, { draft, settle: () => settleFields(actor, draft, fields) })
   },
   endCall,
   changesOf,
@@ -60,7 +69,7 @@ export const lastWrittenFields: ConvergingState = {
 
 type Fields = Record<string, unknown>
 
-type Layout = Map<string, { readonly place: PlaceName; readonly type: FieldType }>
+type Layout = Map<string, { readonly nodeName: NodeName; readonly type: FieldType }>
 
 const LAYOUTS = new WeakMap<ActorDefinition, Layout>()
 
@@ -75,49 +84,49 @@ function layoutOf(definition: ActorDefinition): Layout {
  * Property key of an actor's {@link DraftBinding}. A WeakMap that grows with every command would slow down
  * garbage collection.
  */
-const WORK = Symbol("work")
+const DRAFT_BINDING = Symbol("work")
 
 /** An actor instance's draft, and the step that completes the draft after its commands have run. */
-interface Work {
-  readonly draft: Draft
+interface DraftBinding {
+  readonly draft: DocumentDraft
   /** Validates the actor's fields and records their changes in the draft. Throws Unsupported. */
   readonly settle: () => void
 }
 
-function begin(actor: object, work: Work): object {
-  return Object.defineProperty(actor, WORK, { value: work })
+function attachBinding(actor: object, binding: DraftBinding): object {
+  return Object.defineProperty(actor, DRAFT_BINDING, { value: binding })
 }
 
-function draftOfRow(row: Uint8Array | object | undefined, writer?: string): Draft {
-  if (row !== undefined && "changes" in row) return row as Draft // from a savepoint
-  if (row instanceof Uint8Array) return new Draft(Document.decode(row).fields, writer)
-  const document = row as Document | undefined // decoded by the replica
-  return new Draft(document?.fields, writer, document?.lineage)
+function draftOfRow(row: Uint8Array | object | undefined, writer?: string): DocumentDraft {
+  if (row !== undefined && "changes" in row) return row as DocumentDraft // from a savepoint
+  if (row instanceof Uint8Array) return new DocumentDraft(CrdtDocument.decode(row).fields, writer)
+  const document = row as CrdtDocument | undefined // decoded by the replica
+  return new DocumentDraft(document?.fields, writer, document?.lineage)
 }
 
-function workOf(actor: object): Work {
-  return (actor as { [WORK]: Work })[WORK] // set by `attachBinding`
+function bindingOf(actor: object): DraftBinding {
+  return (actor as { [DRAFT_BINDING]: DraftBinding })[DRAFT_BINDING] // set by `attachBinding`
 }
 
 function endCall(actor: object, kind: CallKind): void {
-  workOf(actor).draft.endCall(kind)
+  bindingOf(actor).draft.endCall(kind)
 }
 
 function changesOf(actor: object): Uint8Array | Unsupported | undefined {
-  if (!(WORK in actor)) return undefined
-  const draft = settled(actor)
+  if (!(DRAFT_BINDING in actor)) return undefined
+  const draft = collectChanges(actor)
   if (draft instanceof Unsupported) return draft
   draft.endBatch()
   return draft.changes.size === 0 ? undefined : encodeChanges(draft.changes)
 }
 
-function savepoint(actor: object): (() => Draft) | Unsupported {
-  const draft = settled(actor)
+function savepoint(actor: object): (() => DocumentDraft) | Unsupported {
+  const draft = collectChanges(actor)
   return draft instanceof Unsupported ? draft : draft.savepoint()
 }
 
-function settled(actor: object): Draft | Unsupported {
-  const { draft, settle } = workOf(actor)
+function collectChanges(actor: object): DocumentDraft | Unsupported {
+  const { draft, settle } = bindingOf(actor)
   draft.endCall("command")
   try {
     settle()
@@ -132,7 +141,7 @@ function settled(actor: object): Draft | Unsupported {
  * Throws Unsupported if a CRDT field was reassigned or deleted, because that change would exist only on this
  * replica.
  */
-function refuseOthers(actor: Fields, fields: Fields): void {
+function refuseReplacedFields(actor: Fields, fields: Fields): void {
   for (const name of Object.keys(actor))
     if (fields[name] !== actor[name])
       throw new Unsupported(`state.${name}`, "was reassigned. Change a CRDT field only through its methods")
@@ -141,39 +150,40 @@ function refuseOthers(actor: Fields, fields: Fields): void {
       throw new Unsupported(`state.${name}`, "was deleted. Change a CRDT field only through its methods")
 }
 
-function siteOf(draft: Draft, name: string): Site {
-  return new Site(draft, placeName(Kind.LastWrite, textOf(name, "name")))
+function fieldRefOf(draft: DocumentDraft, name: string): NodeRef {
+  return new NodeRef(draft, nodeName(NodeKind.LastWrite, toByteString(name, "name")))
 }
 
 /**
  * A deleted field is stored as `undefined`, so that the deletion has a timestamp to compare with concurrent
  * assignments.
  */
-const DELETED = textOf(undefined, "value")
+const DELETED = toByteString(undefined, "value")
 
-function writtenIn(draft: Draft): ReadonlyArray<string> {
+function storedFieldNames(draft: DocumentDraft): ReadonlyArray<string> {
   return draft.places
     .entries()
     .filter(
       ([name]) =>
-        kindOf(name) === Kind.LastWrite && latestOf(new Site(draft, name).parts.all)?.value !== DELETED,
+        nodeKindOf(name) === NodeKind.LastWrite &&
+        latestAssignmentOf(new NodeRef(draft, name).leaf.all)?.value !== DELETED,
     )
-    .map(([name]) => keyOf(name) as string) // a field name
+    .map(([name]) => nodeKeyOf(name) as string) // a field name
 }
 
 /** Records the fields that commands have changed, deleted or added. */
-function settleFields(actor: object, draft: Draft, fields: Map<string, Field>): void {
+function settleFields(actor: object, draft: DocumentDraft, fields: Map<string, TrackedField>): void {
   for (const [name, field] of fields)
-    if (field.isIn(actor, name)) field.settle()
+    if (field.isInstalledOn(actor, name)) field.settle()
     else {
-      siteOf(draft, name).assign(DELETED)
+      fieldRefOf(draft, name).assign(DELETED)
       fields.delete(name)
     }
   for (const name of Object.keys(actor)) {
     if (fields.has(name)) continue
-    const site = siteOf(draft, name)
-    site.assign(textOf(Reflect.get(actor, name), `state.${name}`))
-    fields.set(name, new Field(actor, name, site))
+    const ref = fieldRefOf(draft, name)
+    ref.assign(toByteString(Reflect.get(actor, name), `state.${name}`))
+    fields.set(name, new TrackedField(actor, name, ref))
   }
 }
 
@@ -181,8 +191,8 @@ function settleFields(actor: object, draft: Draft, fields: Map<string, Field>): 
  * Tracks reads and assignments of a plain actor field. Assigning an equal value still counts as a write,
  * because it may be meant to overwrite a concurrent one.
  */
-class Field {
-  readonly #site: Site
+class TrackedField {
+  readonly #ref: NodeRef
   readonly #name: string
   #value: unknown
   /** The encoded value as first read, to detect in-place mutation. */
@@ -190,8 +200,8 @@ class Field {
   #isAssigned = false
   readonly #getter = (): unknown => this.#get()
 
-  constructor(actor: object, name: string, site: Site) {
-    this.#site = site
+  constructor(actor: object, name: string, ref: NodeRef) {
+    this.#ref = ref
     this.#name = `state.${name}`
     this.#value = Reflect.get(actor, name)
     Reflect.defineProperty(actor, name, {
@@ -208,23 +218,23 @@ class Field {
   /**
    * Whether this tracker's accessor is still on the actor. False once the property was deleted or redefined.
    */
-  isIn(actor: object, name: string): boolean {
+  isInstalledOn(actor: object, name: string): boolean {
     return Object.getOwnPropertyDescriptor(actor, name)?.get === this.#getter
   }
 
   settle(): void {
     if (!this.#isAssigned && this.#read === undefined) return
-    const text = textOf(this.#value, this.#name)
-    if (this.#isAssigned || text !== this.#read) this.#site.assign(text)
+    const text = toByteString(this.#value, this.#name)
+    if (this.#isAssigned || text !== this.#read) this.#ref.assign(text)
     this.#isAssigned = false
     this.#read = text
   }
 
   #get(): unknown {
     if (this.#isAssigned || this.#read !== undefined) return this.#value
-    const written = latestOf(this.#site.parts.all)
-    this.#read = written === undefined ? textOf(this.#value, this.#name) : String(written.value)
-    if (written !== undefined) this.#value = valueOf(this.#read)
+    const written = latestAssignmentOf(this.#ref.leaf.all)
+    this.#read = written === undefined ? toByteString(this.#value, this.#name) : String(written.value)
+    if (written !== undefined) this.#value = fromByteString(this.#read)
     return this.#value
   }
 }

@@ -1,40 +1,40 @@
 import { type ActorDefinition, newActor, WrongBuild } from "@lockstep/actor"
-import { type Converging, ELEMENT_KINDS, SITE } from "./converging.ts"
-import { Document } from "./document.ts"
-import { Kind } from "./kind.ts"
-import { keyOf, kindOf, type Place, type PlaceName, Places } from "./places.ts"
+import { type Crdt, ELEMENT_KINDS, NODE_REF } from "./crdt.ts"
+import { CrdtDocument } from "./document.ts"
+import { NodeKind } from "./node-kind.ts"
+import { nodeKeyOf, nodeKindOf, type CrdtNode, type NodeName, MapNode } from "./map-node.ts"
 
 /** The kind of a field, followed by the kinds of the values nested in it. */
-export type FieldType = ReadonlyArray<Kind>
+export type FieldType = ReadonlyArray<NodeKind>
 
-export function typeOf(value: Converging): FieldType {
-  return [kindOf(value[SITE].name), ...value[ELEMENT_KINDS]]
+export function fieldTypeOf(value: Crdt): FieldType {
+  return [nodeKindOf(value[NODE_REF].name), ...value[ELEMENT_KINDS]]
 }
 
 /** Formats a field type, such as `ORMap of PNCounter`. Replicas store these names, so never change them. */
-export function typeName(type: FieldType): string {
+export function fieldTypeName(type: FieldType): string {
   return type
     .map((kind) => NAMES[kind])
     .join(" of ")
     .replace("ORMap of EWFlag", "ORSet") // both have the same stored form
 }
 
-const NAMES: Readonly<Record<Kind, string>> = {
-  [Kind.Counter]: "PNCounter",
-  [Kind.Flag]: "EWFlag",
-  [Kind.LastWrite]: "LWWRegister",
-  [Kind.MultiValue]: "MVRegister",
-  [Kind.Map]: "ORMap",
-  [Kind.Updates]: "YDoc",
+const NAMES: Readonly<Record<NodeKind, string>> = {
+  [NodeKind.Counter]: "PNCounter",
+  [NodeKind.Flag]: "EWFlag",
+  [NodeKind.LastWrite]: "LWWRegister",
+  [NodeKind.MultiValue]: "MVRegister",
+  [NodeKind.Map]: "ORMap",
+  [NodeKind.Updates]: "YDoc",
 }
 
 /** Throws WrongBuild if the field would read as empty only because its data is stored as another type. */
-export function checkStoredType(actorType: string, fields: Places, field: PlaceName, type: FieldType): void {
+export function checkStoredType(actorType: string, fields: MapNode, field: NodeName, type: FieldType): void {
   const own = fields.get(field)
-  if (own !== undefined && holds(own, type, 1)) return
-  for (const [name, place] of fields.entries())
+  if (own !== undefined && matchesType(own, type, 1)) return
+  for (const [name, node] of fields.entries())
     if (name.length === field.length && name.endsWith(field.slice(1)))
-      throw retyped(actorType, fieldName(name), { from: storedType(name, place), to: type })
+      throw typeChangedError(actorType, fieldName(name), { from: storedType(name, node), to: type })
 }
 
 /**
@@ -43,21 +43,21 @@ export function checkStoredType(actorType: string, fields: Places, field: PlaceN
  */
 export function checkStoredFields(definition: ActorDefinition, rows: Iterable<Uint8Array>): void {
   const fresh = newActor(definition.actorClass)
-  const unseen = new Map(Object.entries(fresh).map(([field, value]) => [field, typeOf(value)]))
+  const unseen = new Map(Object.entries(fresh).map(([field, value]) => [field, fieldTypeOf(value)]))
   const stored = new Map<string, FieldType>()
   for (const row of rows) {
-    for (const [name, place] of Document.decode(row).fields.entries()) {
+    for (const [name, node] of CrdtDocument.decode(row).fields.entries()) {
       const field = fieldName(name)
       const type = unseen.get(field)
-      if (type?.[0] === kindOf(name) && holds(place, type, 1)) unseen.delete(field)
-      else stored.set(field, storedType(name, place))
+      if (type?.[0] === nodeKindOf(name) && matchesType(node, type, 1)) unseen.delete(field)
+      else stored.set(field, storedType(name, node))
     }
     if (unseen.size === 0) return
   }
   for (const [field, to] of unseen)
     for (const [other, from] of stored) {
-      if (other === field) throw retyped(definition.type, field, { from, to })
-      if (!Object.hasOwn(fresh, other) && typeName(from) === typeName(to))
+      if (other === field) throw typeChangedError(definition.type, field, { from, to })
+      if (!Object.hasOwn(fresh, other) && fieldTypeName(from) === fieldTypeName(to))
         throw new WrongBuild(
           definition.type,
           `that this build would misread: field \`${other}\` was removed, and the new field \`${field}\` would not have its data`,
@@ -66,31 +66,36 @@ export function checkStoredFields(definition: ActorDefinition, rows: Iterable<Ui
     }
 }
 
-function retyped(actorType: string, field: string, types: Record<"from" | "to", FieldType>): WrongBuild {
+function typeChangedError(
+  actorType: string,
+  field: string,
+  types: Record<"from" | "to", FieldType>,
+): WrongBuild {
   return new WrongBuild(
     actorType,
-    `that this build would misread: field \`${field}\` changed from ${typeName(types.from)} to ${typeName(types.to)}`,
+    `that this build would misread: field \`${field}\` changed from ${fieldTypeName(types.from)} to ${fieldTypeName(types.to)}`,
     "keep the field's old type, and add a field with a new name",
   )
 }
 
-function fieldName(name: PlaceName): string {
-  return keyOf(name) as string // top-level keys are field names
+function fieldName(name: NodeName): string {
+  return nodeKeyOf(name) as string // top-level keys are field names
 }
 
 /**
  * Whether a node's content has the given type. Stops at the first match, so a large map of the right type
  * costs no more than a small one.
  */
-function holds(place: Place, type: FieldType, depth: number): boolean {
-  if (!(place instanceof Places) || place.isEmpty || depth === type.length) return true
+function matchesType(node: CrdtNode, type: FieldType, depth: number): boolean {
+  if (!(node instanceof MapNode) || node.isEmpty || depth === type.length) return true
   return (
-    place.tree.find(([name, inner]) => kindOf(name) === type[depth] && holds(inner, type, depth + 1)) !==
-    undefined
+    node.tree.find(
+      ([name, inner]) => nodeKindOf(name) === type[depth] && matchesType(inner, type, depth + 1),
+    ) !== undefined
   )
 }
 
-function storedType(name: PlaceName, place: Place): FieldType {
-  const [first] = place instanceof Places ? place.entries() : []
-  return [kindOf(name), ...(first === undefined ? [] : storedType(...first))]
+function storedType(name: NodeName, node: CrdtNode): FieldType {
+  const [first] = node instanceof MapNode ? node.entries() : []
+  return [nodeKindOf(name), ...(first === undefined ? [] : storedType(...first))]
 }

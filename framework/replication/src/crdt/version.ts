@@ -4,24 +4,24 @@ import { type ByteReader, type ByteWriter, invariant, Malformed, type ReplicaId 
  * Identifies a replica and one incarnation of its disk, such as "r0~k3f9". A replica whose disk may have lost
  * records that it had sent starts a new incarnation.
  */
-export type Writer = string & { readonly "~brand": "Writer" }
+export type WriterId = string & { readonly "~brand": "Writer" }
 
-export const Writer = (replica: ReplicaId, life: string): Writer => {
-  if (LIFE.test(life)) return `${replica}~${life}` as Writer // just validated
+export const WriterId = (replica: ReplicaId, incarnation: string): WriterId => {
+  if (INCARNATION_PATTERN.test(incarnation)) return `${replica}~${incarnation}` as WriterId // just validated
   throw new TypeError(
-    `Invalid writer incarnation ${JSON.stringify(life)}. Expected 1 to 32 letters and digits.`,
+    `Invalid writer incarnation ${JSON.stringify(incarnation)}. Expected 1 to 32 letters and digits.`,
   )
 }
 
-const LIFE = /^[A-Za-z0-9]{1,32}$/
-const WRITER = /^[A-Za-z0-9_-]{1,64}~[A-Za-z0-9]{1,32}$/
+const INCARNATION_PATTERN = /^[A-Za-z0-9]{1,32}$/
+const WRITER_ID_PATTERN = /^[A-Za-z0-9_-]{1,64}~[A-Za-z0-9]{1,32}$/
 
 /**
  * Unique id of a record: its writer and sequence number. Every value that the record writes is tagged with
  * this dot.
  */
 export interface Dot {
-  readonly writer: Writer
+  readonly writer: WriterId
   /** Sequence number among the writer's records. Starts at 1 and has no gaps. */
   readonly seq: number
 }
@@ -31,14 +31,14 @@ export interface Dot {
  * all earlier ones have been seen too.
  */
 export class VersionVector {
-  readonly #last = new Map<Writer, number>()
+  readonly #last = new Map<WriterId, number>()
 
   /** Throws {@link Malformed}. */
   static decode(reader: ByteReader): VersionVector {
     const vector = new VersionVector()
     let before = ""
     for (let count = reader.count(); count > 0; count--) {
-      const writer = readWriter(reader)
+      const writer = readWriterId(reader)
       const seq = reader.varint()
       if (writer <= before || seq === 0) throw new Malformed("a version vector is not canonically encoded")
       vector.#last.set(writer, seq)
@@ -61,7 +61,7 @@ export class VersionVector {
   }
 
   /** Returns the sequence number of the last record seen from `writer`, or 0 if there is none. */
-  last(writer: Writer): number {
+  last(writer: WriterId): number {
     return this.#last.get(writer) ?? 0
   }
 
@@ -114,14 +114,15 @@ export class VersionVector {
   }
 
   /** Returns the entries sorted by writer id. */
-  entries(): ReadonlyArray<readonly [Writer, number]> {
+  entries(): ReadonlyArray<readonly [WriterId, number]> {
     return [...this.#last].toSorted(([a], [b]) => (a < b ? -1 : 1))
   }
 }
 
 /** Reads and validates a writer id. Throws {@link Malformed}. */
-export function readWriter(reader: ByteReader): Writer {
+export function readWriterId(reader: ByteReader): WriterId {
   const name = reader.string()
-  if (!WRITER.test(name)) throw new Malformed(`invalid writer id ${JSON.stringify(name.slice(0, 64))}`)
-  return name as Writer // just validated
+  if (!WRITER_ID_PATTERN.test(name))
+    throw new Malformed(`invalid writer id ${JSON.stringify(name.slice(0, 64))}`)
+  return name as WriterId // just validated
 }

@@ -8,14 +8,14 @@ export const CHECKPOINT_COMMANDS_MAX = 250_000
 /** Approximate log space that an entry uses beyond its payload and source. */
 export const ENTRY_OVERHEAD_BYTES = 48
 /** Default number of rows that a checkpoint collects before yielding to other work; about a millisecond. */
-export const CHECKPOINT_ROWS = 128
+export const CHECKPOINT_ROWS_PER_STEP = 128
 /**
  * Number of buckets that a checkpoint digests before yielding to other work. Bucket size grows with the
  * number of actors.
  */
-export const BUCKETS_AT_A_TIME = 64
+export const BUCKET_DIGESTS_PER_STEP = 64
 /** Default memory budget for actors that are also on disk. */
-export const ACTOR_BYTES_MAX = 256 * 1024 * 1024
+export const RESIDENT_ACTOR_BYTES_MAX = 256 * 1024 * 1024
 
 /** A complete stored checkpoint: its header, and its rows by id, in any order. */
 export interface Checkpoint {
@@ -39,7 +39,7 @@ export interface CheckpointChanges {
  * Reads are synchronous and cannot affect determinism: the protocol rejects a row that does not match the
  * checkpoint's digest.
  */
-export interface Shelf {
+export interface CheckpointReader {
   read(id: string): Uint8Array | undefined
   rows(): Iterable<readonly [id: string, bytes: Uint8Array]>
 }
@@ -49,16 +49,16 @@ export type TransferRequest =
   /** Requests the header of the checkpoint at `seq`, and the digests of all its buckets. */
   | { readonly _tag: "Manifest"; readonly seq: number }
   /** Requests the rows of these buckets, as many as fit into one reply. */
-  | { readonly _tag: "Pieces"; readonly seq: number; readonly wanted: ReadonlyArray<Wanted> }
+  | { readonly _tag: "Pieces"; readonly seq: number; readonly wanted: ReadonlyArray<BucketRequest> }
 
 /** Requests the bucket at `index`, starting at its first missing `part`. */
-export interface Wanted {
+export interface BucketRequest {
   readonly index: number
   readonly part: number
 }
 
 /** A peer's reply to a `TransferRequest`. Untrusted until it is checked against the digests. */
-export type TransferAnswer =
+export type TransferReply =
   | {
       readonly _tag: "Manifest"
       readonly header: Uint8Array
@@ -99,7 +99,7 @@ export type CheckpointInput =
    */
   | { readonly _tag: "Persisted"; readonly seq: number; readonly fetched?: number | undefined }
   /** A peer's transfer reply. `from` is authentic only if the server is configured to enforce it. */
-  | { readonly _tag: "Answer"; readonly from: ReplicaId; readonly answer: TransferAnswer }
+  | { readonly _tag: "Answer"; readonly from: ReplicaId; readonly answer: TransferReply }
 
 export type CheckpointOutput =
   /** Write these changes atomically, then report `Persisted`. */

@@ -1,7 +1,7 @@
 import type { UncaughtError } from "@lockstep/actor"
-import type { Canonical, Digest, ReplicaId, Roster } from "@lockstep/core"
+import type { CanonicalValue, Digest, ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicaRole } from "./status.ts"
-import type { PrimaryNotice, TermBegun } from "./term.ts"
+import type { PrimaryNotice, TermStarted } from "./term.ts"
 
 /** An event that a replica reports to operators. The shell only publishes it, and takes no other action. */
 export type ReplicaEvent =
@@ -17,7 +17,7 @@ export type ReplicaEvent =
   /** A command threw an unexpected error. */
   | ({ readonly event: "actor-threw" } & UncaughtError)
   /** A new term has started, with a new primary. */
-  | ({ readonly event: "term" } & TermBegun)
+  | ({ readonly event: "term" } & TermStarted)
   | PrimaryNotice
   /**
    * A write was lost to a concurrent write with a later timestamp. Reported by the replica that made the lost
@@ -33,7 +33,7 @@ export interface OverwrittenValue {
   readonly key: string
   readonly field: string
   /** The value that was lost. */
-  readonly value: Canonical
+  readonly value: CanonicalValue
   /** The replica that wrote the winning value. */
   readonly by: ReplicaId
 }

@@ -4,7 +4,7 @@ import type { HaltReport } from "./halt.ts"
 // Inputs and outputs for the ordered log, which a replica reads and appends attestations to.
 
 export type LogInput =
-  | Attached
+  | LogAttached
   /** Entries in log order, starting at `status.from`. */
   | { readonly _tag: "Entries"; readonly entries: ReadonlyArray<Entry> }
 
@@ -12,7 +12,7 @@ export type LogInput =
  * The shell has connected or reconnected to the log. The positions are the server's current view, which may
  * be stale.
  */
-export interface Attached {
+export interface LogAttached {
   readonly _tag: "Attached"
   readonly logId: string
   readonly firstSeq: number

@@ -1,8 +1,8 @@
-import type { ActorDefinition, ConvergingState, Determinism, Observer, Stopwatch } from "@lockstep/actor"
+import type { ActorDefinition, CrdtAdapter, Determinism, CommandObserver, Stopwatch } from "@lockstep/actor"
 import type {
   Build,
   ClientId,
-  Consistency,
+  ReadConsistency,
   Digest,
   Entry,
   GroupName,
@@ -13,9 +13,9 @@ import type {
   ReplicaId,
   Roster,
   SessionLimits,
-  Slice,
+  ByteSlice,
 } from "@lockstep/core"
-import type { Checkpoint, CheckpointInput, CheckpointOutput, Shelf } from "./checkpoint.ts"
+import type { Checkpoint, CheckpointInput, CheckpointOutput, CheckpointReader } from "./checkpoint.ts"
 import type { Decision, Dissent, LateVote } from "./decision.ts"
 import type { ReplicaEvent } from "./event.ts"
 import type { ExecutionInput, ExecutionOutput } from "./execution.ts"
@@ -23,7 +23,7 @@ import type { HaltReport } from "./halt.ts"
 import type { JournalInput, JournalOutput } from "./journal.ts"
 import type { ClientLimits } from "./limits.ts"
 import type { LogInput, LogOutput } from "./log.ts"
-import type { StatedContracts } from "./stated-contracts.ts"
+import type { ReplicaContracts } from "./replica-contracts.ts"
 import type { Probation, ReplicaStatus } from "./status.ts"
 import type { QuorumObserver, QuorumStatus } from "./quorum.ts"
 import type { ShipmentObserver } from "./shipment.ts"
@@ -55,7 +55,7 @@ export interface ReplicationMode extends Mode {
    */
   readonly storage?: "copies" | "shards"
   /** Overrides how actors are loaded and how their changes are captured, for modes whose state merges. */
-  readonly state?: ConvergingState
+  readonly state?: CrdtAdapter
   /** Interval between a replica's `Tick` inputs. */
   readonly tickMs: number
   /** A warning for the user if the chosen options are valid but probably unintended. */
@@ -71,24 +71,24 @@ export interface ReplicationMode extends Mode {
    * Error text for each feature that the mode does not support: full sentences with the reason and the
    * alternative.
    */
-  readonly lacks?: Readonly<Partial<Record<Consistency | "converged", string>>>
+  readonly lacks?: Readonly<Partial<Record<ReadConsistency | "converged", string>>>
   /**
    * Defined by modes that place each actor on a subset of the voters, and rebalance when the roster changes.
    */
-  readonly moves?: Moves
+  readonly moves?: RebalanceRules
   /**
    * Creates a reader that finds certified checkpoints in the log, starting at position `from` with this
    * roster.
    */
-  certificates(log: { readonly from: number; readonly roster: Roster }): Certificates
+  certificates(log: { readonly from: number; readonly roster: Roster }): CheckpointCertificates
   replica(options: ReplicaOptions): ReplicaProtocol
-  client<Call extends Submission>(options: ClientOptions): ClientProtocol<Call>
+  client<Call extends SubmittedCall>(options: ClientOptions): ClientProtocol<Call>
 }
 
 /**
  * The limits and progress reports that `changeMembership` uses while actors are rebalanced to a new roster.
  */
-export interface Moves {
+export interface RebalanceRules {
   /** Maximum number of voters that may be unresponsive during a rebalance. */
   readonly silentMax: number
   /**
@@ -99,18 +99,18 @@ export interface Moves {
    * Decodes the progress report in a heartbeat, which each replica broadcasts at least once a second. Returns
    * undefined for other messages.
    */
-  reportIn(bytes: Uint8Array): MoveReport | undefined
+  reportIn(bytes: Uint8Array): RebalanceReport | undefined
 }
 
 /** One replica's progress in rebalancing to its current roster. */
-export interface MoveReport extends Pick<QuorumStatus, "isFilled" | "foreign"> {
+export interface RebalanceReport extends Pick<QuorumStatus, "isFilled" | "foreign"> {
   readonly roster: Roster
   /** Whether the replica has caught up since it started. */
   readonly isReady: boolean
 }
 
 /** Finds the latest durable checkpoint from the attestations in the log. */
-export interface Certificates {
+export interface CheckpointCertificates {
   read(entries: ReadonlyArray<Entry>): void
   /** The latest checkpoint that enough replicas have persisted for the log to be truncated below it. */
   readonly durable: { readonly seq: number } | undefined
@@ -130,7 +130,7 @@ export interface Membership {
 }
 
 /** The quorum sizes that replicas apply to each other's checkpoints and reports. */
-export interface Caution {
+export interface QuorumSizes {
   /** Number of replicas that must agree on a state or a chain, so that at least one of them is correct. */
   readonly quorum: number
   /** Number of replicas that must persist a checkpoint before the log below it may be truncated. */
@@ -150,7 +150,7 @@ export interface ReplicaOptions extends Membership {
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
   /** The largest quorum sizes among the hosted classes, if their modes differ. Default: this mode's own. */
-  readonly caution?: Caution
+  readonly caution?: QuorumSizes
   /** The build that this replica runs. If omitted, the replica takes no part in build cutovers. */
   readonly build?: Build
   /**
@@ -202,7 +202,7 @@ export interface ReplicaOptions extends Membership {
    * Reads persisted rows back from disk, so that idle actors can be evicted from memory. Without it, a
    * restored checkpoint does not count as persisted.
    */
-  readonly shelf?: Shelf
+  readonly shelf?: CheckpointReader
   /** Approximate memory budget for actors that are also on disk. */
   readonly actorBytesMax?: number
   /** Maximum number of out-of-order records buffered per writer. The simulator lowers it. */
@@ -224,7 +224,7 @@ export interface ReplicaOptions extends Membership {
    */
   readonly acceptsDataLoss?: boolean
   /** Observes traced commands, in modes whose protocol executes them itself. */
-  readonly observer?: Observer
+  readonly observer?: CommandObserver
   /** Times commands, in modes whose protocol executes them itself. */
   readonly stopwatch?: Stopwatch
   /** Observes the replication of traced commands from the primary to its backups. */
@@ -242,7 +242,7 @@ export interface ReplicaProtocol {
    * Handles one input, and returns the outputs for the shell to carry out. If `now` is omitted, the last
    * clock reading applies.
    */
-  step(input: ReplicaInput, now?: Now): ReadonlyArray<ReplicaOutput>
+  step(input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput>
   readonly status: ReplicaStatus
 }
 
@@ -250,7 +250,7 @@ export interface ReplicaProtocol {
  * The shell's clocks when an input arrives. They must never affect a decision that all replicas have to make
  * identically.
  */
-export interface Now {
+export interface ClockReading {
   /** Monotonic time with an arbitrary origin, for measuring durations. */
   readonly monotonicMs: number
   /** This machine's Unix time, for ordering its writes against those of other replicas. */
@@ -291,7 +291,7 @@ export type ReplicaOutput =
   | ExecutionOutput
   | { readonly _tag: "Send"; readonly to: ClientId; readonly bytes: Uint8Array }
   /** Send to the replica `to`, or to all other replicas of the partition. */
-  | { readonly _tag: "Tell"; readonly bytes: Uint8Array; readonly to?: ReplicaId }
+  | { readonly _tag: "SendToPeer"; readonly bytes: Uint8Array; readonly to?: ReplicaId }
   /**
    * Work was deferred so as not to block. Send a `Continue` input once the waiting inputs have been handled.
    */
@@ -319,7 +319,7 @@ export interface ClientOptions extends Membership {
    * The contracts that the replicas have reported; the shell updates them between steps. Default: trust the
    * caller's own mode.
    */
-  readonly contracts?: Pick<StatedContracts, "revision" | "votesFor" | "modesOf">
+  readonly contracts?: Pick<ReplicaContracts, "revision" | "votesFor" | "modesOf">
 }
 
 /**
@@ -380,31 +380,31 @@ export type Reads = "linearizable" | { readonly maxStalenessMs: number } | "even
  * The `Reads` values that a class with this mode supports; all of them if the mode is not known at compile
  * time.
  */
-export type ReadsOf<Way> =
-  Way extends Pick<Mode, "traits">
+export type ReadsOf<ClassMode> =
+  ClassMode extends Pick<Mode, "traits">
     ? {
         readonly linearizable: "linearizable"
         readonly bounded: Exclude<Reads, string>
         readonly eventual: "eventual"
-      }[Way["traits"]["reads"][number]]
+      }[ClassMode["traits"]["reads"][number]]
     : Reads
 
 /** The type of the read quorum `r` for a class with this mode: `never` if the mode has no read quorums. */
-export type ReadQuorumOf<Way> =
-  Way extends Pick<Mode, "traits">
-    ? Way extends { checkReadQuorum(r: number): void }
+export type ReadQuorumOf<ClassMode> =
+  ClassMode extends Pick<Mode, "traits">
+    ? ClassMode extends { checkReadQuorum(r: number): void }
       ? number
-      : ReplicationMode extends Way
+      : ReplicationMode extends ClassMode
         ? number
         : never
     : number
 
 /** A call to an actor's method, as submitted to a client protocol. */
-export interface Submission {
+export interface SubmittedCall {
   readonly type: string
   readonly member: string
   readonly key: string
-  readonly args: Slice // the canonically encoded argument array
+  readonly args: ByteSlice // the canonically encoded argument array
   /** Trace context: the parent of the replicas' spans. Undefined if the call is not traced. */
   readonly trace: string | undefined
   /** Read consistency of a query. Default: linearizable. Undefined for a command. */
@@ -436,15 +436,15 @@ export type ClientInput<Call> =
     }
   /** A reply or vote from a replica. `from` is authentic only if the server is configured to enforce it. */
   | {
-      readonly _tag: "Vote"
+      readonly _tag: "Reply"
       readonly from: string
       readonly bytes: Uint8Array
       /** The NATS server that this client is connected to. */
       readonly server?: string | undefined
       readonly nowMs: number
     }
-  /** The `Request` with this token had no subscriber, so no replica has received it or ever will. */
-  | { readonly _tag: "Unheard"; readonly token: number; readonly nowMs: number }
+  /** The `SendToReplica` with this token had no subscriber, so no replica has received it or ever will. */
+  | { readonly _tag: "NoResponders"; readonly token: number; readonly nowMs: number }
   | { readonly _tag: "Reconnected"; readonly nowMs: number }
   /** The roster read after a `Refresh`. It may be unchanged. */
   | { readonly _tag: "Roster"; readonly roster: Roster; readonly nowMs: number }
@@ -475,7 +475,7 @@ export type ClientOutput<Call> =
    * subscribed.
    */
   | {
-      readonly _tag: "Ask"
+      readonly _tag: "SendToReplica"
       readonly replica: ReplicaId
       readonly bytes: Uint8Array
       readonly token?: number

@@ -10,11 +10,11 @@ export interface QuorumObserver {
     readonly kind: "read" | "write" | "write-back"
     readonly needed: number
     readonly traces: ReadonlyArray<string>
-  }): ((end: RoundEnd) => void) | undefined
+  }): ((end: QuorumRoundResult) => void) | undefined
 }
 
 /** The result of a quorum round that succeeded or gave up. `asked` includes the coordinator. */
-export interface RoundEnd {
+export interface QuorumRoundResult {
   readonly isReached: boolean
   readonly asked: ReadonlyArray<ReplicaId>
   readonly answered: ReadonlyArray<ReplicaId>

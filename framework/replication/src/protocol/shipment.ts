@@ -1,5 +1,5 @@
 import type { ReplicaId } from "@lockstep/core"
-import type { Departure } from "./term.ts"
+import type { DepartureReason } from "./term.ts"
 
 /** Observes the replication of traced commands to the backups, without affecting it. */
 export interface ShipmentObserver {
@@ -25,5 +25,5 @@ export interface ShipmentObservation {
    * Called once: with `"held"` when the backup has persisted the record, or with the reason why the primary
    * stopped waiting.
    */
-  end(how: "held" | Departure): void
+  end(how: "held" | DepartureReason): void
 }

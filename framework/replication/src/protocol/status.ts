@@ -1,4 +1,4 @@
-import { type Digest, digest, genesis, type ReplicaId, type Roster, type Schema } from "@lockstep/core"
+import { type Digest, digest, genesisChain, type ReplicaId, type Roster, type Schema } from "@lockstep/core"
 import type { HaltReport } from "./halt.ts"
 import type { TermStatus } from "./term.ts"
 import type { QuorumStatus } from "./quorum.ts"
@@ -89,7 +89,7 @@ export interface ReplicaStatus extends CommonStatus, LogStatus, CheckpointStatus
    * Returns the peers' replication lag, in modes whose replicas write without coordinating. Takes time
    * proportional to the lag.
    */
-  readonly spread?: () => Spread
+  readonly spread?: () => ReplicationLag
   /**
    * Returns the encoded documents of one class, in modes whose state merges. They are read from disk lazily.
    */
@@ -99,7 +99,7 @@ export interface ReplicaStatus extends CommonStatus, LogStatus, CheckpointStatus
 }
 
 /** How far each peer is behind this replica, according to the peers' latest reports. */
-export interface Spread {
+export interface ReplicationLag {
   readonly peers: ReadonlyMap<ReplicaId, PeerLag>
   /** Bytes of records resent to peers that had missed them. */
   readonly repairedBytes: number
@@ -142,7 +142,7 @@ export function initialStatus({
 }): ReplicaStatus {
   return {
     applied: 0,
-    chain: genesis(logId),
+    chain: genesisChain(logId),
     from: 1,
     caughtUp: false,
     halted: undefined,

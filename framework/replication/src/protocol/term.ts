@@ -21,7 +21,7 @@ export interface TermReport {
 }
 
 /** How a replica became the primary. */
-export interface Succession {
+export interface PrimarySuccession {
   /**
    * `"hand-over"`: the previous primary chose it. `"failover"`: it took over without being chosen. `"first"`:
    * there was no previous primary.
@@ -32,7 +32,7 @@ export interface Succession {
 }
 
 /** Reports the start of a term. `isPrimary`: the new primary is the current incarnation of this replica. */
-export interface TermBegun extends TermReport, Succession {
+export interface TermStarted extends TermReport, PrimarySuccession {
   readonly isPrimary: boolean
 }
 
@@ -45,7 +45,7 @@ export interface TermBegun extends TermReport, Succession {
  * - `"failover"`, `"hand-over"`: the primary changed, and the replica is not known to have all of the new
  *   primary's writes.
  */
-export type Departure = "late" | "restarted" | "leaving" | "removed" | "failover" | "hand-over"
+export type DepartureReason = "late" | "restarted" | "leaving" | "removed" | "failover" | "hand-over"
 
 /** An event that a primary reports to operators during its term. */
 export type PrimaryNotice =
@@ -53,14 +53,14 @@ export type PrimaryNotice =
   | ({
       readonly event: "in-sync"
       readonly joined: ReadonlyArray<ReplicaId>
-      readonly left: ReadonlyArray<{ readonly replica: ReplicaId; readonly reason: Departure }>
+      readonly left: ReadonlyArray<{ readonly replica: ReplicaId; readonly reason: DepartureReason }>
     } & Pick<TermReport, "term" | "inSync" | "acknowledgements" | "degraded">)
   /**
    * The primary has started to serve all requests: no other replica can be the primary, and it has
    * acknowledged everything that its predecessor had. `silentMs` is the time since its last contact with a
    * primary or, if it had none, since its candidacy.
    */
-  | ({ readonly event: "serves"; readonly silentMs: number } & Succession &
+  | ({ readonly event: "serves"; readonly silentMs: number } & PrimarySuccession &
       Pick<TermReport, "term" | "lossWindow">)
 
 /** Status fields of a replica in a mode with a primary. */

@@ -2,6 +2,6 @@
  * Returns the operator message for a replica that is behind the truncated log while no peer offers a
  * checkpoint.
  */
-export function leftBehind(firstSeq: number): string {
+export function leftBehindMessage(firstSeq: number): string {
   return `the log starts at entry ${firstSeq}, beyond this replica's position, and no other replica offers a checkpoint: entries that were still needed have been deleted. Any replica that has not restarted since then will offer its next checkpoint. If all have restarted, the data in those entries is lost unless you restore the log from a backup`
 }

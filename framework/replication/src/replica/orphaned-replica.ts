@@ -8,7 +8,7 @@ import { initialStatus, type ReplicaStatus } from "../protocol/status.ts"
  */
 export class OrphanedReplica implements ReplicaProtocol {
   readonly status: ReplicaStatus
-  #hasTold = false
+  #hasReported = false
 
   /**
    * `applied` is the number of entries of the lost log that this replica executed. `why` is the message for
@@ -22,8 +22,8 @@ export class OrphanedReplica implements ReplicaProtocol {
   }
 
   step(): ReadonlyArray<ReplicaOutput> {
-    if (this.#hasTold) return []
-    this.#hasTold = true
+    if (this.#hasReported) return []
+    this.#hasReported = true
     return [{ _tag: "Report", event: { event: "waits", detail: this.status.waits ?? "" } }]
   }
 }

@@ -20,7 +20,8 @@ export function decodeBucket(bytes: Uint8Array, index: number): ReadonlyMap<stri
   while (reader.remaining > 0) {
     const id = reader.string()
     rows.set(id, reader.bytes())
-    if (placeOf(id) !== index) throw new Malformed("a bucket contains a row that belongs to another bucket")
+    if (bucketOfRow(id) !== index)
+      throw new Malformed("a bucket contains a row that belongs to another bucket")
   }
   return rows
 }
@@ -28,7 +29,7 @@ export function decodeBucket(bytes: Uint8Array, index: number): ReadonlyMap<stri
 /**
  * Returns the index of the bucket that a stored row belongs to. For a shard, that is the bucket it encodes.
  */
-export function placeOf(id: string): number {
+export function bucketOfRow(id: string): number {
   if (!id.startsWith(SHARD)) return bucketOf(id)
   const index = Number(id.slice(SHARD.length).split("\0")[0])
   if (!Number.isSafeInteger(index)) throw new Malformed("a shard's id has an invalid bucket index")
@@ -41,7 +42,7 @@ export function shardId(index: number, slot: number): string {
 }
 
 /** Returns the shard index in a shard's row id; undefined for other rows. */
-export function slotOf(id: string): number | undefined {
+export function shardSlotOf(id: string): number | undefined {
   return id.startsWith(SHARD) ? Number(id.split("\0")[2]) : undefined
 }
 

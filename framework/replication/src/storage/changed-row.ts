@@ -1,5 +1,5 @@
 import { type ByteReader, type ByteWriter, Malformed } from "@lockstep/core"
-import { actorIdsOf } from "./row.ts"
+import { actorRowIdPrefix } from "./row.ts"
 
 /** An actor's row as changed by a batch. */
 export interface ChangedRow {
@@ -31,7 +31,7 @@ export function readRows(reader: ByteReader): ReadonlyArray<ChangedRow> {
   let ids = ""
   for (let left = reader.count(); left > 0; left--) {
     const kind = reader.byte()
-    if (kind === OTHER_TYPE) ids = actorIdsOf((type = reader.string()))
+    if (kind === OTHER_TYPE) ids = actorRowIdPrefix((type = reader.string()))
     else if (kind !== SAME_TYPE || ids === "") throw new Malformed("a row has no valid actor type")
     const key = reader.string()
     rows.push({ type, key, id: ids + key, bytes: reader.bytes() })

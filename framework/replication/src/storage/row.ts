@@ -5,37 +5,37 @@ import { Malformed, SessionId } from "@lockstep/core"
  * Returns an actor's row id in a checkpoint. NUL separates the fields: a type cannot contain it, and the key,
  * which can, comes last.
  */
-export function actorId(type: string, key: string): string {
-  return actorIdsOf(type) + key
+export function actorRowId(type: string, key: string): string {
+  return actorRowIdPrefix(type) + key
 }
 
 /** Returns the prefix shared by the row ids of all actors of a type. The key follows it. */
-export function actorIdsOf(type: string): string {
+export function actorRowIdPrefix(type: string): string {
   return `${ACTOR}${type}\0`
 }
 
 const ACTOR = "actor\0"
 
 /** Whether a row id is an actor's, as opposed to a session's. */
-export function isActorId(id: string): boolean {
+export function isActorRowId(id: string): boolean {
   return id.startsWith(ACTOR)
 }
 
 /** Returns a session's row id in a checkpoint. */
-export function sessionId(session: SessionId): string {
+export function sessionRowId(session: SessionId): string {
   return `session\0${session}`
 }
 
 /** Parses an actor's row. Returns undefined for other rows. */
 export function actorOf(id: string, bytes: Uint8Array): ActorRow | undefined {
-  if (!isActorId(id)) return undefined
+  if (!isActorRowId(id)) return undefined
   const end = id.indexOf("\0", ACTOR.length)
   if (end < 0) throw new Malformed("an actor's row id has no key")
   return { type: id.slice(ACTOR.length, end), key: id.slice(end + 1), bytes }
 }
 
 /** Returns the error for an actor whose row on disk does not match the checkpoint's digest. */
-export function damagedRow(id: string): Malformed {
+export function damagedRowError(id: string): Malformed {
   const [, type, ...parts] = id.split("\0")
   const key = parts.join("\0")
   return new Malformed(`the stored state of actor ${type}(${JSON.stringify(key)}) is damaged`)

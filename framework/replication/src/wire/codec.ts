@@ -16,7 +16,7 @@ export interface Codec<Value> {
 
 export type ValueOf<Of> = Of extends Codec<infer Value> ? Value : never
 
-export const whole: Codec<number> = { write: (to, value) => to.varint(value), read: (from) => from.varint() }
+export const varint: Codec<number> = { write: (to, value) => to.varint(value), read: (from) => from.varint() }
 export const flag: Codec<boolean> = {
   write: (to, value) => to.byte(value ? 1 : 0),
   read: (from) => from.flag(),

@@ -14,13 +14,13 @@ import {
   sliceOf,
 } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { Batch } from "../../src/client/batch.ts"
+import { ClientBatch } from "../../src/client/client-batch.ts"
 import { ClientSession } from "../../src/client/client-session.ts"
 import { CLIENT_LIMITS } from "../../src/protocol/limits.ts"
-import type { Submission } from "../../src/protocol/mode.ts"
+import type { SubmittedCall } from "../../src/protocol/mode.ts"
 
 /** What the simplest mode knows of a batch: nothing more. */
-class Sent extends Batch<Submission> {
+class Sent extends ClientBatch<SubmittedCall> {
   readonly isPrompt = true
 }
 
@@ -28,7 +28,7 @@ const DONE: Outcome = { _tag: "Returned", value: undefined }
 const refused = (reason: "SessionExpired" | "Postponed"): Outcome => ({ _tag: "Refused", reason, detail: "" })
 const ONCE = { isOnlyCopy: true }
 
-function call(): Submission {
+function call(): SubmittedCall {
   return {
     type: "bank/Account",
     member: "deposit",
@@ -44,8 +44,8 @@ function unknown(): LockstepError {
 }
 
 /** A session that is open, as one is in a mode whose replicas need no opening: the client answers that itself. */
-function opened(): ClientSession<Submission, Sent> {
-  const session = new ClientSession<Submission, Sent>(
+function opened(): ClientSession<SubmittedCall, Sent> {
+  const session = new ClientSession<SubmittedCall, Sent>(
     {
       client: ClientId("c"),
       group: GroupName("g"),
@@ -57,21 +57,21 @@ function opened(): ClientSession<Submission, Sent> {
     (batch) => new Sent(batch),
   )
   session.settle(send(session, call()), { outcomes: [DONE] }, ONCE)
-  session.take()
+  session.takeOutputs()
   return session
 }
 
 /** Submits calls, and yields the batch that they are in. */
-function send(session: ClientSession<Submission, Sent>, ...calls: ReadonlyArray<Submission>): Sent {
+function send(session: ClientSession<SubmittedCall, Sent>, ...calls: ReadonlyArray<SubmittedCall>): Sent {
   for (const each of calls) session.submit(each, 0)
   return next(session)
 }
 
-function next(session: ClientSession<Submission, Sent>): Sent {
+function next(session: ClientSession<SubmittedCall, Sent>): Sent {
   const batch = session.next(0)
   if (batch === undefined) throw new Error("nothing is to be sent")
   if (batch.kind !== "opening") return batch
-  session.opened(batch, SessionId(batch.number + 1))
+  session.handleOpened(batch, SessionId(batch.number + 1))
   return next(session)
 }
 
@@ -95,9 +95,9 @@ describe("the session of a client", () => {
     const session = opened()
     const [once, twice] = [send(session, call()), send(session, call())]
     session.settle(twice, { outcomes: [refused("SessionExpired")] }, { isOnlyCopy: false })
-    expect(session.take()).toMatchObject([{ _tag: "Fail", error: expect.any(SessionExpired) }])
+    expect(session.takeOutputs()).toMatchObject([{ _tag: "Fail", error: expect.any(SessionExpired) }])
     session.settle(once, { outcomes: [refused("SessionExpired")] }, ONCE)
-    expect(session.take()).toEqual([])
+    expect(session.takeOutputs()).toEqual([])
     const again = next(session)
     expect(again.calls).toEqual(once.calls)
     expect(again.session).not.toBe(once.session)
@@ -107,7 +107,7 @@ describe("the session of a client", () => {
     const session = opened()
     const calls = [call(), call()]
     session.settle(send(session, ...calls), { outcomes: [DONE, refused("Postponed")] }, ONCE)
-    expect(session.take()).toMatchObject([{ _tag: "Settle", outcomes: [DONE] }])
+    expect(session.takeOutputs()).toMatchObject([{ _tag: "Settle", outcomes: [DONE] }])
     expect(next(session).calls).toEqual(calls.slice(1))
   })
 
@@ -127,6 +127,6 @@ describe("the session of a client", () => {
     const opening = session.next(0)
     if (opening?.kind !== "opening") throw new Error("another session is opened")
     session.refuse(opening, () => new Overloaded("full"))
-    expect(session.take()).toMatchObject([{ _tag: "Fail", call: last.calls[0] }])
+    expect(session.takeOutputs()).toMatchObject([{ _tag: "Fail", call: last.calls[0] }])
   })
 })

@@ -9,20 +9,20 @@ import {
 } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { CLIENT_LIMITS } from "../../src/protocol/limits.ts"
-import type { Submission } from "../../src/protocol/mode.ts"
+import type { SubmittedCall } from "../../src/protocol/mode.ts"
 import { Outbox } from "../../src/client/outbox.ts"
 
 const BATCH_BYTES_MAX = 8192
 
 const header = { client: ClientId("c"), session: SessionId(1), number: 1, settledBelow: 1 }
 
-function submission(argsBytes: number, trace?: string): Submission {
+function submission(argsBytes: number, trace?: string): SubmittedCall {
   const args = sliceOf(Buffer.alloc(argsBytes))
   return { type: "bank/Account", member: "deposit", key: "alice", args, trace }
 }
 
 function outbox() {
-  const box = new Outbox<Submission>({ ...CLIENT_LIMITS, batchBytesMax: BATCH_BYTES_MAX })
+  const box = new Outbox<SubmittedCall>({ ...CLIENT_LIMITS, batchBytesMax: BATCH_BYTES_MAX })
   const add = (argsBytes: number, trace: string | undefined) => box.add(submission(argsBytes, trace), 0)
   const sealed = (): ReadonlyArray<{ readonly bytes: number; readonly traces: number }> => {
     const batches: Array<{ bytes: number; traces: number }> = []
@@ -36,7 +36,7 @@ function outbox() {
   return { add, sealed }
 }
 
-function sealedOf(box: Outbox<Submission>): Buffer {
+function sealedOf(box: Outbox<SubmittedCall>): Buffer {
   const draft = box.take()
   invariant(draft !== undefined, "something waits")
   return box.seal(draft, header)
@@ -45,14 +45,14 @@ function sealedOf(box: Outbox<Submission>): Buffer {
 describe("what waits", () => {
   it("is bounded by the number of commands, where their arguments are small", () => {
     const limits = { ...CLIENT_LIMITS, commandsMax: 5000, bytesMax: 5000 * 3 }
-    const box = new Outbox<Submission>(limits)
+    const box = new Outbox<SubmittedCall>(limits)
     for (let i = 0; i < 5000; i++) expect(box.add(submission(3), 0)).toBeUndefined()
     expect(box.add(submission(0), 0)).toBeInstanceOf(Overloaded)
     expect(box.counts.waiting).toBe(5000)
   })
 
   it("is bounded by the bytes of their arguments", () => {
-    const box = new Outbox<Submission>({ ...CLIENT_LIMITS, bytesMax: 1000 })
+    const box = new Outbox<SubmittedCall>({ ...CLIENT_LIMITS, bytesMax: 1000 })
     expect(box.add(submission(999), 0)).toBeUndefined()
     expect(box.add(submission(2), 0)).toBeInstanceOf(Overloaded)
     expect(box.add(submission(1), 0)).toBeUndefined()
@@ -63,27 +63,30 @@ describe("what waits", () => {
 
 describe("what waits too long", () => {
   it("is dropped although what was put back in front of it has more time", () => {
-    const box = new Outbox<Submission>(CLIENT_LIMITS)
+    const box = new Outbox<SubmittedCall>(CLIENT_LIMITS)
     box.add(submission(3), 0)
     const payload = sealedOf(box)
     box.add(submission(4), 100)
     box.putBack(payload, { calls: [submission(3)], deadlineMs: 2 * CLIENT_LIMITS.deadlineMs })
-    expect(box.expired(CLIENT_LIMITS.deadlineMs + 200).map(({ bytes }) => bytes)).toEqual([4])
-    expect(box.expired(2 * CLIENT_LIMITS.deadlineMs).map(({ bytes }) => bytes)).toEqual([3])
+    expect(box.dropExpired(CLIENT_LIMITS.deadlineMs + 200).map(({ bytes }) => bytes)).toEqual([4])
+    expect(box.dropExpired(2 * CLIENT_LIMITS.deadlineMs).map(({ bytes }) => bytes)).toEqual([3])
     expect(box.isEmpty).toBe(true)
   })
 })
 
 describe("what is put back", () => {
   it("is what somebody waits for, from one command on", () => {
-    const box = new Outbox<Submission>(CLIENT_LIMITS)
+    const box = new Outbox<SubmittedCall>(CLIENT_LIMITS)
     const calls = [1, 2, 3, 4].map((bytes) => submission(bytes))
     for (const call of calls) box.add(call, 0)
     const payload = sealedOf(box)
     box.release(4, 10)
     const [first, second, , last] = calls
     box.putBack(payload, { calls: [first, second, undefined, last], deadlineMs: 7 }, 1)
-    expect([box.counts.waiting, box.expired(7)[0]]).toMatchObject([2, { calls: [second, last], bytes: 6 }])
+    expect([box.counts.waiting, box.dropExpired(7)[0]]).toMatchObject([
+      2,
+      { calls: [second, last], bytes: 6 },
+    ])
     box.putBack(payload, { calls: [first, undefined], deadlineMs: 7 }, 1)
     expect(box.isIdle).toBe(true)
   })
@@ -109,10 +112,10 @@ describe("a batch with traces", () => {
 describe("a command that waits", () => {
   it("has its own time to wait, whoever began to gather before it", () => {
     const { deadlineMs } = CLIENT_LIMITS
-    const box = new Outbox<Submission>(CLIENT_LIMITS)
+    const box = new Outbox<SubmittedCall>(CLIENT_LIMITS)
     for (const nowMs of [0, 1, deadlineMs - 1]) box.add(submission(1), nowMs)
-    expect(box.expired(deadlineMs).map(({ calls }) => calls.length)).toEqual([2])
-    expect(box.expired(2 * deadlineMs - 2)).toEqual([])
-    expect(box.expired(2 * deadlineMs - 1).map(({ calls }) => calls.length)).toEqual([1])
+    expect(box.dropExpired(deadlineMs).map(({ calls }) => calls.length)).toEqual([2])
+    expect(box.dropExpired(2 * deadlineMs - 2)).toEqual([])
+    expect(box.dropExpired(2 * deadlineMs - 1).map(({ calls }) => calls.length)).toEqual([1])
   })
 })

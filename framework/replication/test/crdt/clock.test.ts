@@ -2,9 +2,9 @@ import { ReplicaId } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { compareStamps, HybridClock, type Stamp, Writer } from "../../src/crdt/index.ts"
+import { compareStamps, HybridClock, type HlcStamp, WriterId } from "../../src/crdt/index.ts"
 
-const [a, b] = [Writer(ReplicaId("a"), "1"), Writer(ReplicaId("b"), "1")]
+const [a, b] = [WriterId(ReplicaId("a"), "1"), WriterId(ReplicaId("b"), "1")]
 
 describe("a hybrid clock", () => {
   it("is ahead of all that it has said and heard, and near the wall clock", () => {
@@ -12,10 +12,10 @@ describe("a hybrid clock", () => {
     const heard = fc.record({ ms: fc.nat(20), count: fc.nat(3), writer: fc.constant(b) })
     const law = fc.property(fc.array(fc.tuple(wall, fc.option(heard))), (steps) => {
       const clock = new HybridClock(a)
-      let last: Stamp = { ms: 0, count: 0, writer: a }
+      let last: HlcStamp = { ms: 0, count: 0, writer: a }
       let latestMs = 0
       for (const [wallMs, stamp] of steps) {
-        if (stamp !== null) clock.hear(stamp)
+        if (stamp !== null) clock.observe(stamp)
         const next = clock.tick(wallMs)
         expect(compareStamps(next, last)).toBeGreaterThan(0)
         expect(compareStamps(next, stamp ?? last)).toBeGreaterThan(0)
@@ -29,7 +29,7 @@ describe("a hybrid clock", () => {
 
   it("calls too far ahead what no clock within the bound could have said", () => {
     const clock = new HybridClock(a, { clockErrorMs: 500 })
-    const at = (ms: number): Stamp => ({ ms, count: 0, writer: b })
+    const at = (ms: number): HlcStamp => ({ ms, count: 0, writer: b })
     expect(clock.isTooFarAhead(at(1500), 1000)).toBe(false)
     expect(clock.isTooFarAhead(at(1501), 1000)).toBe(true)
   })

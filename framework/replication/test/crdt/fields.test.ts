@@ -1,14 +1,14 @@
-import { type ActorClass, Command, type ConvergingState, define, Replicated } from "@lockstep/actor"
+import { type ActorClass, Command, type CrdtAdapter, defineActor, Replicated } from "@lockstep/actor"
 import type { Mode } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { convergingFields, lastWrittenFields, ORMap, ORSet, PNCounter } from "../../src/crdt/index.ts"
+import { crdtFields, lastWriteWinsFields, ORMap, ORSet, PNCounter } from "../../src/crdt/index.ts"
 
-function modeOf(state: ConvergingState): Mode {
+function modeOf(state: CrdtAdapter): Mode {
   const traits = { executes: "any", decides: "primary", reads: ["eventual"] } as const
   return Object.assign({ kind: "multi-master", replicas: 2, traits }, { state })
 }
 
-const [crdt, lastWriteWins] = [modeOf(convergingFields), modeOf(lastWrittenFields)]
+const [crdt, lastWriteWins] = [modeOf(crdtFields), modeOf(lastWriteWinsFields)]
 
 /** What the framework says of a class with this field. */
 function complaint(mode: Mode, make: () => unknown): string {
@@ -26,7 +26,7 @@ function complaint(mode: Mode, make: () => unknown): string {
 
 function thrownFor(actorClass: ActorClass): string {
   try {
-    define(actorClass)
+    defineActor(actorClass)
   } catch (error) {
     return String(error)
   }

@@ -2,35 +2,35 @@ import { ReplicaId } from "@lockstep/core"
 import fc from "fast-check"
 import { expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { type Change, encodeChanges } from "../../src/crdt/change.ts"
-import { Document, type Origin } from "../../src/crdt/document.ts"
-import { Kind } from "../../src/crdt/kind.ts"
-import { placeName } from "../../src/crdt/places.ts"
-import { textOf } from "../../src/crdt/text.ts"
-import { VersionVector, Writer } from "../../src/crdt/version.ts"
+import { type NodeChange, encodeChanges } from "../../src/crdt/change.ts"
+import { CrdtDocument, type ChangeOrigin } from "../../src/crdt/document.ts"
+import { NodeKind } from "../../src/crdt/node-kind.ts"
+import { nodeName } from "../../src/crdt/map-node.ts"
+import { toByteString } from "../../src/crdt/byte-string.ts"
+import { VersionVector, WriterId } from "../../src/crdt/version.ts"
 
-interface Made extends Origin {
+interface Made extends ChangeOrigin {
   readonly operations: Uint8Array
   readonly stable: VersionVector
   readonly plan: Uint8Array
 }
 
 class Replica {
-  readonly document = Document.empty()
+  readonly document = CrdtDocument.empty()
   readonly seen = new VersionVector()
 
   hear(made: Made): void {
     if (this.seen.has(made.dot)) return
     this.document.apply(made.operations, made)
-    this.document.applyFolds(made.stable, made.plan)
+    this.document.applyCompaction(made.stable, made.plan)
     this.seen.advance(made.dot)
   }
 }
 
-const KEY = textOf("k", "key")
-const within = (kind: Kind, change: Change): Change => ({
+const KEY = toByteString("k", "key")
+const within = (kind: NodeKind, change: NodeChange): NodeChange => ({
   clears: false,
-  inner: [[placeName(kind, KEY), change]],
+  inner: [[nodeName(kind, KEY), change]],
 })
 const index = fc.constantFrom(0, 1, 2)
 const step = fc.record({
@@ -41,10 +41,12 @@ const step = fc.record({
   change: fc.oneof(
     {
       weight: 3,
-      arbitrary: fc.bigInt(-9n, 9n).map((value) => within(Kind.Counter, { clears: false, value })),
+      arbitrary: fc.bigInt(-9n, 9n).map((value) => within(NodeKind.Counter, { clears: false, value })),
     },
-    fc.nat(9).map((value) => within(Kind.LastWrite, { clears: true, value: textOf(value, "value") })),
-    fc.constant<Change>({ clears: true }),
+    fc
+      .nat(9)
+      .map((value) => within(NodeKind.LastWrite, { clears: true, value: toByteString(value, "value") })),
+    fc.constant<NodeChange>({ clears: true }),
   ),
 })
 
@@ -55,15 +57,15 @@ it("planned folds converge, as operations or as states, whatever their planners 
     for (const { at, from, does, ms, change } of steps) {
       const [me, other] = [replicas[at], replicas[from]]
       if (does === "write") {
-        const writer = Writer(ReplicaId(`r${at}`), "a")
+        const writer = WriterId(ReplicaId(`r${at}`), "a")
         const [after, stable] = [me.seen.copy(), me.seen.meet(other.seen)]
         const origin = {
           dot: { writer, seq: after.last(writer) + 1 },
           stamp: { ms, count: 0, writer },
           after,
         }
-        const operations = encodeChanges([[placeName(Kind.Map, KEY), change]])
-        const made = { ...origin, operations, stable, plan: me.document.planFolds(stable) }
+        const operations = encodeChanges([[nodeName(NodeKind.Map, KEY), change]])
+        const made = { ...origin, operations, stable, plan: me.document.planCompaction(stable) }
         records.push(made)
         me.hear(made)
       } else if (does === "join") {

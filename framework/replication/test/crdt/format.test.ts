@@ -2,16 +2,16 @@ import { Malformed, ReplicaId } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { convergingFields, Document, VersionVector, Writer } from "../../src/crdt/index.ts"
+import { crdtFields, CrdtDocument, VersionVector, WriterId } from "../../src/crdt/index.ts"
 import { Garden } from "./garden.ts"
 import { type Made, Peer } from "./group.ts"
 
-const writer = Writer(ReplicaId("c"), "a")
+const writer = WriterId(ReplicaId("c"), "a")
 const origin = { dot: { writer, seq: 1 }, stamp: { ms: 5, count: 0, writer }, after: new VersionVector() }
 
 /** Two replicas with a little of everything, and what one of them did last. */
 function sown(): { readonly row: Buffer; readonly operations: Uint8Array } {
-  const [a, b] = [new Peer("a", convergingFields, Garden), new Peer("b", convergingFields, Garden)]
+  const [a, b] = [new Peer("a", crdtFields, Garden), new Peer("b", crdtFields, Garden)]
   const sow = (by: Peer<Garden>, value: number): Made | undefined =>
     by.run((garden) => {
       for (const counter of [garden.counter, garden.counters.at("x")]) counter.add(value)
@@ -53,14 +53,14 @@ describe("the bytes of a document", () => {
   it("are the only ones that it has: others are refused, or are another document", () => {
     const { row } = sown()
     const law = fc.property(damaged(row), (bytes) => {
-      const read = unlessMalformed(() => Document.decode(bytes))
+      const read = unlessMalformed(() => CrdtDocument.decode(bytes))
       expect(read?.encode() ?? bytes).toEqual(bytes)
     })
     fc.assert(law, { numRuns: runs(20_000) })
   })
 
   it("are no more than 20 for a register that was overwritten ten times, and none for one that was removed", () => {
-    const [a, b] = [new Peer("a", convergingFields, Garden), new Peer("b", convergingFields, Garden)]
+    const [a, b] = [new Peer("a", crdtFields, Garden), new Peer("b", crdtFields, Garden)]
     const keys = Array.from({ length: 1000 }, (_, i) => `key-${i + 1000}`)
     for (let value = 0; value <= 10; value++)
       b.hear(a.run((garden) => keys.forEach((key) => garden.lasts.at(key).set(value)), value))
@@ -74,16 +74,16 @@ describe("the bytes of operations", () => {
   it("change nothing where they are malformed", () => {
     const { row, operations } = sown()
     const law = fc.property(damaged(operations), (bytes) => {
-      const document = Document.decode(row)
+      const document = CrdtDocument.decode(row)
       const lost = unlessMalformed(() => document.apply(bytes, origin))
       expect(lost !== undefined || document.encode().equals(row)).toBe(true)
-      expect(Document.decode(document.encode()).encode()).toEqual(document.encode())
+      expect(CrdtDocument.decode(document.encode()).encode()).toEqual(document.encode())
     })
     fc.assert(law, { numRuns: runs(20_000) })
   })
 
   it("are few: 10 changed keys of 10,000 take less than 170, and 1,000 less than 5,000", () => {
-    const a = new Peer("a", convergingFields, Garden)
+    const a = new Peer("a", crdtFields, Garden)
     const keys = Array.from({ length: 10_000 }, (_, i) => `key-${i}`)
     a.run((garden) => keys.forEach((key) => garden.lasts.at(key).set(1)))
     const changing = (every: number): number => {

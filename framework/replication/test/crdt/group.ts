@@ -1,24 +1,31 @@
-import type { ActorDefinition, ConvergingState } from "@lockstep/actor"
+import type { ActorDefinition, CrdtAdapter } from "@lockstep/actor"
 import { ReplicaId } from "@lockstep/core"
-import { Document, HybridClock, type Lost, type Origin, VersionVector, Writer } from "../../src/crdt/index.ts"
+import {
+  CrdtDocument,
+  HybridClock,
+  type LostAssignment,
+  type ChangeOrigin,
+  VersionVector,
+  WriterId,
+} from "../../src/crdt/index.ts"
 
 /** What one replica did to the actor. */
-export interface Made extends Origin {
+export interface Made extends ChangeOrigin {
   readonly operations: Uint8Array
 }
 
 /** A replica of one actor, which is told what others did in whatever order causality allows. */
 export class Peer<Actor extends object> {
-  readonly name: Writer
+  readonly name: WriterId
   readonly seen = new VersionVector()
-  readonly lost: Array<Lost> = []
-  document = Document.empty()
-  readonly #state: ConvergingState
+  readonly lost: Array<LostAssignment> = []
+  document = CrdtDocument.empty()
+  readonly #state: CrdtAdapter
   readonly #definition: ActorDefinition
   readonly #clock: HybridClock
 
-  constructor(name: string, state: ConvergingState, actorClass: new () => Actor, life = "a") {
-    this.name = Writer(ReplicaId(name), life)
+  constructor(name: string, state: CrdtAdapter, actorClass: new () => Actor, life = "a") {
+    this.name = WriterId(ReplicaId(name), life)
     this.#state = state
     this.#definition = { actorClass } as unknown as ActorDefinition // nothing else of it is asked for
     this.#clock = new HybridClock(this.name)
@@ -30,12 +37,12 @@ export class Peer<Actor extends object> {
 
   /** The actor, as it would wake from its row after a restart. */
   get actor(): Actor {
-    return this.#state.wake(this.#definition, this.row, this.name) as Actor // of the class that was given
+    return this.#state.activate(this.#definition, this.row, this.name) as Actor // of the class that was given
   }
 
   /** Runs what a command does. Undefined where it changed nothing. */
   run(command: (actor: Actor) => void, wallMs = 0): Made | undefined {
-    const actor = this.#state.wake(this.#definition, this.document.copy(), this.name) as Actor // as above
+    const actor = this.#state.activate(this.#definition, this.document.copy(), this.name) as Actor // as above
     command(actor)
     const operations = this.#state.changesOf(actor)
     if (operations === undefined) return undefined
@@ -53,13 +60,13 @@ export class Peer<Actor extends object> {
     if (!isNext || !this.seen.covers(made.after)) return false
     this.lost.push(...this.document.apply(made.operations, made))
     this.seen.advance(made.dot)
-    this.#clock.hear(made.stamp)
+    this.#clock.observe(made.stamp)
     return true
   }
 
   /** Joins the state of another replica with its own. */
   join(other: Peer<Actor>): void {
-    this.document.merge(Document.decode(other.row), this.seen, other.seen)
+    this.document.merge(CrdtDocument.decode(other.row), this.seen, other.seen)
     this.seen.merge(other.seen)
   }
 }

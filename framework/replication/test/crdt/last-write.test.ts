@@ -1,7 +1,7 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { compareStamps, lastWrittenFields } from "../../src/crdt/index.ts"
+import { compareStamps, lastWriteWinsFields } from "../../src/crdt/index.ts"
 import { type Made, Peer } from "./group.ts"
 
 class Profile {
@@ -25,7 +25,7 @@ const act = fc.record({
 describe("under lastWriteWins()", () => {
   it("each field is what the assignment with the greatest stamp made it, wherever it was written", () => {
     const law = fc.property(fc.array(act, { maxLength: 40 }), (acts) => {
-      const peers = NAMES.map((name) => new Peer(name, lastWrittenFields, Profile))
+      const peers = NAMES.map((name) => new Peer(name, lastWriteWinsFields, Profile))
       const made: Array<Made & { readonly field: (typeof FIELDS)[number]; readonly value: number }> = []
       for (const [value, each] of acts.entries()) {
         const { field, wallMs } = each
@@ -45,7 +45,7 @@ describe("under lastWriteWins()", () => {
       expect(new Set(peers.map(({ row }) => row.toString("hex"))).size).toBe(1)
       for (const { actor, document, seen } of peers) {
         expect(actor).toMatchObject(winners)
-        document.fold(seen)
+        document.compact(seen)
       }
       for (const { actor } of peers) expect(actor).toMatchObject(winners)
     })
@@ -53,7 +53,7 @@ describe("under lastWriteWins()", () => {
   })
 
   it("a later write wins although the clock of its replica is behind, if it has seen the earlier one", () => {
-    const [a, b] = [new Peer("a", lastWrittenFields, Profile), new Peer("b", lastWrittenFields, Profile)]
+    const [a, b] = [new Peer("a", lastWriteWinsFields, Profile), new Peer("b", lastWriteWinsFields, Profile)]
     b.hear(a.run((profile) => (profile.age = 1), 1000))
     a.hear(b.run((profile) => (profile.age = 2), 600))
     expect([a.actor.age, b.actor.age]).toEqual([2, 2])
@@ -61,7 +61,7 @@ describe("under lastWriteWins()", () => {
   })
 
   it("fields that a class did not have come and stay until they are deleted", () => {
-    const a = new Peer("a", lastWrittenFields, Profile)
+    const a = new Peer("a", lastWriteWinsFields, Profile)
     a.run((profile) => Object.assign(profile, { nick: "Al" }))
     expect(a.actor).toMatchObject({ nick: "Al" })
     a.run((profile) => Reflect.deleteProperty(profile, "nick"))
@@ -69,7 +69,7 @@ describe("under lastWriteWins()", () => {
   })
 
   it("what is no data is told with its place, and nothing is kept of it", () => {
-    const a = new Peer("a", lastWrittenFields, Profile)
+    const a = new Peer("a", lastWriteWinsFields, Profile)
     const spoil = (profile: Profile): void => void Object.assign(profile.tags, { run: () => 0 })
     expect(() => a.run(spoil)).toThrow("state.tags.run is a function")
     expect(a.document.isEmpty).toBe(true)

@@ -1,7 +1,7 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { convergingFields, Document, VersionVector } from "../../src/crdt/index.ts"
+import { crdtFields, CrdtDocument, VersionVector } from "../../src/crdt/index.ts"
 import { Garden, perform, picture, type Step } from "./garden.ts"
 import { type Made, Peer } from "./group.ts"
 import { type Past, pictureOf } from "./model.ts"
@@ -34,7 +34,7 @@ type Act =
   | { readonly _tag: "Run"; readonly at: number; readonly steps: ReadonlyArray<Step> }
   /** Hears some of the next records of the other. */
   | { readonly _tag: "Hear"; readonly at: number; readonly other: number; readonly count: number }
-  | { readonly _tag: "Join" | "Ask"; readonly at: number; readonly other: number }
+  | { readonly _tag: "Join" | "SendToReplica"; readonly at: number; readonly other: number }
   | { readonly _tag: "Fold"; readonly at: number }
 
 function actsOf(steps: fc.Arbitrary<Step>): fc.Arbitrary<ReadonlyArray<Act>> {
@@ -49,7 +49,14 @@ function actsOf(steps: fc.Arbitrary<Step>): fc.Arbitrary<ReadonlyArray<Act>> {
       weight: 8,
       arbitrary: fc.record({ _tag: is("Hear"), at, other: at, count: fc.integer({ min: 1, max: 4 }) }),
     },
-    { weight: 3, arbitrary: fc.record({ _tag: fc.constantFrom("Join", "Ask", "Ask"), at, other: at }) },
+    {
+      weight: 3,
+      arbitrary: fc.record({
+        _tag: fc.constantFrom("Join", "SendToReplica", "SendToReplica"),
+        at,
+        other: at,
+      }),
+    },
     { weight: 3, arbitrary: fc.record({ _tag: is("Fold"), at }) },
   )
   return fc.array(act, { maxLength: 40, size: "max" })
@@ -57,7 +64,7 @@ function actsOf(steps: fc.Arbitrary<Step>): fc.Arbitrary<ReadonlyArray<Act>> {
 
 /** Replicas that do such things, and what the model needs to know of it. */
 class World {
-  readonly peers = NAMES.map((name) => new Peer(name, convergingFields, Garden))
+  readonly peers = NAMES.map((name) => new Peer(name, crdtFields, Garden))
   readonly #records: Array<{ readonly made: Made; readonly past: Past }> = []
   /** What each has been told that the others had seen. */
   readonly #told = NAMES.map(() => NAMES.map(() => new VersionVector()))
@@ -94,11 +101,11 @@ class World {
       }
       case "Join":
         return me.join(this.at(act.other))
-      case "Ask":
+      case "SendToReplica":
         return this.#ask(act.at, act.other)
       case "Fold":
         for (const other of NAMES.keys()) this.#ask(act.at, other)
-        if (this.#folds) me.document.fold(this.stable(act.at))
+        if (this.#folds) me.document.compact(this.stable(act.at))
     }
   }
 
@@ -147,7 +154,7 @@ describe("converging values", () => {
       for (const each of acts) world.do(each)
       world.settle()
       const [one, ...others] = world.peers.map((each) => {
-        if (folds) each.document.fold(each.seen)
+        if (folds) each.document.compact(each.seen)
         return each.row.toString("hex")
       })
       for (const other of others) expect(other).toBe(one)
@@ -159,7 +166,7 @@ describe("converging values", () => {
     const law = fc.property(history, (acts) => {
       const world = new World({ folds: true })
       for (const each of acts) world.do(each)
-      for (const { row } of world.peers) expect(Document.decode(row).encode()).toEqual(row)
+      for (const { row } of world.peers) expect(CrdtDocument.decode(row).encode()).toEqual(row)
     })
     fc.assert(law, { numRuns: runs(1000) })
   })
@@ -167,9 +174,9 @@ describe("converging values", () => {
 
 describe("merging", () => {
   /** The joined state of two, and what it has seen. */
-  type State = readonly [Document, VersionVector]
+  type State = readonly [CrdtDocument, VersionVector]
   const joined = ([mine, ours]: State, [other, theirs]: State): State => {
-    const [document, seen] = [Document.decode(mine.encode()), ours.copy()]
+    const [document, seen] = [CrdtDocument.decode(mine.encode()), ours.copy()]
     document.merge(other, ours, theirs)
     seen.merge(theirs)
     return [document, seen]

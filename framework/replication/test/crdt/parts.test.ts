@@ -1,22 +1,22 @@
 import { ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { Kind, Writer } from "../../src/crdt/index.ts"
-import { type Part, Parts } from "../../src/crdt/parts.ts"
+import { NodeKind, WriterId } from "../../src/crdt/index.ts"
+import { type DottedValue, LeafNode } from "../../src/crdt/leaf-node.ts"
 
-const [a, b] = ["a", "b"].map((name) => Writer(ReplicaId(name), "1"))
+const [a, b] = ["a", "b"].map((name) => WriterId(ReplicaId(name), "1"))
 const everything = { has: () => true }
 
-function part(writer: Writer | undefined, seq: number, value: string | bigint): Part {
-  return { writer: writer ?? Writer(ReplicaId("c"), "1"), seq, value, ms: seq, count: 0, isStable: false }
+function part(writer: WriterId | undefined, seq: number, value: string | bigint): DottedValue {
+  return { writer: writer ?? WriterId(ReplicaId("c"), "1"), seq, value, ms: seq, count: 0, isStable: false }
 }
 
 describe("what every replica has", () => {
   it("is folded where only a sum or the latest counts, and stands as it is elsewhere", () => {
     const folded = (
-      kind: ConstructorParameters<typeof Parts>[0],
-      all: Array<Part>,
+      kind: ConstructorParameters<typeof LeafNode>[0],
+      all: Array<DottedValue>,
     ): ReadonlyArray<unknown> => {
-      const parts = new Parts(kind, all).folded(everything)
+      const parts = new LeafNode(kind, all).compacted(everything)
       return parts.all.map(({ seq, value }) => [seq, value])
     }
     const assigned = [part(a, 1, "x"), part(a, 2, "y"), part(b, 1, "z")]
@@ -25,10 +25,11 @@ describe("what every replica has", () => {
       [2, "y"],
       [1, "z"],
     ]
-    expect(folded(Kind.LastWrite, assigned)).toEqual([[2, "y"]])
-    for (const kind of [Kind.Flag, Kind.MultiValue, Kind.Updates]) expect(folded(kind, assigned)).toEqual(all)
+    expect(folded(NodeKind.LastWrite, assigned)).toEqual([[2, "y"]])
+    for (const kind of [NodeKind.Flag, NodeKind.MultiValue, NodeKind.Updates])
+      expect(folded(kind, assigned)).toEqual(all)
     const added = [part(a, 1, 5n), part(a, 2, -2n), part(b, 1, 1n)]
-    expect(folded(Kind.Counter, added)).toEqual([
+    expect(folded(NodeKind.Counter, added)).toEqual([
       [2, 3n],
       [1, 1n],
     ])

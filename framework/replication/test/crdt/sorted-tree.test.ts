@@ -1,11 +1,11 @@
 import fc from "fast-check"
 import { expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { SortedTree, type Summary } from "../../src/crdt/sorted-tree.ts"
+import { SortedTree, type TreeSummary } from "../../src/crdt/sorted-tree.ts"
 
 const compare = (a: number, b: number): number => a - b
 const evens = (length: number): ReadonlyArray<number> => Array.from({ length }, (_, i) => 2 * i)
-const MAX: Summary<number, number> = { of: (n) => n, combine: (all) => Math.max(...all) }
+const MAX: TreeSummary<number, number> = { of: (n) => n, combine: (all) => Math.max(...all) }
 
 it("behaves like a sorted set, and leaves earlier versions unchanged", () => {
   const ranges = fc.array(fc.tuple(fc.nat(2000), fc.nat(2000), fc.boolean()), { maxLength: 5 })
@@ -23,7 +23,7 @@ it("behaves like a sorted set, and leaves earlier versions unchanged", () => {
       expect(tree.isEmpty).toBe(all.length === 0)
       expect(evens(2000).every((n) => (tree.get(n, compare) === n) === model.has(n))).toBe(true)
       expect(tree.select(MAX, (max) => max > from).join()).toBe(all.filter((n) => n > from).join())
-      const { added, removed } = tree.since(before)
+      const { added, removed } = tree.diff(before)
       expect(added.join()).toBe(all.filter((n) => !had.has(n)).join())
       expect(removed.join()).toBe(
         [...had]

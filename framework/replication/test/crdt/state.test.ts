@@ -1,12 +1,5 @@
 import { describe, expect, it } from "vitest"
-import {
-  convergingFields,
-  lastWrittenFields,
-  MVRegister,
-  ORMap,
-  ORSet,
-  PNCounter,
-} from "../../src/crdt/index.ts"
+import { crdtFields, lastWriteWinsFields, MVRegister, ORMap, ORSet, PNCounter } from "../../src/crdt/index.ts"
 import { Peer } from "./group.ts"
 
 class Cart {
@@ -20,7 +13,7 @@ class Cart {
 }
 
 describe("an actor whose fields converge", () => {
-  const pair = () => [new Peer("a", convergingFields, Cart), new Peer("b", convergingFields, Cart)] as const
+  const pair = () => [new Peer("a", crdtFields, Cart), new Peer("b", crdtFields, Cart)] as const
 
   it("is what all commands did, wherever they ran", () => {
     const [a, b] = pair()
@@ -61,7 +54,7 @@ class Profile {
 
 describe("an actor of whose fields the last write counts", () => {
   const pair = () =>
-    [new Peer("a", lastWrittenFields, Profile), new Peer("b", lastWrittenFields, Profile)] as const
+    [new Peer("a", lastWriteWinsFields, Profile), new Peer("b", lastWriteWinsFields, Profile)] as const
 
   it("takes the later assignment of each field, and tells which one has lost", () => {
     const [a, b] = pair()

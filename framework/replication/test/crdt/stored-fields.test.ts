@@ -1,5 +1,5 @@
 import { expect, it } from "vitest"
-import { convergingFields, MVRegister, ORMap, PNCounter } from "../../src/crdt/index.ts"
+import { crdtFields, MVRegister, ORMap, PNCounter } from "../../src/crdt/index.ts"
 import { Peer } from "./group.ts"
 
 class Cart {
@@ -13,7 +13,7 @@ it.each([
   class Retyped {
     readonly lines = make()
   }
-  const [old, next] = [new Peer("a", convergingFields, Cart), new Peer("b", convergingFields, Retyped)]
+  const [old, next] = [new Peer("a", crdtFields, Cart), new Peer("b", crdtFields, Retyped)]
   next.hear(old.run((cart) => cart.lines.at("book").add(2)))
   expect(() => next.actor).toThrow(`\`lines\` changes from ORMap of PNCounter to ${type}`)
 })

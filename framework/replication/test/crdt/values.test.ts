@@ -1,13 +1,5 @@
 import { describe, expect, it } from "vitest"
-import {
-  convergingFields,
-  EWFlag,
-  LWWRegister,
-  MVRegister,
-  ORMap,
-  ORSet,
-  PNCounter,
-} from "../../src/crdt/index.ts"
+import { crdtFields, EWFlag, LWWRegister, MVRegister, ORMap, ORSet, PNCounter } from "../../src/crdt/index.ts"
 import { Garden } from "./garden.ts"
 import { Peer } from "./group.ts"
 
@@ -65,7 +57,7 @@ describe("sets and maps", () => {
 
 describe("a converging field", () => {
   it("cannot be assigned: others would not hear of it", () => {
-    const a = new Peer("a", convergingFields, Garden)
+    const a = new Peer("a", crdtFields, Garden)
     expect(() => a.run((garden) => Object.assign(garden, { set: new ORSet() }))).toThrow(
       "state.set was assigned",
     )
@@ -78,7 +70,7 @@ describe("a converging field", () => {
     class Newer {
       readonly count = new ORSet<string>()
     }
-    const [old, young] = [new Peer("a", convergingFields, Older), new Peer("b", convergingFields, Newer)]
+    const [old, young] = [new Peer("a", crdtFields, Older), new Peer("b", crdtFields, Newer)]
     const [first, second] = [old.run(({ count }) => count.add(2)), young.run(({ count }) => count.add("x"))]
     old.hear(second)
     young.hear(first)

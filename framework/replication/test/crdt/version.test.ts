@@ -2,9 +2,9 @@ import { ByteReader, ByteWriter, Malformed, ReplicaId } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { runs } from "../../../core/test/runs.ts"
-import { VersionVector, Writer } from "../../src/crdt/index.ts"
+import { VersionVector, WriterId } from "../../src/crdt/index.ts"
 
-const WRITERS = ["a", "b", "c"].map((name) => Writer(ReplicaId(name), "1"))
+const WRITERS = ["a", "b", "c"].map((name) => WriterId(ReplicaId(name), "1"))
 
 const vector = fc.tuple(fc.nat(4), fc.nat(4), fc.nat(4)).map((counts) => {
   const made = new VersionVector()
@@ -47,8 +47,8 @@ describe("a version vector", () => {
   })
 
   it("takes the records of a writer without gaps", () => {
-    const [writer = Writer(ReplicaId("a"), "1")] = WRITERS
+    const [writer = WriterId(ReplicaId("a"), "1")] = WRITERS
     expect(() => new VersionVector().advance({ writer, seq: 2 })).toThrow("without gaps")
-    expect(() => Writer(ReplicaId("a"), "no life")).toThrow("letters and digits")
+    expect(() => WriterId(ReplicaId("a"), "no life")).toThrow("letters and digits")
   })
 })

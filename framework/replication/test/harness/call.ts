@@ -1,17 +1,17 @@
 import type { LockstepError, Outcome } from "@lockstep/core"
-import type { ClientOutput, Decision, Submission } from "@lockstep/replication"
+import type { ClientOutput, Decision, SubmittedCall } from "@lockstep/replication"
 
 /** A call of a test, and what came of it: that alone is compared, the rest can be read. */
-export class Call implements Submission {
+export class Call implements SubmittedCall {
   outcome?: Outcome
   error?: LockstepError
-  readonly #submission: Submission
+  readonly #submission: SubmittedCall
   #settled = 0
   #batch:
     | { readonly seq: number | undefined; readonly decision: Decision | undefined; readonly index: number }
     | undefined
 
-  constructor(submission: Submission) {
+  constructor(submission: SubmittedCall) {
     this.#submission = submission
   }
 

@@ -1,12 +1,12 @@
-import { bucketDigest, BUCKETS, type Digest } from "@lockstep/core"
+import { bucketDigest, BUCKET_COUNT, type Digest } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
-  type Library,
-  placeOf,
+  type TransferSource,
+  bucketOfRow,
   type ReplicationMode,
-  type Shelf,
-  Stage,
+  type CheckpointReader,
+  InMemoryStaging,
   type StagedBucket,
   type StagedCheckpoint,
 } from "@lockstep/replication"
@@ -19,8 +19,8 @@ interface Kept {
 }
 
 /** The checkpoints on one replica's disk: it begins with the newest, and peers fetch any. */
-export class Checkpoints implements Shelf, Library {
-  readonly #stage = new Stage()
+export class Checkpoints implements CheckpointReader, TransferSource {
+  readonly #stage = new InMemoryStaging()
   #kept: ReadonlyArray<Kept> = []
   /** There is no room for another one. */
   isFull = false
@@ -71,13 +71,16 @@ export class Checkpoints implements Shelf, Library {
   ): { readonly header: Uint8Array; readonly buckets: ReadonlyArray<Digest> } | undefined {
     const kept = this.#kept.find((other) => other.seq === seq)
     if (kept === undefined) return undefined
-    const buckets = Array.from({ length: BUCKETS }, (_, index) => kept.buckets.get(index) ?? EMPTY_BUCKET)
+    const buckets = Array.from(
+      { length: BUCKET_COUNT },
+      (_, index) => kept.buckets.get(index) ?? EMPTY_BUCKET,
+    )
     return { header: kept.header, buckets }
   }
 
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array> {
     const kept = this.#kept.find((other) => other.seq === seq)
-    return new Map([...(kept?.rows ?? [])].filter(([id]) => placeOf(id) === index))
+    return new Map([...(kept?.rows ?? [])].filter(([id]) => bucketOfRow(id) === index))
   }
 }
 

@@ -56,7 +56,7 @@ export class Client {
     switch (output._tag) {
       case "Append":
         return void network.toLog.push(output)
-      case "Ask":
+      case "SendToReplica":
         seen.asked.push(output.replica)
         return network.ask({ to: output.replica, bytes: output.bytes, token: output.token })
       case "Settle":

@@ -1,10 +1,10 @@
-import { type ActorClass, type ActorDefinition, defineAll, type Observer } from "@lockstep/actor"
+import { type ActorClass, type ActorDefinition, defineActors, type CommandObserver } from "@lockstep/actor"
 import { ClientId, genesisRoster, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
-  answersTo,
+  transferRepliesTo,
   CLIENT_LIMITS,
   type ClientLimits,
-  type Now,
+  type ClockReading,
   type ReplicaInput,
   type ReplicaOptions,
   type ReplicaOutput,
@@ -61,7 +61,7 @@ export class Cluster implements Surroundings {
   #lives = 0
 
   constructor(mode: ReplicationMode, options: ClusterOptions = {}) {
-    const { actors = [Counter], definitions = defineAll(actors), limits, ...own } = options
+    const { actors = [Counter], definitions = defineActors(actors), limits, ...own } = options
     this.#mode = mode
     this.#definitions = definitions
     this.#options = own
@@ -122,7 +122,7 @@ export class Cluster implements Surroundings {
     this.nodes.delete(name)
     this.nodes.set(name, node)
     const { mode = node.build.mode, actors } = other
-    node.build = { mode, definitions: actors === undefined ? node.build.definitions : defineAll(actors) }
+    node.build = { mode, definitions: actors === undefined ? node.build.definitions : defineActors(actors) }
     node.restart()
   }
 
@@ -190,7 +190,7 @@ export class Cluster implements Surroundings {
   vote(at = 0): void {
     const [message] = this.network.toClient.splice(at, 1)
     const server = this.network.servers.get(CLIENT)
-    if (message !== undefined) this.client.step({ _tag: "Vote", ...message, server, nowMs: this.nowMs })
+    if (message !== undefined) this.client.step({ _tag: "Reply", ...message, server, nowMs: this.nowMs })
   }
 
   /** A replica hears the client; or the client is told that nobody does. */
@@ -200,11 +200,11 @@ export class Cluster implements Surroundings {
     const { to, bytes, token } = ask
     const server = this.network.servers.get(to)
     if (this.nodes.get(to)?.protocol !== undefined) this.step(to, { _tag: "Message", bytes, server })
-    else if (token !== undefined) this.client.step({ _tag: "Unheard", token, nowMs: this.nowMs })
+    else if (token !== undefined) this.client.step({ _tag: "NoResponders", token, nowMs: this.nowMs })
   }
 
   /** A replica is told something: what it says to that. */
-  step(name: ReplicaId, input: ReplicaInput, now?: Now): ReadonlyArray<ReplicaOutput> {
+  step(name: ReplicaId, input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput> {
     return this.node(name).step(input, now)
   }
 
@@ -281,7 +281,7 @@ export class Cluster implements Surroundings {
         if (network.connects(name, CLIENT) && network.mute !== name && !isGone) network.toClient.push(message)
         return
       }
-      case "Tell":
+      case "SendToPeer":
         return this.#tellPeers(name, output)
       case "Attest": {
         const written = { source: `replica.${name}`, bytes: output.bytes }
@@ -296,7 +296,7 @@ export class Cluster implements Surroundings {
         seen.requests.push(output.request)
         const peer = this.node(output.to)
         if (peer.protocol === undefined || !network.connects(name, output.to)) return
-        for (const answer of answersTo(peer.disk.checkpoints, output.request))
+        for (const answer of transferRepliesTo(peer.disk.checkpoints, output.request))
           node.inbox.push({ _tag: "Answer", from: output.to, answer })
         return
       }
@@ -305,7 +305,7 @@ export class Cluster implements Surroundings {
     }
   }
 
-  #tellPeers(from: ReplicaId, { bytes, to }: ReplicaOutput & { readonly _tag: "Tell" }): void {
+  #tellPeers(from: ReplicaId, { bytes, to }: ReplicaOutput & { readonly _tag: "SendToPeer" }): void {
     for (const peer of to === undefined ? this.nodes.keys() : [to]) {
       if (peer === from || !this.network.connects(from, peer)) continue
       this.seen.told.push({ from, to: peer, bytes })
@@ -328,10 +328,10 @@ export class Cluster implements Surroundings {
 }
 
 /** Names what a replica does, as no other does. */
-function naming(replica: ReplicaId): Observer {
+function naming(replica: ReplicaId): CommandObserver {
   let count = 0
   return {
     begin: () => ({ span: `${replica}-${++count}`, run: (command) => command(), end: () => undefined }),
-    unseen: (command) => command(),
+    runUntraced: (command) => command(),
   }
 }

@@ -1,12 +1,12 @@
-import { type Executed, type Execution, Executor } from "@lockstep/actor"
+import { type ExecutionResult, type ExecutionRequest, Executor } from "@lockstep/actor"
 import { ByteWriter, decode, encode, writeRefused, writeReturned } from "@lockstep/core"
 import type { Build } from "./node.ts"
 
 /** Executes as a shell would. */
 export function execute(
-  execution: Execution,
+  execution: ExecutionRequest,
   { mode, definitions }: Build,
-  done: (executed: Executed) => void,
+  done: (executed: ExecutionResult) => void,
 ): void {
   const { state } = mode
   if (state === undefined) return done(count(execution))
@@ -15,7 +15,7 @@ export function execute(
 }
 
 /** Counters, whose rows are numbers. */
-function count({ token, actors, commands, room }: Execution): Executed {
+function count({ token, actors, commands, room }: ExecutionRequest): ExecutionResult {
   const writer = new ByteWriter(1024)
   const values = actors.map(({ row }) => (row === undefined ? 0 : (decode(Buffer.from(row)) as number))) // as below
   const before = [...values]

@@ -1,4 +1,4 @@
-import { type ActorClass, type ActorDefinition, defineAll } from "@lockstep/actor"
+import { type ActorClass, type ActorDefinition, defineActors } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 import type {
   Checkpoint,
@@ -53,7 +53,7 @@ export class Node {
 
   /** A new process, in place of one that may be running, perhaps of another build: it knows what is on the disk. */
   restart(actorClass?: ActorClass): void {
-    if (actorClass !== undefined) this.build = { ...this.build, definitions: defineAll([actorClass]) }
+    if (actorClass !== undefined) this.build = { ...this.build, definitions: defineActors([actorClass]) }
     this.#begin()
   }
 

@@ -6,7 +6,7 @@ import type {
   PrimaryNotice,
   ReplicaEvent,
   ReplicaOutput,
-  TermBegun,
+  TermStarted,
   TransferRequest,
 } from "@lockstep/replication"
 import type { Call } from "./call.ts"
@@ -21,7 +21,7 @@ export class Seen {
   }> = []
   /** Why replicas do not go on. */
   readonly waits: Array<{ readonly replica: ReplicaId; readonly detail: string }> = []
-  readonly terms: Array<{ readonly report: TermBegun }> = []
+  readonly terms: Array<{ readonly report: TermStarted }> = []
   /** What primaries told operators. */
   readonly notices: Array<{ readonly from: ReplicaId; readonly notice: PrimaryNotice }> = []
   /** What else replicas told operators. */

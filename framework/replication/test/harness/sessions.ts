@@ -1,4 +1,4 @@
-import { ClientId, encodeOpening, SESSION_LIMITS } from "@lockstep/core"
+import { ClientId, encodeSessionOpening, SESSION_LIMITS } from "@lockstep/core"
 import type { Cluster } from "./cluster.ts"
 
 /** Replicas that forget sessions, and answers, sooner than they do in production. */
@@ -10,5 +10,5 @@ export const LITTLE_ROOM = { ...SESSION_LIMITS, answerBytesMax: SESSION_LIMITS.a
 /** So many other clients open a session that `FORGETFUL` replicas have no room for those that were there, once they read that. */
 export function crowdOut(cluster: Cluster): void {
   for (let i = 0; i <= FORGETFUL.sessionsMax; i++)
-    cluster.put(encodeOpening({ client: ClientId(`other-${i}`), number: 0 }))
+    cluster.put(encodeSessionOpening({ client: ClientId(`other-${i}`), number: 0 }))
 }

@@ -1,12 +1,12 @@
 import { ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { decodeContract, encodeContract, StatedContracts, stateMachine } from "../../src/index.ts"
+import { decodeContract, encodeContract, ReplicaContracts, stateMachine } from "../../src/index.ts"
 
 /** A state machine's quorum, another kind of mode, or no statement. */
 type Reply = number | "leaderless" | "absent" | "silent"
 
 function after(replies: ReadonlyArray<Reply>, founders = replies.length) {
-  const stated = new StatedContracts(founders)
+  const stated = new ReplicaContracts(founders)
   const voters = replies.map((reply, index) => {
     const voter = ReplicaId(`r${index}`)
     const own =

@@ -1,6 +1,6 @@
-import { type Digest, type Entry, extend, genesis } from "@lockstep/core"
+import { type Digest, type Entry, extendChain, genesisChain } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { type Continuation, Past } from "../../src/replica/past.ts"
+import { type EntryCheckResult, LogCursor } from "../../src/replica/log-cursor.ts"
 
 const entries = [1, 2, 3, 4].map((seq): Entry => ({
   seq,
@@ -8,13 +8,13 @@ const entries = [1, 2, 3, 4].map((seq): Entry => ({
   source: "client.c",
   payload: Buffer.from(`${seq}`),
 }))
-const chain = entries.reduce<Digest>((before, entry) => extend(before, entry), genesis("log"))
-const follow = (past: Past, log: ReadonlyArray<Entry>): ReadonlyArray<Continuation> =>
+const chain = entries.reduce<Digest>((before, entry) => extendChain(before, entry), genesisChain("log"))
+const follow = (past: LogCursor, log: ReadonlyArray<Entry>): ReadonlyArray<EntryCheckResult> =>
   log.map((entry) => past.follow(entry))
 
 describe("a replica that starts again", () => {
   it("goes on where the log leads to where it was before", () => {
-    const past = new Past({ logId: "log", before: { seq: 4, chain } })
+    const past = new LogCursor({ logId: "log", before: { seq: 4, chain } })
     past.attached({ lastSeq: 4 }, 0)
     expect(past.replayUntil({ lastSeq: 2 })).toBe(4)
     expect(follow(past, entries)).toEqual(["next", "next", "next", "next"])
@@ -22,7 +22,7 @@ describe("a replica that starts again", () => {
   })
 
   it("misses what the log has lost meanwhile, once that is sure", () => {
-    const past = new Past({ logId: "log", before: { seq: 4, chain } })
+    const past = new LogCursor({ logId: "log", before: { seq: 4, chain } })
     const standings = []
     for (let nowMs = 0; nowMs < 10_000 && standings.length < 3; nowMs += 500) {
       if (nowMs === 0) past.attached({ lastSeq: 2 }, 0)
@@ -35,7 +35,7 @@ describe("a replica that starts again", () => {
   })
 
   it("does not take what was written in the place of that for it", () => {
-    const past = new Past({ logId: "log", before: { seq: 4, chain } })
+    const past = new LogCursor({ logId: "log", before: { seq: 4, chain } })
     past.attached({ lastSeq: 4 }, 0)
     const other = { seq: 3, timeNs: 3n, source: "client.c", payload: Buffer.from("x") }
     expect(follow(past, entries.toSpliced(2, 1, other))).toMatchObject([

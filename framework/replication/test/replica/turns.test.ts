@@ -1,6 +1,6 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { Turns } from "../../src/replica/turns.ts"
+import { ActorLocks } from "../../src/replica/actor-locks.ts"
 
 const turn = fc.uniqueArray(fc.constantFrom("a", "b", "c"), { minLength: 1 })
 
@@ -9,7 +9,7 @@ describe("turns", () => {
     const steps = fc.array(fc.oneof(turn, fc.constant("end" as const)), { maxLength: 40, size: "max" })
     fc.assert(
       fc.property(steps, fc.infiniteStream(fc.nat()), (all, choices) => {
-        const turns = new Turns()
+        const turns = new ActorLocks()
         const open: Array<{ readonly actors: ReadonlyArray<string>; hasBegun: boolean; end: () => void }> = []
         const end = (): void => {
           // one that has not begun may leave as well, now and then

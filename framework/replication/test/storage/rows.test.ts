@@ -1,6 +1,6 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { Rows } from "../../src/storage/rows.ts"
+import { DirtyRows } from "../../src/storage/dirty-rows.ts"
 
 const IDS = ["a", "b", "c"]
 
@@ -13,7 +13,7 @@ const step = fc.tuple(
 
 /** Rows, and beside them every record since the beginning. */
 class Pair {
-  readonly rows = new Rows()
+  readonly rows = new DirtyRows()
   readonly #records: Array<{ readonly id: string; readonly bytes: Uint8Array }> = []
   #committed = 0
   #taken = 0
@@ -25,7 +25,7 @@ class Pair {
 
   record(id: string): void {
     const bytes = Uint8Array.of(this.#records.length)
-    this.rows.show(id, bytes, this.#records.push({ id, bytes }))
+    this.rows.setUncommitted(id, bytes, this.#records.push({ id, bytes }))
   }
 
   commit(): void {
@@ -52,7 +52,7 @@ class Pair {
   }
 
   hide(): void {
-    this.rows.hide()
+    this.rows.discardUncommitted()
     this.#records.length = this.#committed
   }
 
@@ -84,8 +84,8 @@ describe("rows that the last checkpoint does not hold as they are", () => {
   })
 
   it("say of a row that is new here that it is", () => {
-    const rows = new Rows()
-    rows.show("a", Uint8Array.of(1), 1)
+    const rows = new DirtyRows()
+    rows.setUncommitted("a", Uint8Array.of(1), 1)
     expect(rows.change("a", Uint8Array.of(1), 1)).toBe(true)
     expect(rows.change("a", Uint8Array.of(2), 2)).toBe(false)
     expect(rows.change("a", undefined, 3)).toBe(false)

@@ -1,7 +1,7 @@
-import { encodeWaiver, GroupName, OPERATOR, Partition } from "@lockstep/core"
+import { encodeBuildWaiver, GroupName, OPERATOR, Partition } from "@lockstep/core"
 import {
   append,
-  checkKey,
+  checkSigningKey,
   type ConnectionOptions,
   describeGroup,
   LogUnavailable,
@@ -46,7 +46,7 @@ export async function abandonBuild(options: AbandonBuildOptions): Promise<void> 
   const connection = await openConnection({ ...options, name: "lockstep-abandon-build" })
   try {
     const descriptor = await describeGroup(connection, group)
-    checkKey(connection.key, descriptor, "operator")
+    checkSigningKey(connection.key, descriptor, "operator")
     const { partitions } = descriptor
     if (partition >= partitions)
       throw new TypeError(
@@ -55,7 +55,7 @@ export async function abandonBuild(options: AbandonBuildOptions): Promise<void> 
     const result = await append(
       connection,
       { group, partition, writer: OPERATOR },
-      encodeWaiver(options.through),
+      encodeBuildWaiver(options.through),
     )
     if (result._tag !== "Appended")
       throw new LogUnavailable(

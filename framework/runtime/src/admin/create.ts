@@ -1,6 +1,6 @@
 import { GroupName, ReplicaId } from "@lockstep/core"
 import {
-  type Acceptance,
+  type AcceptedRisk,
   type ConnectionOptions,
   createGroup as create,
   type Environment,
@@ -37,7 +37,7 @@ export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
   /** Selects the safety checks. Default: `"production"`, which rejects unsafe settings. */
   readonly environment?: Environment
   /** Unsafe settings to allow despite the safety checks. */
-  readonly accept?: ReadonlyArray<Acceptance>
+  readonly accept?: ReadonlyArray<AcceptedRisk>
 }
 
 /** The group that {@link createGroup} created or found. */
@@ -68,7 +68,7 @@ export interface CreatedGroup extends GroupDescriptor {
 export async function createGroup(options: CreateGroupOptions): Promise<CreatedGroup> {
   const { group = "main", partitions = 1, log, environment = "production", accept = [] } = options
   const { checkpointEveryBatches = CHECKPOINT_EVERY_BATCHES } = options
-  const replicas = replicaIds(options.replicas)
+  const replicas = parseReplicaIds(options.replicas)
   const connection = await openConnection({ ...options, name: "lockstep-create-group" })
   try {
     const authority = options.signed === true ? connection.key?.issued?.authority : undefined
@@ -108,7 +108,7 @@ export async function createGroup(options: CreateGroupOptions): Promise<CreatedG
 export const CHECKPOINT_EVERY_BATCHES = 10_000
 
 /** Validates a group's replica names. Throws TypeError if the list is empty or has duplicates. */
-export function replicaIds(names: ReadonlyArray<string>): ReadonlyArray<ReplicaId> {
+export function parseReplicaIds(names: ReadonlyArray<string>): ReadonlyArray<ReplicaId> {
   if (!Array.isArray(names))
     throw new TypeError(`Replica names must be an array; got ${JSON.stringify(names)}.`)
   if (names.length === 0 || new Set(names).size < names.length)

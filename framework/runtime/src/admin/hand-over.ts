@@ -4,11 +4,11 @@ import {
   type Connection,
   type ConnectionOptions,
   describeGroup,
-  type Log,
+  type LogRef,
   openConnection,
 } from "@lockstep/nats"
-import { handOverSubject, peer, primarySubject } from "../transport/subjects.ts"
-import { decodeView, encodeHandOver, type PrimaryView } from "../transport/hand-over-request.ts"
+import { handOverSubject, peerSenderOf, primaryViewSubject } from "../transport/subjects.ts"
+import { decodePrimaryView, encodeHandOverRequest, type PrimaryView } from "../transport/hand-over-request.ts"
 
 /** Options for {@link handOver}. */
 export interface HandOverOptions extends Omit<ConnectionOptions, "name"> {
@@ -38,7 +38,7 @@ export class HandOverUnfinished extends Error {
   constructor(partition: Partition, to: ReplicaId, views: ReadonlyMap<string, PrimaryView>) {
     const newest = [...views.values()].toSorted((a, b) => b.term - a.term)[0]
     super(
-      `Hand-over of partition ${partition} to ${to} was not confirmed in time: ${situation(to, views, newest)}. The request was sent and may still complete. Check that ${to} and the primary are running and that ${to} is in sync, then retry.`,
+      `Hand-over of partition ${partition} to ${to} was not confirmed in time: ${describeViews(to, views, newest)}. The request was sent and may still complete. Check that ${to} and the primary are running and that ${to} is in sync, then retry.`,
     )
     this.partition = partition
     this.primary = this.master = newest?.primary
@@ -75,16 +75,16 @@ export async function handOver(options: HandOverOptions): Promise<ReadonlyMap<Pa
       throw new TypeError(
         `Group ${group} has no partition ${only}. Use a partition from 0 to ${partitions - 1}.`,
       )
-    const asked = [...rosters.entries()].filter(([index]) => only === undefined || only === index)
-    for (const [index, { voters }] of asked)
+    const selected = [...rosters.entries()].filter(([index]) => only === undefined || only === index)
+    for (const [index, { voters }] of selected)
       if (!voters.includes(to))
         throw new TypeError(
           `Replica ${to} cannot become the primary: it is not a voter in partition ${index} of group ${group}. Choose one of ${voters.join(", ")}.`,
         )
     const terms = new Map<Partition, number>()
-    for (const [index] of asked) {
+    for (const [index] of selected) {
       const log = { group, partition: Partition(index) }
-      terms.set(log.partition, await request(connection, log, to, deadlineMs))
+      terms.set(log.partition, await requestHandOver(connection, log, to, deadlineMs))
     }
     return terms
   } finally {
@@ -94,25 +94,30 @@ export async function handOver(options: HandOverOptions): Promise<ReadonlyMap<Pa
 
 const DEADLINE_MS = 10_000
 /** Interval between resends of the request. Messages can be lost, and the primary can change. */
-const AGAIN_MS = 250
-const LOOK_AGAIN_MS = 10
+const RESEND_MS = 250
+const POLL_MS = 10
 
 /** Resends the hand-over request until `to` confirms that it is the primary. Returns its term. */
-async function request(connection: Connection, log: Log, to: ReplicaId, deadlineMs: number): Promise<number> {
+async function requestHandOver(
+  connection: Connection,
+  log: LogRef,
+  to: ReplicaId,
+  deadlineMs: number,
+): Promise<number> {
   const views = new Map<string, PrimaryView>()
-  const stop = connection.subscribe(primarySubject(log.group, log.partition, "*"), (subject, bytes) => {
-    const view = decodeView(bytes)
-    if (view !== undefined) views.set(peer(subject), view)
+  const stop = connection.subscribe(primaryViewSubject(log.group, log.partition, "*"), (subject, bytes) => {
+    const view = decodePrimaryView(bytes)
+    if (view !== undefined) views.set(peerSenderOf(subject), view)
   })
   try {
     const untilMs = performance.now() + deadlineMs
-    let toldMs = Number.NEGATIVE_INFINITY
+    let sentAtMs = Number.NEGATIVE_INFINITY
     while (performance.now() < untilMs) {
-      if (performance.now() >= toldMs + AGAIN_MS) {
-        toldMs = performance.now()
-        connection.publish(handOverSubject(log.group, log.partition), encodeHandOver(to))
+      if (performance.now() >= sentAtMs + RESEND_MS) {
+        sentAtMs = performance.now()
+        connection.publish(handOverSubject(log.group, log.partition), encodeHandOverRequest(to))
       }
-      await sleep(LOOK_AGAIN_MS)
+      await sleep(POLL_MS)
       const own = views.get(to)
       if (own?.isSure === true) return own.term
     }
@@ -122,7 +127,7 @@ async function request(connection: Connection, log: Log, to: ReplicaId, deadline
   }
 }
 
-function situation(
+function describeViews(
   to: ReplicaId,
   views: ReadonlyMap<string, PrimaryView>,
   newest: PrimaryView | undefined,

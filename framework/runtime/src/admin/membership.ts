@@ -9,26 +9,26 @@ import {
   type Roster,
 } from "@lockstep/core"
 import {
-  checkKey,
+  checkSigningKey,
   type Connection,
   type ConnectionOptions,
-  copyRoster,
+  writeRosterCopy,
   describeGroup,
   type GroupDescriptor,
-  type Log,
+  type LogRef,
   LogUnavailable,
   openConnection,
-  readRoster,
-  statedRoster,
-  stateRoster,
+  readRosterCopy,
+  readLoggedRoster,
+  appendRoster,
   streamName,
-  streamState,
+  readStreamState,
 } from "@lockstep/nats"
-import type { Moves, ReplicationMode } from "@lockstep/replication"
-import { replicaIds } from "./create.ts"
-import { Move } from "./move.ts"
-import { onReports, REPORTS_MS } from "../transport/reports.ts"
-import { SiteChange } from "./site-change.ts"
+import type { RebalanceRules, ReplicationMode } from "@lockstep/replication"
+import { parseReplicaIds } from "./create.ts"
+import { RebalanceMonitor } from "./rebalance.ts"
+import { subscribeToPeerReports, PEER_REPORT_TIMEOUT_MS } from "../transport/reports.ts"
+import { SiteChangeMonitor } from "./site-change-monitor.ts"
 
 /** Options for {@link changeMembership}. */
 export interface ChangeMembershipOptions extends Omit<ConnectionOptions, "name"> {
@@ -158,17 +158,17 @@ export class MembershipConflict extends Error {
 export async function changeMembership(options: ChangeMembershipOptions): Promise<GroupDescriptor> {
   const group = GroupName(options.group ?? "main")
   const wanted = wantedRoster(options)
-  const { mode, deadlineMs = MOVE_MS } = options
+  const { mode, deadlineMs = REBALANCE_DEADLINE_MS } = options
   if (!(deadlineMs >= 0)) throw new TypeError(`deadlineMs must be a non-negative number; got ${deadlineMs}.`)
   const connection = await openConnection({ ...options, name: "lockstep-change-membership" })
   try {
     const descriptor = await describeGroup(connection, group)
-    checkKey(connection.key, descriptor, "operator")
+    checkSigningKey(connection.key, descriptor, "operator")
     const { rosters } = descriptor
     const logs = rosters.map((_, index) => ({ group, partition: Partition(index) }))
-    if (mode.uses.includes("log")) await changeVotes(connection, logs, { wanted, mode, rosters })
+    if (mode.uses.includes("log")) await changeVoters(connection, logs, { wanted, mode, rosters })
     else if (mode.moves === undefined) await changeSites(connection, descriptor, { wanted, mode, deadlineMs })
-    else await moveActors(connection, logs, { wanted, mode, moves: mode.moves, deadlineMs })
+    else await rebalanceActors(connection, logs, { wanted, mode, moves: mode.moves, deadlineMs })
     return await describeGroup(connection, group)
   } finally {
     await connection.close()
@@ -177,83 +177,89 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
 
 type Membership = Omit<Roster, "epoch">
 
-const LOOK_AGAIN_MS = 20
-const SAY_AGAIN = "Fix the cause, then retry the membership change."
+const POLL_MS = 20
+const RETRY_ADVICE = "Fix the cause, then retry the membership change."
 /** Maximum number of attempts to append a roster entry that the log does not confirm. */
-const ATTEMPTS = 5
+const APPEND_ATTEMPTS_MAX = 5
 /** Default deadline. Longer than the time that replicas wait for a removed replica that is unreachable. */
-const MOVE_MS = 120_000
+const REBALANCE_DEADLINE_MS = 120_000
 
 /** The change that is applied to every partition. */
-interface Change {
+interface MembershipChange {
   readonly wanted: Membership
   readonly mode: ReplicationMode
 }
 
 /** Changes the roster in modes that use the log, in which every replica holds all actors. */
-async function changeVotes(
+async function changeVoters(
   connection: Connection,
-  logs: ReadonlyArray<Log>,
-  { wanted, mode, rosters }: Change & Pick<GroupDescriptor, "rosters">,
+  logs: ReadonlyArray<LogRef>,
+  { wanted, mode, rosters }: MembershipChange & Pick<GroupDescriptor, "rosters">,
 ): Promise<void> {
   const { quorum } = mode
   const known = await Promise.all(
     logs.map(async (log, index) => {
       const copy = rosters[index] as Roster // one per partition
-      const said = await listen(connection, log, wanted.voters)
-      const { roster } = await statedRoster(connection, log, copy, quorum)
-      const current = latest(roster, forgotten(said.heard, wanted.voters, quorum))
-      if (!isSameMembership(wanted, current)) checkMargin(log, said, { current, wanted, quorum })
+      const collected = await collectReports(connection, log, wanted.voters)
+      const { roster } = await readLoggedRoster(connection, log, copy, quorum)
+      const current = newerRoster(roster, reportedRoster(collected.heard, wanted.voters, quorum))
+      if (!isSameMembership(wanted, current)) checkMargin(log, collected, { current, wanted, quorum })
       return current
     }),
   )
   for (const [index, log] of logs.entries())
-    await change(connection, log, { wanted, known: known[index] as Roster, mode }) // one per partition
+    await commitRoster(connection, log, { wanted, known: known[index] as Roster, mode }) // one per partition
 }
 
 /** Changes the roster of a `multiMaster` group, whose replicas hold all actors and read no log. */
 async function changeSites(
   connection: Connection,
   { group, rosters }: GroupDescriptor,
-  { wanted, mode, deadlineMs }: Change & { readonly deadlineMs: number },
+  { wanted, mode, deadlineMs }: MembershipChange & { readonly deadlineMs: number },
 ): Promise<void> {
-  const sites = new SiteChange(connection, group)
+  const sites = new SiteChangeMonitor(connection, group)
   const logs = rosters.map((known, index) => ({ group, partition: Partition(index), known }))
   for (const { partition, known } of logs)
-    if (!isSameMembership(wanted, known)) await sites.mayBegin(partition, known, wanted.voters)
-  for (const { known, ...log } of logs) await change(connection, log, { wanted, known, mode })
-  for (const log of logs) await sites.ended(log.partition, await readRoster(connection, log), deadlineMs)
+    if (!isSameMembership(wanted, known)) await sites.checkCanBegin(partition, known, wanted.voters)
+  for (const { known, ...log } of logs) await commitRoster(connection, log, { wanted, known, mode })
+  for (const log of logs)
+    await sites.waitUntilComplete(log.partition, await readRosterCopy(connection, log), deadlineMs)
 }
 
 /**
  * Changes the roster of a `leaderless` group, whose replicas each own some actors, and waits for the actors
  * to move.
  */
-async function moveActors(
+async function rebalanceActors(
   connection: Connection,
-  logs: ReadonlyArray<Log>,
-  { wanted, mode, moves, deadlineMs }: Change & { readonly moves: Moves; readonly deadlineMs: number },
+  logs: ReadonlyArray<LogRef>,
+  {
+    wanted,
+    mode,
+    moves,
+    deadlineMs,
+  }: MembershipChange & { readonly moves: RebalanceRules; readonly deadlineMs: number },
 ): Promise<void> {
   const checked = await Promise.all(
     logs.map(async (log) => {
-      const move = new Move(connection, log, moves)
+      const move = new RebalanceMonitor(connection, log, moves)
       // These replicas follow the roster in the stream metadata. A roster that is only in the log has not
       // taken effect.
-      const known = await copyUntilCurrent(connection, log, await readRoster(connection, log), mode)
-      if (!isSameMembership(wanted, known)) await move.mayBegin(known, wanted.voters)
+      const known = await copyUntilCurrent(connection, log, await readRosterCopy(connection, log), mode)
+      if (!isSameMembership(wanted, known)) await move.checkCanBegin(known, wanted.voters)
       return { log, move, known }
     }),
   )
-  for (const { log, known } of checked) await change(connection, log, { wanted, known, mode })
+  for (const { log, known } of checked) await commitRoster(connection, log, { wanted, known, mode })
   const moving = await Promise.all(
-    checked.map(async ({ log, move }) => ({ move, roster: await readRoster(connection, log) })),
+    checked.map(async ({ log, move }) => ({ move, roster: await readRosterCopy(connection, log) })),
   )
-  await Promise.all(moving.map(({ move, roster }) => move.ended(roster, deadlineMs)))
+  await Promise.all(moving.map(({ move, roster }) => move.waitUntilComplete(roster, deadlineMs)))
 }
 
 function wantedRoster(options: ChangeMembershipOptions): Membership {
   const { voters, standbys = [], mode } = options
-  const names = replicaIds([...voters, ...standbys])
+  const names = parseReplicaIds([...voters, ...standbys])
   if (mode.moves !== undefined && voters.length < mode.replicas)
     throw new TypeError(
       `At least ${mode.replicas} voters are required, because each actor is stored on ${mode.replicas} replicas; got ${voters.length}.`,
@@ -274,17 +280,21 @@ function checkVoters(voters: ReadonlyArray<string>, needed: number): void {
  * copied to the stream metadata. Its members are then unknown, but the next roster must still have a higher
  * epoch.
  */
-function forgotten(heard: Heard["heard"], replicas: ReadonlyArray<ReplicaId>, quorum: number): Roster {
+function reportedRoster(
+  heard: CollectedReports["heard"],
+  replicas: ReadonlyArray<ReplicaId>,
+  quorum: number,
+): Roster {
   const epochs = replicas.map((replica) => heard.get(replica)?.epoch ?? 0).toSorted((a, b) => b - a)
   return { epoch: Epoch(Math.max(1, epochs[quorum - 1] ?? 0)), voters: [], standbys: [] }
 }
 
-function latest(roster: Roster, other: Roster): Roster {
+function newerRoster(roster: Roster, other: Roster): Roster {
   return other.epoch > roster.epoch ? other : roster
 }
 
 /** The replicas' status reports, and the log's last position when collection started. */
-interface Heard {
+interface CollectedReports {
   readonly heard: ReadonlyMap<ReplicaId, PeerReport>
   readonly lastSeq: number
 }
@@ -293,15 +303,17 @@ interface Heard {
  * Throws MarginTooSmall if too few voters are healthy, or TypeError if the replicas would reject the roster.
  */
 function checkMargin(
-  log: Log,
-  { heard, lastSeq }: Heard,
+  log: LogRef,
+  { heard, lastSeq }: CollectedReports,
   asked: { readonly current: Roster; readonly wanted: Membership; readonly quorum: number },
 ): void {
   const { current, wanted, quorum } = asked
   // Replicas validate a roster against their own modes. A roster that they reject must not reach the stream
   // metadata, or clients would stop counting their votes.
-  const said = wanted.voters.flatMap((voter) => heard.get(voter)?.votersMin ?? []).toSorted((a, b) => a - b)
-  checkVoters(wanted.voters, said[Math.floor((said.length - 1) / 2)] ?? quorum)
+  const reportedMinimums = wanted.voters
+    .flatMap((voter) => heard.get(voter)?.votersMin ?? [])
+    .toSorted((a, b) => a - b)
+  checkVoters(wanted.voters, reportedMinimums[Math.floor((reportedMinimums.length - 1) / 2)] ?? quorum)
   const unfit = wanted.voters
     .filter((voter) => !isFit(heard.get(voter), lastSeq))
     .map((replica) => {
@@ -317,14 +329,18 @@ function checkMargin(
  * Collects status reports until all `replicas` are caught up and off probation, or until
  * `PEER_REPORT_TIMEOUT_MS` has passed.
  */
-async function listen(connection: Connection, log: Log, replicas: ReadonlyArray<ReplicaId>): Promise<Heard> {
+async function collectReports(
+  connection: Connection,
+  log: LogRef,
+  replicas: ReadonlyArray<ReplicaId>,
+): Promise<CollectedReports> {
   const heard = new Map<ReplicaId, PeerReport>()
-  const stop = onReports(connection, log, (report) => void heard.set(report.replica, report))
+  const stop = subscribeToPeerReports(connection, log, (report) => void heard.set(report.replica, report))
   try {
-    const { lastSeq } = await streamState(connection, streamName(log.group, log.partition))
-    const deadlineMs = performance.now() + REPORTS_MS
+    const { lastSeq } = await readStreamState(connection, streamName(log.group, log.partition))
+    const deadlineMs = performance.now() + PEER_REPORT_TIMEOUT_MS
     const areFit = (): boolean => replicas.every((replica) => isFit(heard.get(replica), lastSeq))
-    while (performance.now() < deadlineMs && !areFit()) await sleep(LOOK_AGAIN_MS)
+    while (performance.now() < deadlineMs && !areFit()) await sleep(POLL_MS)
     return { heard, lastSeq }
   } finally {
     stop()
@@ -337,25 +353,25 @@ function isFit(report: PeerReport | undefined, lastSeq: number): boolean {
 }
 
 /** Appends the roster to the log unless it is already there, then copies it to the stream metadata. */
-async function change(
+async function commitRoster(
   connection: Connection,
-  log: Log,
-  asked: Change & { readonly known: Roster },
+  log: LogRef,
+  asked: MembershipChange & { readonly known: Roster },
 ): Promise<void> {
   const { wanted, known, mode } = asked
   const { quorum } = mode
-  const copy = latest(await readRoster(connection, log), known)
-  let { roster: current } = await statedRoster(connection, log, copy, quorum)
+  const copy = newerRoster(await readRosterCopy(connection, log), known)
+  let { roster: current } = await readLoggedRoster(connection, log, copy, quorum)
   // A rebalance may only start from the roster whose own rebalance was verified as complete.
   if (mode.moves !== undefined && current.epoch > known.epoch && !isSameMembership(wanted, current))
     throw new MembershipConflict(log.partition, current)
   const before = current
-  for (let left = ATTEMPTS; left > 0 && !isSameMembership(wanted, current); left--) {
+  for (let left = APPEND_ATTEMPTS_MAX; left > 0 && !isSameMembership(wanted, current); left--) {
     // Retrying is safe: a duplicate entry takes effect only once.
-    const result = await stateRoster(connection, log, nextRoster(before, wanted))
+    const result = await appendRoster(connection, log, nextRoster(before, wanted))
     if (result._tag === "Refused")
-      throw new LogUnavailable(connection.nats.getServer(), result.detail, SAY_AGAIN)
-    current = (await statedRoster(connection, log, current, quorum)).roster
+      throw new LogUnavailable(connection.nats.getServer(), result.detail, RETRY_ADVICE)
+    current = (await readLoggedRoster(connection, log, current, quorum)).roster
     if (current.epoch > before.epoch) break
   }
   // Also copies another operator's roster: any operator completes an interrupted change.
@@ -375,18 +391,18 @@ function nextRoster(current: Roster, wanted: Membership): Roster {
  */
 async function copyUntilCurrent(
   connection: Connection,
-  log: Log,
+  log: LogRef,
   known: Roster,
   { quorum, moves }: ReplicationMode,
 ): Promise<Roster> {
   for (;;) {
-    const copy = await readRoster(connection, log)
-    const found = await statedRoster(connection, log, copy, quorum)
+    const copy = await readRosterCopy(connection, log)
+    const found = await readLoggedRoster(connection, log, copy, quorum)
     const stated: typeof found =
       known.epoch > found.roster.epoch ? { roster: known, since: undefined } : found
     if (stated.roster.epoch === copy.epoch) return copy
     const previous = moves && stated.before?.voters
-    await copyRoster(connection, log, {
+    await writeRosterCopy(connection, log, {
       ...stated,
       roster: { ...stated.roster, ...(previous && { previous }) },
     })

@@ -1,29 +1,29 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { type ActorClass, define, defineAll } from "@lockstep/actor"
+import { type ActorClass, defineActor, defineActors } from "@lockstep/actor"
 import {
   GroupName,
   isSameVersions,
-  objectionToSchema,
+  schemaRejectionReason,
   OPERATOR,
   Partition,
   type ReplicaId,
   type Schema,
 } from "@lockstep/core"
 import {
-  attestations,
-  checkKey,
+  readAttestations,
+  checkSigningKey,
   type Connection,
   type ConnectionOptions,
   describeGroup,
-  type Log,
+  type LogRef,
   LogUnavailable,
   openConnection,
-  statedRoster,
-  statedSchemas,
-  stateSchema,
+  readLoggedRoster,
+  readLoggedSchemas,
+  appendSchema,
 } from "@lockstep/nats"
-import { cautionOf } from "../group/hosting.ts"
-import { onReports, REPORTS_MS } from "../transport/reports.ts"
+import { quorumSizesOf } from "../group/hosting.ts"
+import { subscribeToPeerReports, PEER_REPORT_TIMEOUT_MS } from "../transport/reports.ts"
 
 /** Options for {@link upgradeSchema}. */
 export interface UpgradeOptions extends Omit<ConnectionOptions, "name"> {
@@ -89,7 +89,7 @@ export class SchemaConflict extends Error {
 
   constructor(partition: Partition, { versions }: Schema) {
     super(
-      `Another operator upgraded partition ${partition} concurrently, to ${described(versions)}, so this upgrade was not applied there. Review these versions, then call \`upgradeSchema()\` again if needed.`,
+      `Another operator upgraded partition ${partition} concurrently, to ${describeVersions(versions)}, so this upgrade was not applied there. Review these versions, then call \`upgradeSchema()\` again if needed.`,
     )
     this.partition = partition
     this.versions = versions
@@ -131,10 +131,10 @@ export class SchemaConflict extends Error {
  */
 export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyArray<number | undefined>> {
   const group = GroupName(options.group ?? "main")
-  const versions = new Map([...defineAll(options.actors)].map(([type, { version }]) => [type, version]))
+  const versions = new Map([...defineActors(options.actors)].map(([type, { version }]) => [type, version]))
   const [first] = options.actors
   if (first === undefined) throw new TypeError("`actors` must contain at least one actor class.")
-  const { kind, traits } = define(first).mode
+  const { kind, traits } = defineActor(first).mode
   if (traits.executes !== "all")
     throw new TypeError(
       `upgradeSchema() does not apply to ${kind} classes. Restart the replicas with the new build one at a time, the primary (if any) last; it hands over as it drains. Each actor is migrated on its next write, and the old build cannot read migrated actors.`,
@@ -142,15 +142,15 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
   const connection = await openConnection({ ...options, name: "lockstep-upgrade-schema" })
   try {
     const descriptor = await describeGroup(connection, group)
-    checkKey(connection.key, descriptor, "operator")
-    const { holders: needed, quorum } = cautionOf(options.actors, descriptor)
+    checkSigningKey(connection.key, descriptor, "operator")
+    const { holders: needed, quorum } = quorumSizesOf(options.actors, descriptor)
     const { deadlineMs = 60_000 } = options
     // Use the roster in the log: a removed replica must not count, even if the stream metadata still lists
     // it.
     const partitions = await Promise.all(
       descriptor.rosters.map(async (copy, index) => {
         const log = { group, partition: Partition(index) }
-        const { voters } = (await statedRoster(connection, log, copy, quorum)).roster
+        const { voters } = (await readLoggedRoster(connection, log, copy, quorum)).roster
         return new PartitionUpgrade(connection, log, { voters, needed, deadlineMs })
       }),
     )
@@ -164,7 +164,7 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
 
 type Versions = Schema["versions"]
 
-interface Replicas {
+interface PartitionUpgradeOptions {
   readonly voters: ReadonlyArray<ReplicaId>
   /** Number of voters that must agree on the schema and hold the checkpoint. */
   readonly needed: number
@@ -176,20 +176,20 @@ interface Holders {
   readonly needed: number
 }
 
-const LOOK_AGAIN_MS = 50
+const POLL_MS = 50
 /** Maximum number of attempts to append a schema entry that the log does not confirm. */
-const ATTEMPTS = 5
+const APPEND_ATTEMPTS_MAX = 5
 
 /** Performs the schema upgrade of one partition. */
 class PartitionUpgrade {
   readonly #connection: Connection
-  readonly #log: Log
-  readonly #options: Replicas
+  readonly #log: LogRef
+  readonly #options: PartitionUpgradeOptions
   #current: Schema = { number: 0, versions: new Map() }
   /** Log position of the current schema's entry. Undefined if the log does not contain it. */
   #seq: number | undefined
 
-  constructor(connection: Connection, log: Log, options: Replicas) {
+  constructor(connection: Connection, log: LogRef, options: PartitionUpgradeOptions) {
     this.#connection = connection
     this.#log = log
     this.#options = options
@@ -200,10 +200,10 @@ class PartitionUpgrade {
    * checkpoint for it.
    */
   async prepare(wanted: Versions): Promise<void> {
-    this.#current = await this.#reported()
-    await this.#follow()
+    this.#current = await this.#reportedSchema()
+    await this.#readLoggedSchemas()
     const { number, versions } = this.#current
-    if (number === 0) await this.#state({ number: 1, versions })
+    if (number === 0) await this.#appendSchema({ number: 1, versions })
     const objection = this.#objectionTo(wanted)
     if (objection !== undefined)
       throw this.#refusal(
@@ -211,9 +211,9 @@ class PartitionUpgrade {
         "Pass all classes of the new build in `actors`, and check their versions",
       )
     const { needed } = this.#options
-    const isThere = isSameVersions(this.#current.versions, wanted)
-    const holders = isThere ? [] : await this.#holders()
-    if (!isThere && holders.length < needed)
+    const isUpToDate = isSameVersions(this.#current.versions, wanted)
+    const holders = isUpToDate ? [] : await this.#waitForHolders()
+    if (!isUpToDate && holders.length < needed)
       throw this.#refusal(
         `only ${holders.length} of the required ${needed} replicas have persisted a checkpoint of the current schema (${holders.join(", ") || "none"})`,
         "Check that the replicas are running and have a `dataDir`, then call `upgradeSchema()` again",
@@ -223,9 +223,9 @@ class PartitionUpgrade {
   /** Appends the new schema unless it is already in the log, and waits for the checkpoint at that entry. */
   async upgrade(wanted: Versions): Promise<number | undefined> {
     if (!isSameVersions(this.#current.versions, wanted))
-      await this.#state({ number: this.#current.number + 1, versions: wanted })
+      await this.#appendSchema({ number: this.#current.number + 1, versions: wanted })
     const { needed } = this.#options
-    const holders = await this.#holders()
+    const holders = await this.#waitForHolders()
     if (this.#seq !== undefined && holders.length < needed)
       throw new UpgradeUnfinished(this.#log.partition, this.#seq, { holders, needed })
     return this.#seq
@@ -234,7 +234,7 @@ class PartitionUpgrade {
   #objectionTo(wanted: Versions): string | undefined {
     const { number, versions } = this.#current
     if (isSameVersions(versions, wanted)) return undefined
-    return objectionToSchema(
+    return schemaRejectionReason(
       { number: number + 1, versions: wanted },
       { source: OPERATOR, current: this.#current },
     )
@@ -248,25 +248,27 @@ class PartitionUpgrade {
    * Returns the schema that at least `needed` voters report. Rejects with UpgradeRefused if too few agree in
    * time.
    */
-  async #reported(): Promise<Schema> {
+  async #reportedSchema(): Promise<Schema> {
     const { voters, needed } = this.#options
     const reports = new Map<string, Schema>()
-    const stop = onReports(this.#connection, this.#log, ({ replica, schema }) => {
+    const stop = subscribeToPeerReports(this.#connection, this.#log, ({ replica, schema }) => {
       if (voters.includes(replica)) reports.set(replica, schema)
     })
     try {
-      const deadlineMs = performance.now() + REPORTS_MS
+      const deadlineMs = performance.now() + PEER_REPORT_TIMEOUT_MS
       while (performance.now() < deadlineMs) {
         const agreed = [...reports.values()].find(
-          (schema) => [...reports.values()].filter((other) => isSame(schema, other)).length >= needed,
+          (schema) => [...reports.values()].filter((other) => isSameSchema(schema, other)).length >= needed,
         )
         if (agreed !== undefined) return agreed
-        await sleep(LOOK_AGAIN_MS)
+        await sleep(POLL_MS)
       }
     } finally {
       stop()
     }
-    const said = [...reports].map(([replica, { versions }]) => `${replica} executes ${described(versions)}`)
+    const said = [...reports].map(
+      ([replica, { versions }]) => `${replica} executes ${describeVersions(versions)}`,
+    )
     throw this.#refusal(
       `${needed} replicas must be running with the same class versions, but ${said.join(", ") || "no replica responded"}`,
       "Start the missing replicas with the old build, then call `upgradeSchema()` again",
@@ -274,26 +276,26 @@ class PartitionUpgrade {
   }
 
   /** Advances the current schema through the valid schema entries in the log. */
-  async #follow(): Promise<void> {
-    for (const { seq, schema } of await statedSchemas(this.#connection, this.#log)) {
-      const isNext = objectionToSchema(schema, { source: OPERATOR, current: this.#current }) === undefined
-      if (!isNext && !(schema.number > 0 && isSame(schema, this.#current))) continue
+  async #readLoggedSchemas(): Promise<void> {
+    for (const { seq, schema } of await readLoggedSchemas(this.#connection, this.#log)) {
+      const isNext = schemaRejectionReason(schema, { source: OPERATOR, current: this.#current }) === undefined
+      if (!isNext && !(schema.number > 0 && isSameSchema(schema, this.#current))) continue
       if (isNext || this.#seq === undefined) this.#seq = seq
       this.#current = schema
     }
   }
 
-  async #state(next: Schema): Promise<void> {
+  async #appendSchema(next: Schema): Promise<void> {
     const before = this.#current.number
-    for (let left = ATTEMPTS; left > 0 && this.#current.number === before; left--) {
+    for (let left = APPEND_ATTEMPTS_MAX; left > 0 && this.#current.number === before; left--) {
       // Retrying is safe: a duplicate entry takes effect only once.
-      const result = await stateSchema(this.#connection, this.#log, next)
+      const result = await appendSchema(this.#connection, this.#log, next)
       if (result._tag === "Refused")
         throw this.#unavailable(result.detail, "Fix the cause, then call `upgradeSchema()` again.")
-      await this.#follow()
+      await this.#readLoggedSchemas()
     }
     if (this.#current.number === before) throw this.#unavailable("the log did not confirm the schema entry")
-    if (!isSame(this.#current, next)) throw new SchemaConflict(this.#log.partition, this.#current)
+    if (!isSameSchema(this.#current, next)) throw new SchemaConflict(this.#log.partition, this.#current)
   }
 
   #unavailable(detail: string, remedy?: string): LogUnavailable {
@@ -305,28 +307,28 @@ class PartitionUpgrade {
    * deadline, and returns those voters. Later checkpoints count because a newer voter has no others, and they
    * exist only once the entry's build has executed.
    */
-  async #holders(): Promise<ReadonlyArray<ReplicaId>> {
+  async #waitForHolders(): Promise<ReadonlyArray<ReplicaId>> {
     const { voters, needed, deadlineMs } = this.#options
     const since = this.#seq
     if (since === undefined) return voters // the entry has been truncated
     const untilMs = performance.now() + deadlineMs
     for (;;) {
-      const said = (await attestations(this.#connection, this.#log, since)).filter(
+      const said = (await readAttestations(this.#connection, this.#log, since)).filter(
         ({ seq, durable, replica }) => seq >= since && durable && voters.includes(replica),
       )
       const alike = Map.groupBy(said, ({ seq, state, chain }) => `${seq} ${state} ${chain}`)
       const sets = [...alike.values()].map((same) => new Set(same.map(({ replica }) => replica)))
       const holders = [...(sets.toSorted((a, b) => b.size - a.size)[0] ?? [])]
       if (holders.length >= needed || performance.now() > untilMs) return holders
-      await sleep(LOOK_AGAIN_MS)
+      await sleep(POLL_MS)
     }
   }
 }
 
-function isSame(a: Schema, b: Schema): boolean {
+function isSameSchema(a: Schema, b: Schema): boolean {
   return a.number === b.number && isSameVersions(a.versions, b.versions)
 }
 
-function described(versions: Versions): string {
+function describeVersions(versions: Versions): string {
   return [...versions].map(([type, version]) => `${type} ${version}`).join(", ")
 }

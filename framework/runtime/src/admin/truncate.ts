@@ -6,10 +6,10 @@ import {
   type GroupDescriptor,
   LogUnavailable,
   openConnection,
-  openTail,
+  openLogTail,
   truncateLog,
 } from "@lockstep/nats"
-import type { Certificates, ReplicationMode } from "@lockstep/replication"
+import type { CheckpointCertificates, ReplicationMode } from "@lockstep/replication"
 
 /** Options for {@link truncateLogs}. */
 export interface TruncateOptions extends Omit<ConnectionOptions, "name"> {
@@ -91,7 +91,7 @@ export function checkMarginEntries(entries: number): void {
 }
 
 /** Reading the log fails after this long without progress. */
-const SILENCE_MS_MAX = 10_000
+const READ_TIMEOUT_MS = 10_000
 
 /** Reads a partition's log up to its current end and collects the checkpoint attestations in it. */
 async function readCertificates(
@@ -99,9 +99,13 @@ async function readCertificates(
   group: GroupDescriptor,
   partition: Partition,
   mode: ReplicationMode,
-): Promise<{ readonly certificates: Certificates; readonly firstSeq: number; readonly lastSeq: number }> {
+): Promise<{
+  readonly certificates: CheckpointCertificates
+  readonly firstSeq: number
+  readonly lastSeq: number
+}> {
   const read = Promise.withResolvers<Awaited<ReturnType<typeof readCertificates>>>()
-  let log: { certificates: Certificates; firstSeq: number; lastSeq: number } | undefined
+  let log: { certificates: CheckpointCertificates; firstSeq: number; lastSeq: number } | undefined
   let [reached, reason] = [0, "timed out reading the log"]
   const giveUp = setTimeout(
     () =>
@@ -112,18 +116,18 @@ async function readCertificates(
           "Check that this NATS user has permission to read the log.",
         ),
       ),
-    SILENCE_MS_MAX,
+    READ_TIMEOUT_MS,
   )
-  const tail = openTail(
+  const tail = openLogTail(
     connection,
     { group: group.group, partition, from: () => 1 },
     {
-      onFound: ({ firstSeq: first, lastSeq, roster }) => {
+      onLogInfo: ({ firstSeq: first, lastSeq, roster }) => {
         const firstSeq = Math.max(1, first) // a log that was always empty reports 0
         log = { certificates: mode.certificates({ from: firstSeq, roster }), firstSeq, lastSeq }
         if (lastSeq < firstSeq) read.resolve(log)
       },
-      onAway: (detail) => void (reason = detail), // the tail reattaches by itself
+      onUnavailable: (detail) => void (reason = detail), // the tail reattaches by itself
       onEntries: (entries) => {
         log?.certificates.read(entries)
         const seq = entries.at(-1)?.seq ?? 0

@@ -1,7 +1,7 @@
-import { type ActorDefinition, type Determinism, guard } from "@lockstep/actor"
-import { type Build, digest, type Digest, SEMANTICS } from "@lockstep/core"
-import { engine } from "./engine.ts"
-import { modulesOf } from "./modules.ts"
+import { type ActorDefinition, type Determinism, determinismGuard } from "@lockstep/actor"
+import { type Build, digest, type Digest, SEMANTICS_VERSION } from "@lockstep/core"
+import { describeEngine } from "./engine.ts"
+import { dependenciesOfClasses } from "./modules.ts"
 
 /**
  * Computes the build (code and JavaScript engine) that this process executes with. If `name` is given, it
@@ -19,30 +19,30 @@ export function describeBuild(
   const all = [...definitions.values()].toSorted((a, b) => (a.type < b.type ? -1 : 1))
   const { files, packages, warnings } =
     options.name === undefined
-      ? modulesOf(all.map(({ actorClass }) => actorClass))
+      ? dependenciesOfClasses(all.map(({ actorClass }) => actorClass))
       : { files: [], packages: new Map<string, string>(), warnings: [] }
   for (const warning of warnings) options.onWarning?.(warning)
   const code = new Map<string, string>([
-    ["framework", String(SEMANTICS)],
+    ["framework", String(SEMANTICS_VERSION)],
     ["determinism", options.determinism],
-    ...(options.name === undefined ? all.flatMap(methodsOf) : [["build", options.name] as const]),
+    ...(options.name === undefined ? all.flatMap(methodDigestsOf) : [["build", options.name] as const]),
     ...[...packages].map(([name, version]) => [`package ${name}`, version] as const),
   ])
   const modules = files.map(([, contents]) => contents)
   const classes = new Map(
     all.map(({ type, version, actorClass }) => [
       type,
-      { version, fields: Object.keys(guard.silently(() => new actorClass())) },
+      { version, fields: Object.keys(determinismGuard.silently(() => new actorClass())) },
     ]),
   )
-  const machine = engine()
+  const machine = describeEngine()
   const ofCode = digestOf([...code, ...classes].map((item) => JSON.stringify(item)).concat(modules))
   return {
     digest: digestOf([ofCode, ...[...machine].flat()]),
     code: ofCode,
     classes,
     // File names are only for display. The digest covers the contents.
-    parts: briefly([
+    parts: limitParts([
       ...machine,
       ...code,
       ...files.map(([name, contents]) => [`module ${name}`, contents] as const),
@@ -56,14 +56,14 @@ export function describeBuild(
  */
 const PARTS_LENGTH_MAX = 4000
 
-function briefly(all: ReadonlyArray<readonly [string, string]>): ReadonlyMap<string, string> {
+function limitParts(all: ReadonlyArray<readonly [string, string]>): ReadonlyMap<string, string> {
   let length = 0
   return new Map(
     all.filter(([name, value]) => (length += name.length + value.length + 4) <= PARTS_LENGTH_MAX),
   )
 }
 
-function short(text: string): string {
+function shortDigestOf(text: string): string {
   return digest(Buffer.from(text.replaceAll("\r\n", "\n"))).slice(0, 8)
 }
 
@@ -71,14 +71,18 @@ function short(text: string): string {
  * Returns a digest for each method and one for the rest of the class, so operators can see which part
  * changed.
  */
-function methodsOf({ type, actorClass, members }: ActorDefinition): ReadonlyArray<readonly [string, string]> {
+function methodDigestsOf({
+  type,
+  actorClass,
+  members,
+}: ActorDefinition): ReadonlyArray<readonly [string, string]> {
   let rest = Function.prototype.toString.call(actorClass)
   const methods = [...members].map(([name, { implementation }]): readonly [string, string] => {
     const source = Function.prototype.toString.call(implementation)
     rest = rest.replace(source, "")
-    return [`${type}.${name}`, short(source)]
+    return [`${type}.${name}`, shortDigestOf(source)]
   })
-  return [...methods, [`class ${type}`, short(rest)]]
+  return [...methods, [`class ${type}`, shortDigestOf(rest)]]
 }
 
 function digestOf(texts: ReadonlyArray<string>): Digest {

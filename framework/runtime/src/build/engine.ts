@@ -4,17 +4,17 @@ import { digest } from "@lockstep/core"
  * Returns the versions of the JavaScript engine's components and a fingerprint of its `Math` results. Engine
  * releases can differ in the last digit of a power or in the name of a month.
  */
-export function engine(): ReadonlyMap<string, string> {
+export function describeEngine(): ReadonlyMap<string, string> {
   const versions: Readonly<Record<string, string | undefined>> = process.versions
-  const sample = SAMPLES.map((compute) => compute().toString()).join()
+  const sample = MATH_SAMPLES.map((compute) => compute().toString()).join()
   return new Map([
-    ...NAMED.map(([name, part]) => [name, versions[part] ?? "none"] as const),
+    ...ENGINE_COMPONENTS.map(([name, part]) => [name, versions[part] ?? "none"] as const),
     ["Math", digest(Buffer.from(sample)).slice(0, 8)] as const,
   ])
 }
 
 /** Display name and `process.versions` key of each component. An engine may be built without some of them. */
-const NAMED = [
+const ENGINE_COMPONENTS = [
   ["Node", "node"],
   ["V8", "v8"],
   ["ICU", "icu"],
@@ -24,7 +24,7 @@ const NAMED = [
 ] as const
 
 /** Computations whose last digits ECMAScript leaves unspecified, so they can vary by engine or CPU. */
-const SAMPLES: ReadonlyArray<() => number> = [
+const MATH_SAMPLES: ReadonlyArray<() => number> = [
   () => 10 ** -5,
   () => 1.1 ** 77,
   () => Math.exp(1.3),

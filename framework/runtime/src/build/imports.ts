@@ -2,25 +2,25 @@ import { createRequire } from "node:module"
 import type * as Parser from "rolldown/utils"
 
 /** A run-time import of a module. `kind` selects the conditions that apply to a package's `exports`. */
-export interface Import {
+export interface ModuleImport {
   readonly specifier: string
   readonly kind: "import" | "require"
 }
 
 /** The imports of one file in source order, and any problems that may make the list incomplete. */
-export interface Imports {
-  readonly imports: ReadonlyArray<Import>
+export interface FileImports {
+  readonly imports: ReadonlyArray<ModuleImport>
   readonly problems: ReadonlyArray<string>
 }
 
 /** Returns the imports of a JavaScript or TypeScript file. Omits type-only imports, which load nothing. */
-export function importsOf(file: string, text: string): Imports {
+export function importsOf(file: string, text: string): FileImports {
   // Required on first use, so that neither callers nor bundlers load the native parser.
   const { parseSync, Visitor } = createRequire(import.meta.url)("rolldown/utils") as typeof Parser // require() is untyped
   const { program, errors } = parseSync(file, text)
-  const imports: Array<Import> = []
+  const imports: Array<ModuleImport> = []
   const problems = errors.slice(0, 1).map(({ message }) => `cannot be parsed (${message})`)
-  const add = (source: Parser.ESTree.Argument, kind: Import["kind"]): void => {
+  const add = (source: Parser.ESTree.Argument, kind: ModuleImport["kind"]): void => {
     const specifier = constantOf(source)
     if (specifier !== undefined) imports.push({ specifier, kind })
     else problems.push(`computes a module name in ${kind}(${text.slice(source.start, source.end)})`)

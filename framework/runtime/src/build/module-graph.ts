@@ -2,14 +2,14 @@ import { readFileSync } from "node:fs"
 import { isBuiltin } from "node:module"
 import { basename, join } from "node:path"
 import { digest } from "@lockstep/core"
-import { type Import, type Imports, importsOf } from "./imports.ts"
-import { Resolver } from "./resolver.ts"
+import { type ModuleImport, type FileImports, importsOf } from "./imports.ts"
+import { ImportResolver } from "./resolver.ts"
 
 /**
  * The modules and packages that a set of entry files loads, transitively. Only `warnings` depends on the
  * install location or the platform.
  */
-export interface Modules {
+export interface ModuleDependencies {
   /** Digests of the project's modules, workspace packages included, in breadth-first order. */
   readonly files: ReadonlyArray<readonly [name: string, digest: string]>
   /**
@@ -24,7 +24,7 @@ export interface Modules {
  * Follows the imports of the project's files and the declared dependencies of installed packages. Failures
  * are warnings: the program has loaded, so an unresolved import is optional or belongs to a custom loader.
  */
-export function modulesFrom(entries: ReadonlyArray<string>): Modules {
+export function dependenciesOfFiles(entries: ReadonlyArray<string>): ModuleDependencies {
   return new ModuleGraph(entries).walk()
 }
 
@@ -34,7 +34,7 @@ const FILES_MAX = 5000
  * Matches Lockstep's own packages. They are skipped, because the build includes the `SEMANTICS` version
  * instead.
  */
-const OWN = /^(lockstep|@lockstep\/[^/]+)(\/|$)/
+const LOCKSTEP_PACKAGE = /^(lockstep|@lockstep\/[^/]+)(\/|$)/
 /** Matches dependencies that are only needed for types, and may be absent from a production install. */
 const TYPES_ONLY = /^(typescript$|@types\/)/
 const SCRIPT = /\.[mc]?[jt]sx?$/
@@ -43,7 +43,7 @@ const PACKAGE_NAME = /^(@[^/]+\/)?[^./#][^/]*/
 const INSTALLED = /^.*[\\/]node_modules[\\/](@[^\\/]+[\\/])?[^.\\/][^\\/]*(?=[\\/])/
 
 /** Caches the imports of each file, because one process may start many replicas. */
-const parsed = new Map<string, Imports & { readonly id: string }>()
+const parsed = new Map<string, FileImports & { readonly id: string }>()
 
 /** A module or package.json that imports something. `id` does not depend on the install location. */
 interface Importer {
@@ -62,7 +62,7 @@ interface Manifest {
 }
 
 /** An importer's dependency on one version of a package. */
-interface Use {
+interface PackageUse {
   readonly name: string
   readonly version: string
   readonly importer: string
@@ -73,15 +73,15 @@ class ModuleGraph {
   readonly #queue: Set<string>
   readonly #files: Array<readonly [string, string]> = []
   readonly #visitedPackages = new Set<string>()
-  readonly #uses: Array<Use> = []
+  readonly #uses: Array<PackageUse> = []
   readonly #warnings = new Set<string>()
-  #loadedResolver: Resolver | undefined
+  #loadedResolver: ImportResolver | undefined
 
   constructor(entries: ReadonlyArray<string>) {
     this.#queue = new Set(entries)
   }
 
-  walk(): Modules {
+  walk(): ModuleDependencies {
     for (const path of this.#queue) {
       if (this.#files.length === FILES_MAX) {
         this.#warn(path, `is beyond the limit of ${FILES_MAX} modules`)
@@ -94,8 +94,8 @@ class ModuleGraph {
     return { files: this.#files, packages, warnings: [...this.#warnings] }
   }
 
-  get #resolver(): Resolver {
-    return (this.#loadedResolver ??= new Resolver())
+  get #resolver(): ImportResolver {
+    return (this.#loadedResolver ??= new ImportResolver())
   }
 
   #addFile(path: string): void {
@@ -115,9 +115,9 @@ class ModuleGraph {
       )
   }
 
-  #addImport(imported: Import, importer: Importer): void {
+  #addImport(imported: ModuleImport, importer: Importer): void {
     const { specifier } = imported
-    if (isBuiltin(specifier) || OWN.test(specifier) || specifier.startsWith("data:")) return
+    if (isBuiltin(specifier) || LOCKSTEP_PACKAGE.test(specifier) || specifier.startsWith("data:")) return
     const { path, error } = this.#resolver.resolve(imported, importer.path)
     if (path === undefined) {
       // A loader may accept a subpath that Node refuses. The package's version covers it.
@@ -146,7 +146,7 @@ class ModuleGraph {
   }
 
   #addDependency(name: string, dependent: Manifest, importer: Importer): void {
-    if (OWN.test(name) || TYPES_ONLY.test(name)) return
+    if (LOCKSTEP_PACKAGE.test(name) || TYPES_ONLY.test(name)) return
     const isRequired =
       dependent.dependencies?.[name] !== undefined && dependent.optionalDependencies?.[name] === undefined
     const { path, error } = this.#resolver.manifest(name, importer.path)
@@ -187,7 +187,7 @@ function isPlatformSpecific({ os, cpu }: Manifest): boolean {
  * Formats the installed versions of a package. If there are several, appends a digest of which importer uses
  * which.
  */
-function versionsOf(uses: ReadonlyArray<Use>): string {
+function versionsOf(uses: ReadonlyArray<PackageUse>): string {
   const versions = [...new Set(uses.map(({ version }) => version))].toSorted()
   if (versions.length === 1) return versions.join()
   const edges = [...new Set(uses.map(({ importer, version }) => `${importer} ${version}`))].toSorted()

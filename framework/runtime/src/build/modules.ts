@@ -1,11 +1,11 @@
 import { statSync } from "node:fs"
 import { Session } from "node:inspector"
 import { fileURLToPath } from "node:url"
-import { type Modules, modulesFrom } from "./module-graph.ts"
+import { type ModuleDependencies, dependenciesOfFiles } from "./module-graph.ts"
 
 /** Returns the files that define these classes, and everything that those files import. */
-export function modulesOf(classes: ReadonlyArray<object>): Modules {
-  return modulesFrom(filesOf(classes))
+export function dependenciesOfClasses(classes: ReadonlyArray<object>): ModuleDependencies {
+  return dependenciesOfFiles(filesOf(classes))
 }
 
 /**
@@ -19,11 +19,11 @@ function filesOf(classes: ReadonlyArray<object>): Array<string> {
   try {
     session.on("Debugger.scriptParsed", ({ params }) => urls.set(params.scriptId, params.url))
     session.post("Debugger.enable")
-    Reflect.set(globalThis, PLACE, classes)
+    Reflect.set(globalThis, CLASSES_GLOBAL, classes)
     for (const index of classes.keys())
       session.post(
         "Runtime.evaluate",
-        { expression: `globalThis[${JSON.stringify(PLACE)}][${index}]` },
+        { expression: `globalThis[${JSON.stringify(CLASSES_GLOBAL)}][${index}]` },
         (_, evaluated) => {
           const { objectId } = evaluated.result
           if (objectId === undefined) return
@@ -41,13 +41,13 @@ function filesOf(classes: ReadonlyArray<object>): Array<string> {
         },
       )
   } finally {
-    Reflect.deleteProperty(globalThis, PLACE)
+    Reflect.deleteProperty(globalThis, CLASSES_GLOBAL)
     session.disconnect()
   }
   return files
 }
 
-const PLACE = "lockstep:classes"
+const CLASSES_GLOBAL = "lockstep:classes"
 
 function isFile(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isFile() === true

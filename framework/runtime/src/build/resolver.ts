@@ -2,21 +2,23 @@ import { createRequire } from "node:module"
 import { fileURLToPath } from "node:url"
 import { parseArgs } from "node:util"
 import type * as Rolldown from "rolldown/experimental"
-import type { Import } from "./imports.ts"
+import type { ModuleImport } from "./imports.ts"
 
 /**
  * Resolves imports to real paths the way this process does. Caches file system lookups, so use a new instance
  * for each build.
  */
-export class Resolver {
-  readonly #byKind: Readonly<Record<Import["kind"], Record<"plain" | "aliased", Rolldown.ResolverFactory>>>
+export class ImportResolver {
+  readonly #byKind: Readonly<
+    Record<ModuleImport["kind"], Record<"plain" | "aliased", Rolldown.ResolverFactory>>
+  >
   readonly #manifests: Rolldown.ResolverFactory
 
   constructor() {
     // Required on first use, so that neither callers nor bundlers load the native resolver.
     const rolldown = createRequire(import.meta.url)("rolldown/experimental") as typeof Rolldown // require() is untyped
     this.#manifests = new rolldown.ResolverFactory({ exportsFields: [] })
-    const resolversFor = (kind: Import["kind"]) => {
+    const resolversFor = (kind: ModuleImport["kind"]) => {
       const options = { ...EXTENSIONS, conditionNames: [kind, ...conditions()] }
       return {
         plain: this.#manifests.cloneWithOptions(options),
@@ -28,7 +30,7 @@ export class Resolver {
   }
 
   /** Applies Node's rules first, then the `paths` of tsconfig.json, which loaders follow. */
-  resolve({ specifier, kind }: Import, importer: string): Rolldown.ResolveResult {
+  resolve({ specifier, kind }: ModuleImport, importer: string): Rolldown.ResolveResult {
     const request = specifier.startsWith("file:") ? fileURLToPath(specifier) : specifier.replace(/\?.*/, "")
     const { plain, aliased } = this.#byKind[kind]
     const result = plain.resolveFileSync(importer, request)

@@ -1,5 +1,5 @@
-import { type ActorClass, type ActorClient, actorMethods, define } from "@lockstep/actor"
-import { clientClosed, type Diverged, type NoQuorum, type OutcomeUnknown } from "@lockstep/core"
+import { type ActorClass, type ActorClient, createClientMethods, defineActor } from "@lockstep/actor"
+import { clientClosedError, type Diverged, type NoQuorum, type OutcomeUnknown } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import {
   CLIENT_LIMITS,
@@ -11,17 +11,17 @@ import {
 } from "@lockstep/replication"
 import type { AgreedMode } from "./contract-watch.ts"
 import {
-  checkConverged,
+  checkSupportsConverged,
   checkHostedReads,
   checkReadQuorum,
   checkReads,
-  checkTogether,
+  checkCompatibleModes,
   defaultReads,
-  hostable,
-  modeNotHosted,
+  hostableModeOf,
+  modeNotHostedError,
 } from "../group/hosting.ts"
 import { retry } from "./retry.ts"
-import type { Request } from "./waiting.ts"
+import type { CallRequest } from "./pending-call.ts"
 
 /** Options for {@link Client.actor}. They apply to every call made through the returned object. */
 export interface ActorOptions<Allowed extends Reads = Reads, Quorum extends number = number> {
@@ -54,10 +54,10 @@ export interface Client extends AsyncDisposable {
    * the class, TypeError if its mode does not support `reads` or `r`, and RangeError if `r` is out of range.
    * If the class declares `static readonly mode`, unsupported options are compile errors.
    */
-  actor<Instance extends object, Way = unknown>(
-    actorClass: ActorClass<Instance> & { readonly mode?: Way },
+  actor<Instance extends object, ClassMode = unknown>(
+    actorClass: ActorClass<Instance> & { readonly mode?: ClassMode },
     key: string,
-    options?: ActorOptions<ReadsOf<Way>, ReadQuorumOf<Way>>,
+    options?: ActorOptions<ReadsOf<ClassMode>, ReadQuorumOf<ClassMode>>,
   ): ActorClient<Instance>
   /**
    * Resumes a command that failed with an unknown outcome, and returns its result. Unlike a new call, a retry
@@ -102,13 +102,13 @@ export interface Client extends AsyncDisposable {
 }
 
 /** The transport behind a {@link Client}: a NATS connection or an in-memory group. */
-interface Caller {
+interface ClientBackend {
   readonly group: GroupDescriptor
   /** Returns the function that sends calls to one actor. */
   readonly callTo: (
     target: { readonly type: string; readonly key: string },
     mode: ReplicationMode,
-  ) => (...request: Request) => Promise<unknown>
+  ) => (...request: CallRequest) => Promise<unknown>
   /** Returns the mode that the replicas report, for comparison with the caller's mode `own`. */
   readonly agreedMode?: (own: ReplicationMode) => AgreedMode
   readonly counts: () => ClientCounts
@@ -121,7 +121,7 @@ interface Caller {
  * Builds the public {@link Client} on top of a backend. `first` is a class that the group is known to host;
  * other classes must have a compatible mode.
  */
-export function clientWith(caller: Caller, first?: ActorClass): Client {
+export function createClient(caller: ClientBackend, first?: ActorClass): Client {
   const { group, callTo, counts, close } = caller
   let latest = first
   let isClosed = false
@@ -136,26 +136,26 @@ export function clientWith(caller: Caller, first?: ActorClass): Client {
       key: string,
       { reads, r, idempotencyKey }: ActorOptions = {},
     ): ActorClient<Instance> {
-      const definition = define(actorClass)
-      const mode = hostable(actorClass, group)
-      if (first !== undefined) checkTogether(actorClass, first)
+      const definition = defineActor(actorClass)
+      const mode = hostableModeOf(actorClass, group)
+      if (first !== undefined) checkCompatibleModes(actorClass, first)
       const agreed = caller.agreedMode?.(mode)
       if (agreed !== undefined && agreed.kind !== mode.kind)
-        throw modeNotHosted(definition, { group: group.group, kind: agreed.kind })
+        throw modeNotHostedError(definition, { group: group.group, kind: agreed.kind })
       latest = actorClass
       if (reads !== undefined) checkReads(reads, actorClass, mode)
       if (reads !== undefined && agreed !== undefined) checkHostedReads(reads, actorClass, agreed.reads)
       if (r !== undefined) checkReadQuorum(r, reads, actorClass, mode)
       const call = callTo({ type: definition.type, key }, mode)
       // Only modes that execute on a single replica route queries differently from commands.
-      const seen = mode.traits.executes === "all" ? undefined : (reads ?? defaultReads(mode))
-      const methods = actorMethods(
+      const queryReads = mode.traits.executes === "all" ? undefined : (reads ?? defaultReads(mode))
+      const methods = createClientMethods(
         definition,
         key,
         (callee, args) =>
           isClosed
-            ? Promise.reject(clientClosed())
-            : call(callee, args, callee.member.kind === "query" ? seen : undefined, r),
+            ? Promise.reject(clientClosedError())
+            : call(callee, args, callee.member.kind === "query" ? queryReads : undefined, r),
         idempotencyKey,
       )
       return methods as unknown as ActorClient<Instance> // define() validated these methods
@@ -168,7 +168,7 @@ export function clientWith(caller: Caller, first?: ActorClass): Client {
       return caller.session()
     },
     async converged({ deadlineMs = CLIENT_LIMITS.deadlineMs } = {}) {
-      if (latest !== undefined) checkConverged(latest, group)
+      if (latest !== undefined) checkSupportsConverged(latest, group)
       return caller.converged(deadlineMs)
     },
     get counts() {

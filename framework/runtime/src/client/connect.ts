@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto"
 import { ClientId, genesisRoster, GroupName, type Partition, partitionOf } from "@lockstep/core"
 import {
-  checkKey,
+  checkSigningKey,
   type Connection,
   type ConnectionOptions,
   type GroupDescriptor,
@@ -16,13 +16,13 @@ import {
   type Dissent,
   type ReplicationMode,
 } from "@lockstep/replication"
-import { type Client, clientWith } from "./client.ts"
+import { type Client, createClient } from "./client.ts"
 import { ContractWatch } from "./contract-watch.ts"
-import { totalOf } from "./counts.ts"
+import { sumClientCounts } from "./counts.ts"
 import { findGroup } from "../group/find-group.ts"
 import { PartitionClient } from "./partition-client.ts"
-import { decodeSession, encodeSession, NotConverged, type Told } from "./session.ts"
-import { checkBaggage } from "../telemetry/traces/baggage.ts"
+import { decodeSession, encodeSession, NotConverged, type SessionToken } from "./session.ts"
+import { checkBaggageNames } from "../telemetry/traces/baggage.ts"
 
 /** Options for {@link connect}. */
 export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
@@ -79,14 +79,14 @@ export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
  */
 export async function connect(options: ConnectOptions): Promise<Client> {
   const { name = "lockstep-client", limits, baggage = [] } = options
-  checkBaggage(baggage)
+  checkBaggageNames(baggage)
   checkCallerName(options.callerName)
   const groupName = GroupName(options.group ?? "main")
   const connection = await openConnection({ ...options, name }, undefined, "messages")
   try {
     const group = await findGroup(connection, groupName)
-    checkKey(connection.key, group, "caller")
-    const bounds = boundsOf(limits)
+    checkSigningKey(connection.key, group, "caller")
+    const bounds = resolveLimits(limits)
     const batchBytesMax = Math.min(bounds.batchBytesMax, group.entryBytesMax - ENTRY_OVERHEAD_BYTES)
     const fitToServer = (): void => {
       bounds.batchBytesMax = Math.min(batchBytesMax, connection.payloadBytesMax - ENTRY_OVERHEAD_BYTES)
@@ -95,7 +95,7 @@ export async function connect(options: ConnectOptions): Promise<Client> {
     connection.onReconnect(fitToServer)
     const callers = new PartitionClients(connection, group, { ...options, limits: bounds })
     await callers.contracts.start()
-    return clientWith({
+    return createClient({
       group,
       agreedMode: (own) => {
         const agreed = callers.contracts.agreedMode(own)
@@ -129,20 +129,20 @@ function checkCallerName(name: string | undefined): void {
     )
 }
 
-type Bounded = ConnectOptions & { readonly limits: ClientLimits }
+type ResolvedConnectOptions = ConnectOptions & { readonly limits: ClientLimits }
 
 /** Holds one {@link PartitionClient} per partition and mode, each created on first use. */
 class PartitionClients {
   readonly contracts: ContractWatch
   readonly #connection: Connection
   readonly #group: GroupDescriptor
-  readonly #options: Bounded
+  readonly #options: ResolvedConnectOptions
   readonly #client: string
   readonly #all = new Map<string, PartitionClient>()
   /** The session token that was passed to `connect()`. */
-  readonly #before: Told
+  readonly #initialSession: SessionToken
 
-  constructor(connection: Connection, group: GroupDescriptor, options: Bounded) {
+  constructor(connection: Connection, group: GroupDescriptor, options: ResolvedConnectOptions) {
     this.#connection = connection
     this.#group = group
     const caller =
@@ -151,7 +151,7 @@ class PartitionClients {
         : connection.key?.issued?.holder.slice("caller-".length)
     this.#client = `${caller === undefined ? "c" : `${caller}--`}${randomBytes(12).toString("hex")}`
     this.#options = options
-    this.#before = decodeSession(options.session ?? "", group)
+    this.#initialSession = decodeSession(options.session ?? "", group)
     this.contracts = new ContractWatch(connection, group, ClientId(`${this.#client}-c`), () => {
       for (const partitionClient of this.#all.values()) partitionClient.checkMode()
     })
@@ -159,10 +159,10 @@ class PartitionClients {
 
   /** The current session token. Partitions that this client has not called keep their initial value. */
   get session(): string {
-    const told = new Map(this.#before)
+    const token = new Map(this.#initialSession)
     for (const { partition, session } of this.#all.values())
-      if (session !== undefined) told.set(partition, session)
-    return encodeSession(told, this.#group)
+      if (session !== undefined) token.set(partition, session)
+    return encodeSession(token, this.#group)
   }
 
   async converged(deadlineMs: number): Promise<void> {
@@ -172,7 +172,7 @@ class PartitionClients {
   }
 
   get counts(): ClientCounts {
-    return totalOf([...this.#all.values()].map(({ counts }) => counts))
+    return sumClientCounts([...this.#all.values()].map(({ counts }) => counts))
   }
 
   of(mode: ReplicationMode, partition: Partition): PartitionClient {
@@ -180,9 +180,9 @@ class PartitionClients {
     const known = this.#all.get(id)
     if (known !== undefined) return known
     const { group, rosters, replicas, logIds } = this.#group
-    const session = this.#before.get(partition)
+    const session = this.#initialSession.get(partition)
     const { onDissent = () => undefined, baggage = [], traceKeys = false, limits } = this.#options
-    const made = new PartitionClient({
+    const created = new PartitionClient({
       mode,
       connection: this.#connection,
       contracts: this.contracts,
@@ -203,8 +203,8 @@ class PartitionClients {
         ...(session && { session }),
       },
     })
-    this.#all.set(id, made)
-    return made
+    this.#all.set(id, created)
+    return created
   }
 
   close(): void {
@@ -217,7 +217,7 @@ class PartitionClients {
  * Fills in defaults for missing or undefined limits. Throws TypeError for an invalid value: a deadline of NaN
  * would never expire.
  */
-function boundsOf(limits: Partial<ClientLimits> = {}) {
+function resolveLimits(limits: Partial<ClientLimits> = {}) {
   const given = Object.entries(limits).filter(([, value]) => value !== undefined)
   for (const [name, value] of given) {
     const min = name === "undecidedMax" ? 0 : 1

@@ -1,13 +1,13 @@
 import { ClientId, type GroupName, type Partition, type ReplicaId, type Roster } from "@lockstep/core"
-import { type Asker, type Connection, type GroupDescriptor, openAsker } from "@lockstep/nats"
+import { type RequestSender, type Connection, type GroupDescriptor, openRequestSender } from "@lockstep/nats"
 import {
   type Contract,
   encodeContract,
   type ModeContract,
   type ReplicationMode,
-  StatedContracts,
+  ReplicaContracts,
 } from "@lockstep/replication"
-import { contractSubject, voter, voteSubject, votesSubject } from "../transport/subjects.ts"
+import { contractSubject, voteSenderOf, voteSubject, allVotesSubject } from "../transport/subjects.ts"
 
 /** How long `connect()` waits for contracts, and the retry delay while they are unsettled. */
 const SETTLE_MS = 250
@@ -16,17 +16,17 @@ const REFRESH_MS = 2000
 
 /** Requests the replicas' contracts for one client, and keeps them current while it makes calls. */
 export class ContractWatch {
-  readonly stated: StatedContracts
+  readonly stated: ReplicaContracts
   readonly #group: GroupName
   readonly #request: Buffer
-  readonly #asker: Asker
+  readonly #asker: RequestSender
   readonly #onChange: () => void
   readonly #stops: ReadonlyArray<() => void>
   readonly #settled = Promise.withResolvers<void>()
   /** The latest known roster of each partition. */
   readonly #rosters: Array<Roster>
   /** Every replica that has been sent a request. A request's token is an index into this array. */
-  readonly #asked: Array<ReplicaId> = []
+  readonly #requestedReplicas: Array<ReplicaId> = []
   /** Requested replicas that have not yet sent this client any message. */
   readonly #silent = new Map<string, ReplicaId>()
   /** Results of `agreedMode` by `clientKey`. Cleared when a contract or roster changes. */
@@ -35,20 +35,20 @@ export class ContractWatch {
   #isSettled = false
 
   constructor(connection: Connection, group: GroupDescriptor, client: ClientId, onChange: () => void) {
-    this.stated = new StatedContracts(group.replicas.length)
+    this.stated = new ReplicaContracts(group.replicas.length)
     this.#group = group.group
     this.#rosters = [...group.rosters]
     this.#request = Buffer.from(client)
     this.#onChange = onChange
-    this.#asker = openAsker(connection, (token) => {
-      const replica = this.#asked[token]
+    this.#asker = openRequestSender(connection, (token) => {
+      const replica = this.#requestedReplicas[token]
       if (replica !== undefined) this.stated.markAbsent(replica)
       this.#changed()
     })
     this.#stops = [
       () => this.#asker.close(),
-      connection.subscribe(votesSubject(group.group, client), (subject, bytes) => {
-        const replica = this.#asked.find((name) => name === voter(subject))
+      connection.subscribe(allVotesSubject(group.group, client), (subject, bytes) => {
+        const replica = this.#requestedReplicas.find((name) => name === voteSenderOf(subject))
         if (replica === undefined) return
         this.received(replica)
         this.stated.state(replica, bytes)
@@ -86,7 +86,7 @@ export class ContractWatch {
 
   /** Call before sending to a replica. Messages keep their order, so a contract precedes the group's first reply. */
   sending(replica: ReplicaId): void {
-    if (this.#silent.size === this.#asked.length) this.#requestFrom(replica)
+    if (this.#silent.size === this.#requestedReplicas.length) this.#requestFrom(replica)
   }
 
   /** Call before handling any message from a replica. */
@@ -120,11 +120,15 @@ export class ContractWatch {
   }
 
   #requestFrom(replica: ReplicaId): void {
-    if (!this.#asked.includes(replica)) {
-      this.#asked.push(replica)
+    if (!this.#requestedReplicas.includes(replica)) {
+      this.#requestedReplicas.push(replica)
       this.#silent.set(replica, replica)
     }
-    this.#asker.ask(contractSubject(this.#group, replica), this.#request, this.#asked.indexOf(replica))
+    this.#asker.send(
+      contractSubject(this.#group, replica),
+      this.#request,
+      this.#requestedReplicas.indexOf(replica),
+    )
   }
 
   #changed(): void {
@@ -139,20 +143,20 @@ export class ContractWatch {
 export type AgreedMode = Pick<ModeContract, "kind" | "reads"> | undefined
 
 /** Replies to clients' requests for this replica's contract until the connection closes. */
-export function stateContract(
+export function serveContract(
   connection: Connection,
   { group, replica }: { readonly group: GroupName; readonly replica: ReplicaId },
   contract: Contract,
 ): void {
   const bytes = encodeContract(contract)
   connection.subscribe(contractSubject(group, replica), (_, request) => {
-    const client = clientIn(request)
+    const client = decodeClientId(request)
     if (client !== undefined && !connection.isCongested)
       connection.publish(voteSubject(group, replica, client), bytes)
   })
 }
 
-function clientIn(request: Uint8Array): ClientId | undefined {
+function decodeClientId(request: Uint8Array): ClientId | undefined {
   try {
     return ClientId(Buffer.from(request).toString())
   } catch {

@@ -2,7 +2,7 @@ import type { ReplicaId } from "@lockstep/core"
 import type { ClientCounts } from "@lockstep/replication"
 
 /** Adds up the counters of several client protocols. */
-export function totalOf(all: ReadonlyArray<ClientCounts>): ClientCounts {
+export function sumClientCounts(all: ReadonlyArray<ClientCounts>): ClientCounts {
   const sum = (pick: (counts: ClientCounts) => number): number =>
     all.reduce((result, counts) => result + pick(counts), 0)
   return {

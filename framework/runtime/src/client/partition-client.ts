@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import type { ClientId, Partition, ReplicaId, Signer } from "@lockstep/core"
+import type { ClientId, Partition, ReplicaId, MessageSigner } from "@lockstep/core"
 import {
-  type Appender,
+  type LogAppender,
   type AppendResult,
-  type Asker,
+  type RequestSender,
   type Connection,
   LogUnavailable,
-  openAppender,
-  openAsker,
-  readRoster,
+  openLogAppender,
+  openRequestSender,
+  readRosterCopy,
 } from "@lockstep/nats"
 import type {
   ClientCounts,
@@ -20,17 +20,22 @@ import type {
 } from "@lockstep/replication"
 import { ROOT_CONTEXT } from "@opentelemetry/api"
 import type { ContractWatch } from "./contract-watch.ts"
-import { modeNotHosted } from "../group/hosting.ts"
-import { tell } from "../group/listener.ts"
-import { remember } from "./retry.ts"
-import { askSubject, noticeSubject, voter, votesSubject } from "../transport/subjects.ts"
-import { Calls } from "../telemetry/traces/calls.ts"
-import { NoQuorums } from "../telemetry/traces/unsampled/no-quorums.ts"
+import { modeNotHostedError } from "../group/hosting.ts"
+import { notifyListener } from "../group/listener.ts"
+import { rememberFailedCall } from "./retry.ts"
+import {
+  clientRequestSubject,
+  dissentNoticeSubject,
+  voteSenderOf,
+  allVotesSubject,
+} from "../transport/subjects.ts"
+import { CallTracer } from "../telemetry/traces/call-tracer.ts"
+import { NoQuorumLogger } from "../telemetry/traces/unsampled/no-quorum-logger.ts"
 import { ClientMetrics } from "../telemetry/metrics/client-metrics.ts"
 import { registeredTracer } from "../telemetry/traces/in-commands.ts"
-import { isJoining, surroundings } from "../telemetry/traces/joining.ts"
-import { isTold } from "../telemetry/traces/unsampled/notice.ts"
-import { type Request, type Turn, Waiting } from "./waiting.ts"
+import { hasUsedForeignSpan, callerContext } from "../telemetry/traces/foreign-span.ts"
+import { isNoticeReply } from "../telemetry/traces/unsampled/notice.ts"
+import { type CallRequest, type EventLoopTurn, PendingCall } from "./pending-call.ts"
 
 /** Interval between protocol ticks while calls are pending. */
 const TICK_MS = 20
@@ -50,20 +55,20 @@ export class PartitionClient {
   /** The group's mode kind, set only while it is known to differ from this client's. */
   #otherKind: string | undefined
   /** Signs outgoing messages. Undefined unless the group is signed. */
-  readonly #signer: Signer | undefined
+  readonly #signer: MessageSigner | undefined
   readonly #onDissent: (dissent: Dissent) => void
   /** Opened on first use, because not every mode appends to the log or sends requests to replicas. */
-  #appender: Appender | undefined
-  #asker: Asker | undefined
-  readonly #calls: Calls
-  readonly #noQuorums: NoQuorums
+  #appender: LogAppender | undefined
+  #asker: RequestSender | undefined
+  readonly #calls: CallTracer
+  readonly #noQuorums: NoQuorumLogger
   /** Undefined if metrics are disabled. */
   readonly #metrics: ClientMetrics | undefined
   readonly #stops: Array<() => void>
   /** Calls made in the current event loop turn, not yet submitted. */
-  #gathered: Array<Waiting> = []
+  #queuedCalls: Array<PendingCall> = []
   /** The event loop turn in which the queued calls were made. */
-  #turn: Turn = { startMs: 0, overlooked: undefined, isTraced: false }
+  #turn: EventLoopTurn = { startMs: 0, overlooked: undefined, isTraced: false }
   /** Monotonic time of the latest protocol input. */
   #nowMs = 0
   #timer: NodeJS.Timeout | undefined
@@ -75,15 +80,15 @@ export class PartitionClient {
     readonly options: ClientOptions
     readonly connection: Connection
     readonly contracts: ContractWatch
-    readonly signer: Signer | undefined
+    readonly signer: MessageSigner | undefined
     readonly onDissent: (dissent: Dissent) => void
     readonly baggage: ReadonlyArray<string>
     readonly traceKeys: boolean
   }) {
     const { group, partition, client } = partitionClient.options
     this.#options = partitionClient.options
-    this.#noQuorums = new NoQuorums({ mode: partitionClient.mode, group, partition })
-    this.#calls = new Calls({
+    this.#noQuorums = new NoQuorumLogger({ mode: partitionClient.mode, group, partition })
+    this.#calls = new CallTracer({
       mode: partitionClient.mode,
       group,
       partition,
@@ -91,7 +96,7 @@ export class PartitionClient {
       replicas: partitionClient.options.roster.voters.length,
       baggage: partitionClient.baggage,
       traceKeys: partitionClient.traceKeys,
-      notify: (notice) => partitionClient.connection.publish(noticeSubject(group, partition), notice),
+      notify: (notice) => partitionClient.connection.publish(dissentNoticeSubject(group, partition), notice),
     })
     const { voters } = partitionClient.options.roster
     this.#metrics = ClientMetrics.of({
@@ -107,17 +112,17 @@ export class PartitionClient {
     this.#contracts = partitionClient.contracts
     this.#signer = partitionClient.signer
     this.#onDissent = partitionClient.onDissent
-    this.#protocol = partitionClient.mode.client<Waiting>(partitionClient.options)
+    this.#protocol = partitionClient.mode.client<PendingCall>(partitionClient.options)
     this.#stops = [
       () => this.#metrics?.close(),
       () => this.#appender?.close(),
       () => this.#asker?.close(),
-      partitionClient.connection.subscribe(votesSubject(group, client), (subject, bytes) => {
-        const from = voter(subject)
+      partitionClient.connection.subscribe(allVotesSubject(group, client), (subject, bytes) => {
+        const from = voteSenderOf(subject)
         this.#contracts.received(from)
-        if (isTold(bytes)) return this.#calls.told(from, bytes)
+        if (isNoticeReply(bytes)) return this.#calls.handleNoticeReply(from, bytes)
         const { server } = this.#connection
-        return this.#step({ _tag: "Vote", from, bytes, server, nowMs: performance.now() })
+        return this.#step({ _tag: "Reply", from, bytes, server, nowMs: performance.now() })
       }),
       partitionClient.connection.onReconnect(() =>
         this.#step({ _tag: "Reconnected", nowMs: performance.now() }),
@@ -159,9 +164,9 @@ export class PartitionClient {
   }
 
   /** Sends one call. Calls made in the same event loop turn share one message and one start time. */
-  invoke(...request: Request): Promise<unknown> {
+  invoke(...request: CallRequest): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const place = this.#gathered.length
+      const place = this.#queuedCalls.length
       if (place === 0) {
         const isTraced = registeredTracer() !== undefined
         this.#turn = { startMs: performance.now(), overlooked: undefined, isTraced }
@@ -172,8 +177,12 @@ export class PartitionClient {
         })
       }
       const turn = this.#turn
-      const made = { parent: turn.isTraced || isJoining() ? surroundings() : ROOT_CONTEXT, turn, place }
-      this.#gathered.push(new Waiting(request, { resolve, reject }, made))
+      const made = {
+        parent: turn.isTraced || hasUsedForeignSpan() ? callerContext() : ROOT_CONTEXT,
+        turn,
+        place,
+      }
+      this.#queuedCalls.push(new PendingCall(request, { resolve, reject }, made))
     })
   }
 
@@ -189,21 +198,21 @@ export class PartitionClient {
 
   /** Submits the queued calls to the protocol. */
   #submit(): void {
-    const gathered = this.#gathered
-    this.#gathered = []
+    const gathered = this.#queuedCalls
+    this.#queuedCalls = []
     this.#calls.begin(gathered, this.#turn)
     this.#step({ _tag: "Submit", calls: gathered, nowMs: this.#turn.startMs })
   }
 
   /** Resumes a call whose outcome is unknown, under its original command number. */
-  retry(number: number, request: Request): Promise<unknown> {
+  retry(number: number, request: CallRequest): Promise<unknown> {
     // Only the first attempt is traced and measured.
     const made = { parent: ROOT_CONTEXT, turn: undefined, place: 0 }
     return new Promise((resolve, reject) =>
       this.#step({
         _tag: "Retry",
         number,
-        call: new Waiting(request, { resolve, reject }, made),
+        call: new PendingCall(request, { resolve, reject }, made),
         nowMs: performance.now(),
       }),
     )
@@ -224,7 +233,7 @@ export class PartitionClient {
   }
 
   /** Settles the promises of calls that were decided together. */
-  #settle(settled: ClientOutput<Waiting> & { readonly _tag: "Settle" }): void {
+  #settle(settled: ClientOutput<PendingCall> & { readonly _tag: "Settle" }): void {
     const [metrics, nowMs] = [this.#metrics, this.#nowMs]
     this.#calls.settled(settled, nowMs)
     const { outcomes, decision } = settled
@@ -238,33 +247,35 @@ export class PartitionClient {
     }
   }
 
-  #fail(failed: ClientOutput<Waiting> & { readonly _tag: "Fail" }): void {
+  #fail(failed: ClientOutput<PendingCall> & { readonly _tag: "Fail" }): void {
     const { call: waiting, error } = failed
     this.#noQuorums.failed(error, this.#calls.failed(failed, this.#nowMs))
     if (this.#metrics !== undefined && waiting.sinceMs !== undefined)
       this.#metrics.failed(waiting.callee, error, this.#nowMs - waiting.sinceMs)
-    remember(error, this, waiting.request)
+    rememberFailedCall(error, this, waiting.request)
     const [{ group }, kind] = [this.#options, this.#otherKind]
-    waiting.reject(kind === undefined ? error : modeNotHosted(waiting.callee.definition, { group, kind }))
+    waiting.reject(
+      kind === undefined ? error : modeNotHostedError(waiting.callee.definition, { group, kind }),
+    )
   }
 
-  #step(input: ClientInput<Waiting>): void {
+  #step(input: ClientInput<PendingCall>): void {
     if (input._tag !== "Appended") this.#nowMs = input.nowMs
     for (const output of this.#protocol.step(input)) this.#carryOut(output)
-    this.#calls.tell()
-    this.#noQuorums.tell()
+    this.#calls.flush()
+    this.#noQuorums.flush()
     if (this.#protocol.busy) this.#timer ??= setTimeout(() => this.#tick(), TICK_MS)
   }
 
-  #openAppender(): Appender {
+  #openAppender(): LogAppender {
     const { group, partition, client } = this.#options
     const log = { group, partition, writer: { client }, signer: this.#signer }
-    return openAppender(this.#connection, log, (token, result) => this.#appended(token, result))
+    return openLogAppender(this.#connection, log, (token, result) => this.#appended(token, result))
   }
 
-  #openAsker(): Asker {
-    return openAsker(this.#connection, (token) =>
-      this.#step({ _tag: "Unheard", token, nowMs: performance.now() }),
+  #openAsker(): RequestSender {
+    return openRequestSender(this.#connection, (token) =>
+      this.#step({ _tag: "NoResponders", token, nowMs: performance.now() }),
     )
   }
 
@@ -276,7 +287,7 @@ export class PartitionClient {
 
   #tick(): void {
     this.#timer = undefined
-    this.#step({ _tag: "Tick", nowMs: performance.now(), heardMs: this.#connection.heardMs })
+    this.#step({ _tag: "Tick", nowMs: performance.now(), heardMs: this.#connection.receivedUpToMs })
     this.#contracts.refresh(this.#nowMs)
   }
 
@@ -284,11 +295,11 @@ export class PartitionClient {
    * Reads the current roster and passes it to the protocol. If the log is unavailable, the protocol requests
    * it again later.
    */
-  async #refresh(): Promise<void> {
+  async #refreshRoster(): Promise<void> {
     if (this.#refreshing) return
     this.#refreshing = true
     try {
-      const roster = await readRoster(this.#connection, this.#options)
+      const roster = await readRosterCopy(this.#connection, this.#options)
       this.#contracts.follow(this.partition, roster)
       this.#step({ _tag: "Roster", roster, nowMs: performance.now() })
     } catch (cause) {
@@ -298,31 +309,31 @@ export class PartitionClient {
     }
   }
 
-  #carryOut(output: ClientOutput<Waiting>): void {
+  #carryOut(output: ClientOutput<PendingCall>): void {
     switch (output._tag) {
       case "Append":
         this.#calls.sent(output.calls, this.#nowMs)
         if (output.calls.length > 0) this.#metrics?.appending(output.token, this.#nowMs)
         return (this.#appender ??= this.#openAppender()).append(output.bytes, output.token)
-      case "Ask": {
+      case "SendToReplica": {
         this.#contracts.sending(output.replica)
-        const subject = askSubject(this.#options.group, this.#options.partition, output.replica)
+        const subject = clientRequestSubject(this.#options.group, this.#options.partition, output.replica)
         if (output.calls !== undefined) this.#calls.sent(output.calls, this.#nowMs)
-        const bytes = this.#signer?.question(output.replica, output.bytes) ?? output.bytes
+        const bytes = this.#signer?.signRequest(output.replica, output.bytes) ?? output.bytes
         if (output.token === undefined) return this.#connection.publish(subject, bytes)
-        return (this.#asker ??= this.#openAsker()).ask(subject, bytes, output.token)
+        return (this.#asker ??= this.#openAsker()).send(subject, bytes, output.token)
       }
       case "Settle":
         return this.#settle(output)
       case "Fail":
         return this.#fail(output)
       case "Refresh":
-        return void this.#refresh()
+        return void this.#refreshRoster()
       case "Late":
-        return this.#calls.late(output)
+        return this.#calls.handleLateVote(output)
       case "Dissent":
-        this.#calls.heard(output)
-        return tell(this.#onDissent, dissentOf(output))
+        this.#calls.handleDissent(output)
+        return notifyListener(this.#onDissent, dissentOf(output))
     }
   }
 }
@@ -332,7 +343,7 @@ function dissentOf({ replica, seq, expected, actual }: Dissent): Dissent {
   return { replica, seq, expected, actual }
 }
 
-function appendInput(token: number, result: AppendResult, nowMs: number): ClientInput<Waiting> {
+function appendInput(token: number, result: AppendResult, nowMs: number): ClientInput<PendingCall> {
   switch (result._tag) {
     case "Appended":
       return { _tag: "Appended", token, seq: result.seq }

@@ -1,28 +1,28 @@
 import { ActorError, Diverged, LockstepError, NoQuorum, OutcomeUnknown } from "@lockstep/core"
-import type { Request } from "./waiting.ts"
+import type { CallRequest } from "./pending-call.ts"
 
 /** The part of a client that sends and retries calls. */
-interface Sender {
+interface CallSender {
   readonly isClosed: boolean
-  invoke(...request: Request): Promise<unknown>
-  retry(number: number, request: Request): Promise<unknown>
+  invoke(...request: CallRequest): Promise<unknown>
+  retry(number: number, request: CallRequest): Promise<unknown>
 }
 
 /** A call that ended in an error. */
 interface FailedCall {
-  readonly sender: Sender
-  readonly request: Request
+  readonly sender: CallSender
+  readonly request: CallRequest
   /** The result of the retry, once one has started. Shared by all retries with the same error. */
-  again?: Promise<unknown> | undefined
+  retried?: Promise<unknown> | undefined
   /** The error of the retry, if its outcome was also unknown. */
   undecided?: LockstepError
-  isAnswered?: boolean
+  isAnsweredByRetry?: boolean
 }
 
 const calls = new WeakMap<LockstepError, FailedCall>()
 
 /** Associates an error with its call for {@link retry}, until the error is garbage collected. */
-export function remember(error: LockstepError, sender: Sender, request: Request): void {
+export function rememberFailedCall(error: LockstepError, sender: CallSender, request: CallRequest): void {
   calls.set(error, { sender, request })
 }
 
@@ -40,26 +40,26 @@ export async function retry(error: LockstepError): Promise<unknown> {
   if (!isUndecided(error) || failure === undefined || failure.sender.isClosed) throw error
   const { sender, request, undecided } = failure
   if (undecided !== undefined) return retry(undecided)
-  const again = (failure.again ??=
+  const retried = (failure.retried ??=
     error.command === undefined ? sender.invoke(...request) : sender.retry(error.command.number, request))
   try {
-    const answer = await again
-    failure.isAnswered = true
+    const answer = await retried
+    failure.isAnsweredByRetry = true
     return answer
   } catch (cause) {
-    failure.isAnswered = cause instanceof ActorError
+    failure.isAnsweredByRetry = cause instanceof ActorError
     if (isUndecided(cause)) failure.undecided = cause
-    else if (cause instanceof LockstepError && cause.tookEffect === "no" && failure.again === again)
-      failure.again = undefined
+    else if (cause instanceof LockstepError && cause.tookEffect === "no" && failure.retried === retried)
+      failure.retried = undefined
     throw cause
   }
 }
 
 /** Whether a retry has since obtained the result of the call that failed with `error`. */
-export function isAnswered(error: LockstepError): boolean {
+export function isAnsweredByRetry(error: LockstepError): boolean {
   const failure = calls.get(error)
-  if (failure?.undecided !== undefined) return isAnswered(failure.undecided)
-  return failure?.isAnswered === true
+  if (failure?.undecided !== undefined) return isAnsweredByRetry(failure.undecided)
+  return failure?.isAnsweredByRetry === true
 }
 
 function isUndecided(error: unknown): error is NoQuorum | OutcomeUnknown | Diverged {

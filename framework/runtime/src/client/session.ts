@@ -5,19 +5,19 @@ import type { GroupDescriptor } from "@lockstep/nats"
  * A decoded session token: the state that a client has seen in each partition, encoded by the mode's
  * protocol.
  */
-export type Told = ReadonlyMap<Partition, Uint8Array>
+export type SessionToken = ReadonlyMap<Partition, Uint8Array>
 
 /**
  * Encodes a session token as a string for a header or cookie. Returns an empty string if there is no state to
  * carry over.
  */
-export function encodeSession(told: Told, { logIds }: Pick<GroupDescriptor, "logIds">): string {
-  if (told.size === 0) return ""
+export function encodeSession(token: SessionToken, { logIds }: Pick<GroupDescriptor, "logIds">): string {
+  if (token.size === 0) return ""
   const writer = new ByteWriter(256)
   writer.byte(VERSION)
-  writer.string(tagOf(logIds))
-  writer.varint(told.size)
-  for (const [partition, bytes] of told) {
+  writer.string(groupTagOf(logIds))
+  writer.varint(token.size)
+  for (const [partition, bytes] of token) {
     writer.varint(partition)
     writer.bytes(bytes)
   }
@@ -28,17 +28,17 @@ export function encodeSession(told: Told, { logIds }: Pick<GroupDescriptor, "log
  * Parses a session token, or throws TypeError if it is invalid. A token from an earlier group of the same
  * name decodes as empty, because that group's state is gone.
  */
-export function decodeSession(text: string, { logIds }: Pick<GroupDescriptor, "logIds">): Told {
-  const told = new Map<Partition, Uint8Array>()
-  if (text === "") return told
+export function decodeSession(text: string, { logIds }: Pick<GroupDescriptor, "logIds">): SessionToken {
+  const token = new Map<Partition, Uint8Array>()
+  if (text === "") return token
   try {
     const reader = new ByteReader(Buffer.from(text, "base64url"))
     if (reader.byte() !== VERSION) throw new Malformed("unsupported session token version")
-    const isOfThisGroup = reader.string() === tagOf(logIds)
+    const isOfThisGroup = reader.string() === groupTagOf(logIds)
     for (let count = reader.count(); count > 0; count--)
-      told.set(Partition(reader.varint()), Buffer.from(reader.bytes()))
+      token.set(Partition(reader.varint()), Buffer.from(reader.bytes()))
     reader.end()
-    return isOfThisGroup ? told : new Map()
+    return isOfThisGroup ? token : new Map()
   } catch (cause) {
     if (!(cause instanceof Malformed)) throw cause
     throw new TypeError(
@@ -51,7 +51,7 @@ export function decodeSession(text: string, { logIds }: Pick<GroupDescriptor, "l
 }
 
 /** Returns a tag that distinguishes a group from a recreated group of the same name. */
-function tagOf([logId = ""]: ReadonlyArray<string>): string {
+function groupTagOf([logId = ""]: ReadonlyArray<string>): string {
   return logId.slice(0, 8)
 }
 

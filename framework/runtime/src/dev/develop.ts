@@ -1,8 +1,8 @@
-import { type ActorClass, define } from "@lockstep/actor"
-import { type Server, startServer, startSites } from "@lockstep/nats"
+import { type ActorClass, defineActor } from "@lockstep/actor"
+import { type Server, startServer, startSiteCluster } from "@lockstep/nats"
 import type { HostEvent } from "../host/events.ts"
-import { type Host, host, hostAt } from "../host/host.ts"
-import { TimeAhead } from "./time-ahead.ts"
+import { type Host, host, hostWithClockOffsets } from "../host/host.ts"
+import { ClockOffsets } from "./clock-offsets.ts"
 
 /** Options for {@link develop} and {@link developSites}. */
 export interface DevelopOptions {
@@ -58,11 +58,11 @@ export async function develop(
   actors: ReadonlyArray<ActorClass>,
   options: DevelopOptions = {},
 ): Promise<Development> {
-  const count = options.replicas ?? Math.max(1, ...actors.map((actor) => define(actor).mode.replicas))
+  const count = options.replicas ?? Math.max(1, ...actors.map((actor) => defineActor(actor).mode.replicas))
   const names = Array.from({ length: count }, (_, i) => `r${i}`)
   const server = await startServer()
   const hosts: Array<Host> = []
-  const ahead = new TimeAhead()
+  const ahead = new ClockOffsets()
   const advance = (ms: number): void => {
     if (!(ms >= 0))
       throw new TypeError(`advance() requires a non-negative number of milliseconds; got ${ms}.`)
@@ -74,7 +74,7 @@ export async function develop(
   try {
     for (const replica of names)
       hosts.push(
-        await hostAt(
+        await hostWithClockOffsets(
           {
             servers: server.url,
             actors,
@@ -82,7 +82,7 @@ export async function develop(
             environment: "development",
             accept: ["unverified-callers"],
             create: { replicas: names, partitions: options.partitions ?? 1 },
-            onEvent: (event) => (options.onEvent ?? mistakesOf(actors))({ ...event, replica }),
+            onEvent: (event) => (options.onEvent ?? stderrReporterFor(actors))({ ...event, replica }),
           },
           ahead,
         ),
@@ -127,17 +127,17 @@ export interface DevelopedSites extends AsyncDisposable {
  */
 export async function developSites(
   actors: ReadonlyArray<ActorClass>,
-  { replicas: count = 3, onEvent = mistakesOf(actors) }: Omit<DevelopOptions, "partitions"> = {},
+  { replicas: count = 3, onEvent = stderrReporterFor(actors) }: Omit<DevelopOptions, "partitions"> = {},
 ): Promise<DevelopedSites> {
   const stack = new AsyncDisposableStack()
   const close = (): Promise<void> => stack.disposeAsync()
   try {
-    const sites = stack.use(await startSites({ sites: count }))
+    const sites = stack.use(await startSiteCluster({ sites: count }))
     const replicas = sites.urls.map((_, site) => `r${site}`)
     const hosts = await Promise.all(
       replicas.map(async (replica, site) => {
         const servers = sites.urls[site] ?? ""
-        const told = (event: HostEvent): void => onEvent({ ...event, replica })
+        const onReplicaEvent = (event: HostEvent): void => onEvent({ ...event, replica })
         const options = {
           servers,
           actors,
@@ -146,8 +146,8 @@ export async function developSites(
           accept: ["unverified-callers"],
           create: { replicas },
         } as const
-        const running = await host({ ...options, onEvent: told })
-        stack.defer(() => running.drain({ deadlineMs: PATIENCE_MS }))
+        const running = await host({ ...options, onEvent: onReplicaEvent })
+        stack.defer(() => running.drain({ deadlineMs: DRAIN_MS }))
         return running
       }),
     )
@@ -169,8 +169,8 @@ export async function developSites(
  * Returns the default event listener, which writes mode warnings and actor errors to stderr. An event that
  * every replica emits is printed only for the first replica.
  */
-function mistakesOf(actors: ReadonlyArray<ActorClass>): NonNullable<DevelopOptions["onEvent"]> {
-  const doAllExecute = actors.some((actor) => define(actor).mode.traits.executes === "all")
+function stderrReporterFor(actors: ReadonlyArray<ActorClass>): NonNullable<DevelopOptions["onEvent"]> {
+  const doAllExecute = actors.some((actor) => defineActor(actor).mode.traits.executes === "all")
   return (event) => {
     const isFirst = event.replica === "r0"
     if (event.event === "mode-warning" && isFirst) process.stderr.write(`${event.detail}\n`)
@@ -180,11 +180,11 @@ function mistakesOf(actors: ReadonlyArray<ActorClass>): NonNullable<DevelopOptio
 }
 
 /** Drain deadline on close. Short, so that unfinished commands do not delay the end of a test. */
-const PATIENCE_MS = 1000
+const DRAIN_MS = 1000
 
 async function closeAll(hosts: ReadonlyArray<Host>, server: Server): Promise<void> {
   try {
-    for (const running of hosts.toReversed()) await running.drain({ deadlineMs: PATIENCE_MS })
+    for (const running of hosts.toReversed()) await running.drain({ deadlineMs: DRAIN_MS })
   } finally {
     await server.stop()
   }

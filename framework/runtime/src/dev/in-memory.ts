@@ -2,9 +2,9 @@ import { randomUUID } from "node:crypto"
 import {
   type ActorClass,
   type ActorDefinition,
-  Actors,
+  ActorTable,
   type Callee,
-  defineAll,
+  defineActors,
   Executor,
 } from "@lockstep/actor"
 import {
@@ -18,20 +18,20 @@ import {
   type Outcome,
   OutcomeUnknown,
   ReplicaId,
-  type Slice,
-  type Traits,
+  type ByteSlice,
+  type ModeTraits,
 } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
 import type { ClientCounts, ReplicationMode } from "@lockstep/replication"
 import { ROOT_CONTEXT } from "@opentelemetry/api"
-import { type Client, clientWith } from "../client/client.ts"
-import { checkTogether, hostable } from "../group/hosting.ts"
-import { remember } from "../client/retry.ts"
-import { SoleWriter } from "./sole-writer.ts"
-import { Waiting } from "../client/waiting.ts"
+import { type Client, createClient } from "../client/client.ts"
+import { checkCompatibleModes, hostableModeOf } from "../group/hosting.ts"
+import { rememberFailedCall } from "../client/retry.ts"
+import { SingleCrdtWriter } from "./single-crdt-writer.ts"
+import { PendingCall } from "../client/pending-call.ts"
 
 /** A call to execute in memory, with the current time. */
-interface Executing {
+interface InMemoryCall {
   readonly callee: Callee
   readonly client: string
   /** The argument list in canonical encoding. */
@@ -42,13 +42,13 @@ interface Executing {
 }
 
 /** The outcome of a call, and the value that the actor threw if it was not an ActorError. */
-interface Executed {
+interface InMemoryResult {
   readonly outcome: Outcome
   readonly thrown: unknown
 }
 
 /** Identifies one attempt of a call to an in-memory client. */
-export interface Attempt {
+export interface CallAttempt {
   /** The class name given to `@Replicated`. */
   readonly type: string
   readonly key: string
@@ -68,7 +68,7 @@ export interface InMemoryOptions {
    * OutcomeUnknown (other modes). The command is still executed exactly once, and a retry makes the next
    * attempt. Default: no attempt times out.
    */
-  readonly isUndecided?: (attempt: Attempt) => boolean
+  readonly isUndecided?: (attempt: CallAttempt) => boolean
 }
 
 /**
@@ -77,31 +77,34 @@ export interface InMemoryOptions {
  * twice to detect nondeterminism, as in development. There are no delays or failures, except actor errors and
  * those injected through `options`. Throws DefinitionError.
  */
-export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOptions = {}): Client {
+export function createInMemoryClient(
+  actors: ReadonlyArray<ActorClass>,
+  options: InMemoryOptions = {},
+): Client {
   const { clock = Date.now, isUndecided = () => false } = options
   const client = options.callerName === undefined ? CALLER : `${options.callerName}--${CALLER}`
-  const definitions = defineAll(actors)
+  const definitions = defineActors(actors)
   const group = groupOf(definitions)
   for (const actorClass of actors) {
-    hostable(actorClass, group)
-    checkTogether(actorClass, actors[0] ?? actorClass)
+    hostableModeOf(actorClass, group)
+    checkCompatibleModes(actorClass, actors[0] ?? actorClass)
   }
-  const voted = new Voted(definitions)
-  const once = new Once(definitions, clock)
+  const stateMachineRunner = new StateMachineRunner(definitions)
+  const singleReplicaRunner = new SingleReplicaRunner(definitions, clock)
   let number = 0
   let nowMs = 0
-  const invoke = (callee: Callee, given: Slice, { traits, state }: ReplicationMode): Promise<unknown> => {
+  const invoke = (callee: Callee, given: ByteSlice, { traits, state }: ReplicationMode): Promise<unknown> => {
     const args = Buffer.from(bytesOf(given)) // copied: the next call reuses the buffer
-    const executor = traits.executes === "all" ? voted : once
+    const executor = traits.executes === "all" ? stateMachineRunner : singleReplicaRunner
     nowMs = Math.max(nowMs, clock())
-    const settle = ({ outcome, thrown }: Executed): Promise<unknown> =>
+    const settle = ({ outcome, thrown }: InMemoryResult): Promise<unknown> =>
       new Promise((resolve, reject) => {
         const refuse = (error: unknown): void => {
           if (thrown !== undefined && error instanceof Error) error.cause = thrown
           reject(error)
         }
         const made = { parent: ROOT_CONTEXT, turn: undefined, place: 0 }
-        new Waiting([callee, given, undefined], { resolve, reject: refuse }, made).settle(outcome)
+        new PendingCall([callee, given, undefined], { resolve, reject: refuse }, made).settle(outcome)
       })
     const own = number++
     const answer = executor.run({ callee, client, args, number: own, nowMs, state }).then(settle)
@@ -110,31 +113,32 @@ export function inMemory(actors: ReadonlyArray<ActorClass>, options: InMemoryOpt
     const { type } = callee.definition
     const attempt = (count: number): Promise<unknown> => {
       if (!isUndecided({ type, key: callee.key, method: callee.member.name, attempt: count })) return answer
-      const error = undecided(own, group, traits)
-      const again = (): Promise<unknown> => attempt(count + 1)
-      remember(error, { isClosed: false, invoke: again, retry: again }, request)
+      const error = undecidedError(own, group, traits)
+      const nextAttempt = (): Promise<unknown> => attempt(count + 1)
+      rememberFailedCall(error, { isClosed: false, invoke: nextAttempt, retry: nextAttempt }, request)
       return Promise.reject(error)
     }
     return attempt(1)
   }
-  const callTo = (_: unknown, mode: ReplicationMode) => (callee: Callee, args: Slice) =>
+  const callTo = (_: unknown, mode: ReplicationMode) => (callee: Callee, args: ByteSlice) =>
     invoke(callee, args, mode)
-  return clientWith({ group, callTo, ...ALONE }, actors[0])
+  return createClient({ group, callTo, ...NO_REPLICATION }, actors[0])
 }
 
 /** Runs `stateMachine` calls with the same executor as a replica. */
-class Voted {
-  readonly #actors: Actors
+class StateMachineRunner {
+  readonly #actors: ActorTable
   readonly #writer = new ByteWriter()
 
   constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
-    this.#actors = new Actors({ definitions, determinism: "checked", callers: "named" })
+    this.#actors = new ActorTable({ definitions, determinism: "checked", callers: "named" })
   }
 
-  async run({ callee, client, args, number, nowMs }: Executing): Promise<Executed> {
+  async run({ callee, client, args, number, nowMs }: InMemoryCall): Promise<InMemoryResult> {
     const { definition, member, key } = callee
     const target = this.#actors.find(definition.type, member.name)
-    if (typeof target === "string") return { outcome: unknown(target, callee), thrown: undefined }
+    if (typeof target === "string")
+      return { outcome: unknownTargetOutcome(target, callee), thrown: undefined }
     const position = { log: "memory", seq: number + 1, index: 0, nowMs, caller: client, session: 1, number }
     this.#writer.reset()
     this.#actors.execute(this.#writer, target, { key, readArgs: () => new ByteReader(args) }, position)
@@ -145,11 +149,11 @@ class Voted {
 }
 
 /** Runs calls for modes that execute on a single replica, one call at a time per actor. */
-class Once {
+class SingleReplicaRunner {
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
   readonly #clock: () => number
   readonly #rows = new Map<string, Uint8Array>()
-  readonly #writer = new SoleWriter()
+  readonly #writer = new SingleCrdtWriter()
   /** Completion of the most recently queued call, by actor id. */
   readonly #last = new Map<string, Promise<unknown>>()
 
@@ -158,7 +162,7 @@ class Once {
     this.#clock = clock
   }
 
-  run(executing: Executing): Promise<Executed> {
+  run(executing: InMemoryCall): Promise<InMemoryResult> {
     const { definition, key } = executing.callee
     const id = `${definition.type}/${key}`
     const before = this.#last.get(id) ?? Promise.resolve()
@@ -167,7 +171,10 @@ class Once {
     return executed
   }
 
-  #execute(id: string, { callee, client, args, number, nowMs, state }: Executing): Promise<Executed> {
+  #execute(
+    id: string,
+    { callee, client, args, number, nowMs, state }: InMemoryCall,
+  ): Promise<InMemoryResult> {
     const { definition, member, key } = callee
     let thrown: unknown
     const executor = new Executor({
@@ -206,7 +213,7 @@ class Once {
 /** The client id that actors see. */
 const CALLER = "memory"
 
-const NONE: ClientCounts = {
+const ZERO_COUNTS: ClientCounts = {
   batches: 0,
   commands: 0,
   matched: 0,
@@ -220,14 +227,17 @@ const NONE: ClientCounts = {
 }
 
 /** No-op backend methods: an in-memory group has no replicas and no connection. */
-const ALONE = {
-  counts: () => NONE,
+const NO_REPLICATION = {
+  counts: () => ZERO_COUNTS,
   session: () => "",
   converged: () => Promise.resolve(),
   close: () => Promise.resolve(),
 }
 
-function unknown(reason: "UnknownActor" | "UnknownMethod", { definition, member }: Callee): Outcome {
+function unknownTargetOutcome(
+  reason: "UnknownActor" | "UnknownMethod",
+  { definition, member }: Callee,
+): Outcome {
   return { _tag: "Refused", reason, detail: `this group does not host ${definition.type}.${member.name}` }
 }
 
@@ -235,7 +245,7 @@ function unknown(reason: "UnknownActor" | "UnknownMethod", { definition, member 
  * Builds the injected timeout error, as if only the first replica had voted, or the executing replica's reply
  * had been lost.
  */
-function undecided(number: number, { replicas }: GroupDescriptor, { executes }: Traits) {
+function undecidedError(number: number, { replicas }: GroupDescriptor, { executes }: ModeTraits) {
   const command = { partition: 0, session: 1, number }
   const about = { needed: 1, testimonies: [], missing: replicas.slice(0, 1), command }
   if (executes !== "all")

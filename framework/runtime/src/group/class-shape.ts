@@ -23,7 +23,7 @@ interface FieldShape {
 }
 
 /** Derives a class's shape from a newly constructed actor. */
-export function shapeOf(definition: ActorDefinition): ClassShape {
+export function classShapeOf(definition: ActorDefinition): ClassShape {
   const state = mergingStateOf(definition)
   const fields = Object.entries(newActor(definition.actorClass)).flatMap(([path, value]) =>
     state === undefined ? plainFields(path, value) : Object.assign({ path }, state.describeField?.(value)),
@@ -32,19 +32,19 @@ export function shapeOf(definition: ActorDefinition): ClassShape {
 }
 
 /** Throws WrongBuild if a class would misread actors stored under the shapes in `history` (oldest first). */
-export function checkShapes(
+export function checkClassShapes(
   definitions: Iterable<ActorDefinition>,
   history: ReadonlyArray<ClassShape>,
 ): void {
   for (const definition of definitions) {
     const earlier = history.filter(({ type }) => type === definition.type)
     if (mergingStateOf(definition) === undefined) checkVersioned(definition, earlier)
-    else checkMerging(shapeOf(definition), earlier)
+    else checkMerging(classShapeOf(definition), earlier)
   }
 }
 
 /** Whether parsed JSON is a valid list of class shapes. */
-export function areShapes(value: unknown): value is ReadonlyArray<ClassShape> {
+export function areClassShapes(value: unknown): value is ReadonlyArray<ClassShape> {
   return (
     Array.isArray(value) &&
     value.every(
@@ -62,7 +62,7 @@ export function areShapes(value: unknown): value is ReadonlyArray<ClassShape> {
  * their class version, so each version must have exactly one shape.
  */
 function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<ClassShape>): void {
-  const next = shapeOf(definition)
+  const next = classShapeOf(definition)
   const { type, version } = next
   // A state machine checks versions and top-level field names against its log instead, which records what was
   // really executed.

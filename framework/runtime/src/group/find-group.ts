@@ -2,14 +2,14 @@ import { randomBytes } from "node:crypto"
 import { setTimeout as sleep } from "node:timers/promises"
 import { ClientId, type GroupName, type ReplicaId } from "@lockstep/core"
 import {
-  checkServesLogs,
+  checkJetStream,
   type Connection,
   describeGroup,
   type GroupDescriptor,
   LogUnavailable,
 } from "@lockstep/nats"
-import { decodeGroup, encodeGroup, type KnownGroup } from "./known-group.ts"
-import { groupSubject, voteSubject, votesSubject } from "../transport/subjects.ts"
+import { decodeGroupDescriptor, encodeGroupDescriptor, type CachedGroup } from "./cached-group.ts"
+import { groupLookupSubject, voteSubject, allVotesSubject } from "../transport/subjects.ts"
 
 // The log's metadata is the authoritative description of a group. While the log is unavailable, modes that do
 // not need it fall back to a replica's cached copy.
@@ -18,33 +18,33 @@ import { groupSubject, voteSubject, votesSubject } from "../transport/subjects.t
  * How long a starting replica waits for the log before it uses its cached copy. A caller waits only
  * `CALLER_TIMEOUT_MS`, and then also asks the replicas.
  */
-const REPLICA_MS_MAX = 1000
-const CALLER_MS_MAX = 250
+const REPLICA_TIMEOUT_MS = 1000
+const CALLER_TIMEOUT_MS = 250
 /** Interval between lookup requests to the replicas. */
-const AGAIN_MS = 250
+const RESEND_MS = 250
 
 /**
  * Looks up a group for a client: from the log's metadata or, if the log is slow or unavailable, from any
  * reachable replica. Rejects with the errors of `describeGroup`.
  */
 export async function findGroup(connection: Connection, group: GroupName): Promise<GroupDescriptor> {
-  const stated = checkServesLogs(connection).then(() => describeGroup(connection, group))
-  const found = await unlessAway(stated, CALLER_MS_MAX)
+  const stated = checkJetStream(connection).then(() => describeGroup(connection, group))
+  const found = await unlessLogUnavailable(stated, CALLER_TIMEOUT_MS)
   if (found !== undefined) return found
-  using nearby = new Nearby(connection, group)
-  const told = await Promise.race([nearby.answer, sleep(REPLICA_MS_MAX)])
-  return told ?? (await Promise.race([nearby.answer, stated]))
+  using lookup = new GroupLookup(connection, group)
+  const fromReplica = await Promise.race([lookup.answer, sleep(REPLICA_TIMEOUT_MS)])
+  return fromReplica ?? (await Promise.race([lookup.answer, stated]))
 }
 
 /**
  * Looks up a group for a replica that can run without the log. Returns and caches the result of `stated`, or
  * falls back to the cached copy if the log is unavailable.
  */
-export async function rememberGroup(
-  known: KnownGroup,
+export async function findGroupOrCached(
+  known: CachedGroup,
   stated: Promise<GroupDescriptor>,
 ): Promise<GroupDescriptor> {
-  const found = await unlessAway(stated, REPLICA_MS_MAX)
+  const found = await unlessLogUnavailable(stated, REPLICA_TIMEOUT_MS)
   if (found === undefined) return known.read() ?? stated
   known.write(found)
   return found
@@ -54,7 +54,10 @@ export async function rememberGroup(
  * Resolves with undefined if the log is unavailable or takes longer than `ms`. Other errors propagate,
  * because a rejection by the log overrides any cached copy.
  */
-function unlessAway(stated: Promise<GroupDescriptor>, ms: number): Promise<GroupDescriptor | undefined> {
+function unlessLogUnavailable(
+  stated: Promise<GroupDescriptor>,
+  ms: number,
+): Promise<GroupDescriptor | undefined> {
   const soon = stated.catch((cause: unknown) => {
     if (!(cause instanceof LogUnavailable)) throw cause
     return undefined
@@ -66,7 +69,7 @@ function unlessAway(stated: Promise<GroupDescriptor>, ms: number): Promise<Group
  * Requests the group descriptor from all reachable replicas, repeatedly, until disposed. `answer` is the
  * first valid reply.
  */
-class Nearby implements Disposable {
+class GroupLookup implements Disposable {
   readonly answer: Promise<GroupDescriptor>
   readonly #stops: ReadonlyArray<() => void>
 
@@ -74,16 +77,16 @@ class Nearby implements Disposable {
     const client = ClientId(`c${randomBytes(12).toString("hex")}`)
     const { promise, resolve } = Promise.withResolvers<GroupDescriptor>()
     this.answer = promise
-    const unsubscribe = connection.subscribe(votesSubject(group, client), (_, bytes) => {
+    const unsubscribe = connection.subscribe(allVotesSubject(group, client), (_, bytes) => {
       try {
-        resolve(decodeGroup(bytes))
+        resolve(decodeGroupDescriptor(bytes))
       } catch {
         // Ignore a malformed reply. Another replica may send a valid one.
       }
     })
-    const ask = (): void => connection.publish(groupSubject(group), Buffer.from(client))
-    const timer = setInterval(ask, AGAIN_MS)
-    ask()
+    const sendRequest = (): void => connection.publish(groupLookupSubject(group), Buffer.from(client))
+    const timer = setInterval(sendRequest, RESEND_MS)
+    sendRequest()
     this.#stops = [unsubscribe, () => clearInterval(timer)]
   }
 
@@ -93,15 +96,18 @@ class Nearby implements Disposable {
 }
 
 /** Replies to clients' requests for the group descriptor until the connection closes. */
-export function tellGroup(
+export function serveGroupDescriptor(
   connection: Connection,
   known: { readonly group: GroupDescriptor },
   replica: ReplicaId,
 ): void {
   const { group } = known.group
-  connection.subscribe(groupSubject(group), (_, bytes) => {
+  connection.subscribe(groupLookupSubject(group), (_, bytes) => {
     const client = Buffer.from(bytes).toString()
     if (!/^c[0-9a-f]{24}$/.test(client)) return // untrusted input
-    connection.publish(voteSubject(group, replica, ClientId(client)), Buffer.from(encodeGroup(known.group)))
+    connection.publish(
+      voteSubject(group, replica, ClientId(client)),
+      Buffer.from(encodeGroupDescriptor(known.group)),
+    )
   })
 }

@@ -1,20 +1,20 @@
 import {
   type ActorClass,
   type ActorDefinition,
-  define,
+  defineActor,
   DefinitionError,
   schemaWarnings,
 } from "@lockstep/actor"
 import type { Mode } from "@lockstep/core"
 import type { GroupDescriptor } from "@lockstep/nats"
-import type { Caution, Reads, ReplicationMode } from "@lockstep/replication"
+import type { QuorumSizes, Reads, ReplicationMode } from "@lockstep/replication"
 
 /**
  * Returns the class's replication mode. Throws DefinitionError if the mode is unsupported or needs more
  * replicas than the group has.
  */
-export function hostable(actorClass: ActorClass, group: GroupDescriptor): ReplicationMode {
-  const { mode } = define(actorClass)
+export function hostableModeOf(actorClass: ActorClass, group: GroupDescriptor): ReplicationMode {
+  const { mode } = defineActor(actorClass)
   if (!isReplicationMode(mode))
     throw new DefinitionError({
       actorClass: actorClass.name,
@@ -32,7 +32,7 @@ export function hostable(actorClass: ActorClass, group: GroupDescriptor): Replic
 
 /** Whether the class's mode uses the log. If not, its replicas keep working while the log is unavailable. */
 export function usesLog(actorClass: ActorClass): boolean {
-  const { mode } = define(actorClass)
+  const { mode } = defineActor(actorClass)
   return !isReplicationMode(mode) || mode.uses.includes("log")
 }
 
@@ -40,8 +40,8 @@ export function usesLog(actorClass: ActorClass): boolean {
  * Returns the largest quorum sizes that any of the classes requires, because a replica that is faulty for one
  * class may be faulty for all. Throws DefinitionError.
  */
-export function cautionOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): Caution {
-  const modes = actors.map((actorClass) => hostable(actorClass, group))
+export function quorumSizesOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): QuorumSizes {
+  const modes = actors.map((actorClass) => hostableModeOf(actorClass, group))
   return {
     quorum: Math.max(...modes.map(({ quorum }) => quorum)),
     holders: Math.max(...modes.map(({ holders }) => holders)),
@@ -53,8 +53,8 @@ export function cautionOf(actors: ReadonlyArray<ActorClass>, group: GroupDescrip
  * classes need the same kind of mode. State machine classes also need the same kind of checkpoints, and
  * classes of other modes need identical rules.
  */
-export function checkTogether(actorClass: ActorClass, first: ActorClass): void {
-  const [mode, other] = [define(actorClass).mode, define(first).mode]
+export function checkCompatibleModes(actorClass: ActorClass, first: ActorClass): void {
+  const [mode, other] = [defineActor(actorClass).mode, defineActor(first).mode]
   const difference = differenceOf(mode, other)
   if (difference === undefined) return
   throw new DefinitionError({
@@ -65,7 +65,7 @@ export function checkTogether(actorClass: ActorClass, first: ActorClass): void {
 }
 
 /** Builds the error for a call to a class whose kind of mode differs from the group's. */
-export function modeNotHosted(
+export function modeNotHostedError(
   { type, mode }: ActorDefinition,
   hosted: { readonly group: string; readonly kind: string },
 ): DefinitionError {
@@ -80,12 +80,15 @@ export function modeNotHosted(
  * Collects the warnings about the classes' modes and argument schemas. Each mode warning appears once, with
  * the classes that it applies to.
  */
-export function warningsOf(actors: ReadonlyArray<ActorClass>, group: GroupDescriptor): ReadonlyArray<string> {
-  const ofModes = [...Map.groupBy(actors, (actorClass) => hostable(actorClass, group).warning)].flatMap(
+export function classWarningsOf(
+  actors: ReadonlyArray<ActorClass>,
+  group: GroupDescriptor,
+): ReadonlyArray<string> {
+  const ofModes = [...Map.groupBy(actors, (actorClass) => hostableModeOf(actorClass, group).warning)].flatMap(
     ([warning, classes]) =>
       warning === undefined ? [] : `${classes.map(({ name }) => name).join(", ")}: ${warning}`,
   )
-  return [...ofModes, ...actors.flatMap((actorClass) => schemaWarnings(define(actorClass)))]
+  return [...ofModes, ...actors.flatMap((actorClass) => schemaWarnings(defineActor(actorClass)))]
 }
 
 /** Throws TypeError if the `reads` option is invalid or the class's mode does not support it. */
@@ -134,8 +137,8 @@ export function checkReadQuorum(
 }
 
 /** Throws TypeError if the class's mode does not support `client.converged()`. */
-export function checkConverged(actorClass: ActorClass, group: GroupDescriptor): void {
-  const { kind, lacks } = hostable(actorClass, group)
+export function checkSupportsConverged(actorClass: ActorClass, group: GroupDescriptor): void {
+  const { kind, lacks } = hostableModeOf(actorClass, group)
   if (lacks?.converged !== undefined)
     throw new TypeError(
       `converged() is not supported for ${actorClass.name}, which uses ${kind} mode. ${lacks.converged}`,
@@ -152,8 +155,8 @@ function differenceOf(mode: Mode, other: Mode): readonly [string, string] | unde
   if (!isReplicationMode(mode) || !isReplicationMode(other)) return undefined
   // State machine replicas apply each class's own quorum per command, so only the kind of checkpoints must
   // match.
-  const tell = mode.traits.executes === "all" ? checkpointsOf : ruleOf
-  const [mine, theirs] = [tell(mode), tell(other)]
+  const describeMode = mode.traits.executes === "all" ? checkpointsOf : ruleOf
+  const [mine, theirs] = [describeMode(mode), describeMode(other)]
   return mine === theirs ? undefined : [mine, theirs]
 }
 

@@ -1,11 +1,17 @@
 import { existsSync, mkdirSync, readFileSync } from "node:fs"
 import { dirname, join } from "node:path"
 import type { ReplicaStatus } from "@lockstep/replication"
-import { areShapes, checkShapes, type ClassShape, mergingStateOf, shapeOf } from "./class-shape.ts"
-import type { StartedReplica } from "../host/replica-parts.ts"
-import { replaceNow } from "../storage/synced.ts"
+import {
+  areClassShapes,
+  checkClassShapes,
+  type ClassShape,
+  mergingStateOf,
+  classShapeOf,
+} from "./class-shape.ts"
+import type { ReplicaSetup } from "../host/replica-parts.ts"
+import { replaceFileAtomically } from "../storage/synced.ts"
 
-type Replica = Pick<StartedReplica, "connection" | "group" | "replica" | "definitions" | "options">
+type Replica = Pick<ReplicaSetup, "connection" | "group" | "replica" | "definitions" | "options">
 type History = ReadonlyArray<ClassShape>
 
 const FORMAT = 1
@@ -29,8 +35,8 @@ export class ShapeHistory {
   static async check(replica: Replica): Promise<ShapeHistory> {
     const definitions = [...replica.definitions.values()]
     const stored = read(replica)
-    const histories = stored === undefined ? await askPeers(replica) : [stored]
-    for (const history of histories) checkShapes(definitions, history)
+    const histories = stored === undefined ? await fetchPeerHistories(replica) : [stored]
+    for (const history of histories) checkClassShapes(definitions, history)
     return new ShapeHistory(replica, histories.flat())
   }
 
@@ -45,18 +51,18 @@ export class ShapeHistory {
     for (const [type, definition] of definitions)
       if (!this.#shapes.some((shape) => shape.type === type))
         mergingStateOf(definition)?.checkStored?.(definition, documentsOf(type, partitions))
-    const shapes = withoutRepeats([...this.#shapes, ...Array.from(definitions.values(), shapeOf)])
+    const shapes = withoutRepeats([...this.#shapes, ...Array.from(definitions.values(), classShapeOf)])
     const text = `${JSON.stringify({ format: FORMAT, logId: group.logIds[0], shapes })}\n`
     const file = fileOf(this.#replica)
     if (file !== undefined && !(existsSync(file) && readFileSync(file, "utf8") === text)) {
       mkdirSync(dirname(file), { recursive: true })
-      replaceNow(file, text)
+      replaceFileAtomically(file, text)
     }
     if (!trustsPeers(this.#replica)) return
     const bytes = Buffer.from(text)
     connection.subscribe(requestSubject(group.group, replica, "*"), (subject) => {
       if (bytes.length <= (connection.nats.info?.max_payload ?? 0) && !connection.nats.isDraining())
-        connection.offer(replySubject(group.group, senderOf(subject), replica), bytes)
+        connection.publishUnlessCongested(replySubject(group.group, senderOf(subject), replica), bytes)
     })
   }
 }
@@ -77,7 +83,7 @@ function read(replica: Replica): History | undefined {
   return decode(readFileSync(file), replica)
 }
 
-async function askPeers(asking: Replica): Promise<ReadonlyArray<History>> {
+async function fetchPeerHistories(asking: Replica): Promise<ReadonlyArray<History>> {
   const { connection, group, replica } = asking
   const pending = new Set<string>(group.rosters.flatMap(({ voters }) => voters))
   pending.delete(replica)
@@ -107,7 +113,7 @@ async function askPeers(asking: Replica): Promise<ReadonlyArray<History>> {
 function decode(bytes: Uint8Array, { group }: Replica): History | undefined {
   try {
     const { format, logId, shapes }: Record<string, unknown> = JSON.parse(Buffer.from(bytes).toString())
-    return format === FORMAT && logId === group.logIds[0] && areShapes(shapes) ? shapes : undefined
+    return format === FORMAT && logId === group.logIds[0] && areClassShapes(shapes) ? shapes : undefined
   } catch {
     return undefined
   }

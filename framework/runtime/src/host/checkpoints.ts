@@ -6,41 +6,41 @@ import {
   type ReplicaInput,
   type ReplicaOptions,
   type ReplicationMode,
-  Stage,
+  InMemoryStaging,
   type StagedBucket,
   type StagedCheckpoint,
 } from "@lockstep/replication"
 import type { HostEvent } from "./events.ts"
-import { Keeper } from "../storage/keeper.ts"
-import type { Place } from "../telemetry/place.ts"
-import type { ReplicaTimes } from "../telemetry/metrics/replica-times.ts"
-import { Transfers } from "../transport/transfers.ts"
+import { CheckpointPersister } from "../storage/checkpoint-persister.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
+import { CheckpointTransfers } from "../transport/transfers.ts"
 
 /** The protocol options that carry a restored checkpoint. */
-type Beginning = Pick<ReplicaOptions, "restore" | "shardOf">
+type RestoreOptions = Pick<ReplicaOptions, "restore" | "shardOf">
 
 /**
  * Manages one replica's checkpoints: persists its own if it has a `dataDir`, and fetches and installs those
  * of its peers.
  */
-export class Checkpoints {
-  readonly #keeper: Keeper | undefined
+export class ReplicaCheckpoints {
+  readonly #persister: CheckpointPersister | undefined
   /**
    * The persister, if it stores full checkpoints. Undefined if it stores erasure-coded shards, which cannot
    * be restored alone.
    */
-  readonly #copies: Keeper | undefined
+  readonly #fullCopyPersister: CheckpointPersister | undefined
   /** Collects a fetched checkpoint in memory if there is no `#fullCopyPersister`. */
-  readonly #stage = new Stage()
-  readonly #transfers: Transfers
+  readonly #stage = new InMemoryStaging()
+  readonly #transfers: CheckpointTransfers
 
   constructor(
     connection: Connection,
-    of: Place & {
+    of: ReplicaLocation & {
       readonly logId: string
       readonly storage: ReplicationMode["storage"]
       readonly dataDir: string | undefined
-      readonly times: ReplicaTimes | undefined
+      readonly times: ReplicaTimings | undefined
     },
     listener: {
       readonly onInput: (input: ReplicaInput) => void
@@ -49,37 +49,37 @@ export class Checkpoints {
   ) {
     const { onInput, onEvent } = listener
     if (of.dataDir !== undefined)
-      this.#keeper = new Keeper(of.dataDir, of, onEvent, (seq, fetched) =>
+      this.#persister = new CheckpointPersister(of.dataDir, of, onEvent, (seq, fetched) =>
         onInput({ _tag: "Persisted", seq, fetched }),
       )
-    this.#copies = of.storage === "shards" ? undefined : this.#keeper
-    this.#transfers = new Transfers(connection, of, this.#keeper, (from, answer) =>
+    this.#fullCopyPersister = of.storage === "shards" ? undefined : this.#persister
+    this.#transfers = new CheckpointTransfers(connection, of, this.#persister, (from, answer) =>
       onInput({ _tag: "Answer", from, answer }),
     )
   }
 
   /** Size of the checkpoint files in bytes. Undefined without a `dataDir`. */
   get bytes(): number | undefined {
-    return this.#keeper?.bytes
+    return this.#persister?.bytes
   }
 
   /** Returns the storage options for any new protocol instance, whether or not it restores a checkpoint. */
-  begin(): Pick<ReplicaOptions, "shelf" | "staged" | "probation"> {
-    return { ...this.#copies?.begin(), ...this.#keeper?.trial() }
+  protocolOptions(): Pick<ReplicaOptions, "shelf" | "staged" | "probation"> {
+    return { ...this.#fullCopyPersister?.protocolOptions(), ...this.#persister?.probationOptions() }
   }
 
   /**
    * Calls `make` with the newest persisted checkpoint and returns its result. Returns undefined if there is
    * no intact checkpoint.
    */
-  restore<Protocol>(make: (beginning: Beginning) => Protocol): Protocol | undefined {
-    return this.#keeper?.restore((kept) =>
-      make(this.#copies === undefined ? { shardOf: kept.header } : { restore: kept }),
+  restore<Protocol>(make: (beginning: RestoreOptions) => Protocol): Protocol | undefined {
+    return this.#persister?.restore((kept) =>
+      make(this.#fullCopyPersister === undefined ? { shardOf: kept.header } : { restore: kept }),
     )
   }
 
-  keep(changes: CheckpointChanges): void {
-    this.#keeper?.keep(changes)
+  persist(changes: CheckpointChanges): void {
+    this.#persister?.persist(changes)
   }
 
   /**
@@ -87,17 +87,17 @@ export class Checkpoints {
    * position.
    */
   release(below: number): void {
-    this.#keeper?.release(below)
+    this.#persister?.release(below)
   }
 
   /** Requests part of a checkpoint from a peer, which serves it from disk. */
-  ask(...request: Parameters<Transfers["ask"]>): void {
+  requestFromPeer(...request: Parameters<CheckpointTransfers["ask"]>): void {
     this.#transfers.ask(...request)
   }
 
   stage(bucket: StagedBucket): void {
-    if (this.#copies === undefined) this.#stage.add(bucket)
-    else this.#copies.stage(bucket)
+    if (this.#fullCopyPersister === undefined) this.#stage.add(bucket)
+    else this.#fullCopyPersister.stage(bucket)
   }
 
   /**
@@ -110,19 +110,19 @@ export class Checkpoints {
     checkpoint: StagedCheckpoint,
     make: (restore: Checkpoint) => Protocol,
   ): { readonly isWhole: boolean; readonly begun: Protocol | undefined } {
-    if (this.#copies === undefined)
+    if (this.#fullCopyPersister === undefined)
       return {
         isWhole: true,
         begun: make({ header: checkpoint.header, rows: this.#stage.take(checkpoint) }),
       }
-    const isWhole = this.#copies.holds(checkpoint)
-    if (isWhole) this.#copies.install(checkpoint)
-    return { isWhole, begun: this.#copies.restore(make) }
+    const isWhole = this.#fullCopyPersister.holds(checkpoint)
+    if (isWhole) this.#fullCopyPersister.install(checkpoint)
+    return { isWhole, begun: this.#fullCopyPersister.restore(make) }
   }
 
   /** Records on disk that probation has started or ended, so the state survives a restart. */
-  putOn(probation: Probation): void {
-    this.#keeper?.putOn(probation)
+  setProbation(probation: Probation): void {
+    this.#persister?.setProbation(probation)
   }
 
   /**
@@ -130,16 +130,16 @@ export class Checkpoints {
    * was written.
    */
   putAside(seq: number): string | undefined {
-    return this.#keeper?.putAside(seq)
+    return this.#persister?.putAside(seq)
   }
 
   /** Stops serving and fetching checkpoints. */
-  leave(): void {
+  stopTransfers(): void {
     this.#transfers.close()
   }
 
   close(): void {
-    this.leave()
-    this.#keeper?.close()
+    this.stopTransfers()
+    this.#persister?.close()
   }
 }

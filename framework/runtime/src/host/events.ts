@@ -1,6 +1,6 @@
 import type { Partition } from "@lockstep/core"
 import type { HaltReport, OverwrittenValue, ReplicaEvent, ReplicaRole } from "@lockstep/replication"
-import { type PrimaryEvent, type TermBegunEvent, withFormerNames } from "./former-names.ts"
+import { type PrimaryEvent, type TermBegunEvent, withDeprecatedNames } from "./deprecated-names.ts"
 
 /** An operational event from a running replica, delivered to the `onEvent` option of `host()`. */
 export type HostEvent =
@@ -154,17 +154,17 @@ export type HostEvent =
   | { readonly event: "failed"; readonly partition: number; readonly error: string }
 
 /** Converts a protocol's event into the public {@link HostEvent}. */
-export function eventOf(event: ReplicaEvent, partition: Partition): HostEvent {
+export function hostEventOf(event: ReplicaEvent, partition: Partition): HostEvent {
   switch (event.event) {
     case "term":
-      return { ...withFormerNames(event), event: "reign", partition }
+      return { ...withDeprecatedNames(event), event: "reign", partition }
     case "in-sync":
     case "serves":
       return { partition, epoch: event.term, ...event }
     case "build":
       return { ...event, partition, build: event.build.slice(0, 8) }
     case "actor-threw":
-      return { ...event, error: textOf(event.error) }
+      return { ...event, error: formatError(event.error) }
     case "membership":
     case "waits":
     case "overwritten":
@@ -181,13 +181,13 @@ const CAUSES_MAX = 5
  * properties, which may be large or secret. Accepts any thrown value, even one that cannot be converted to a
  * string.
  */
-function textOf(error: unknown, causes = CAUSES_MAX): string {
+function formatError(error: unknown, causes = CAUSES_MAX): string {
   try {
     if (!(error instanceof Error)) return String(error)
     const text = String(error.stack ?? error.message)
     return error.cause === undefined || causes === 0
       ? text
-      : `${text}\n[cause]: ${textOf(error.cause, causes - 1)}`
+      : `${text}\n[cause]: ${formatError(error.cause, causes - 1)}`
   } catch {
     return "(the thrown value cannot be converted to a string)"
   }

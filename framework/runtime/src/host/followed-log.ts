@@ -1,21 +1,21 @@
-import { OPERATOR, type Signer } from "@lockstep/core"
+import { OPERATOR, type MessageSigner } from "@lockstep/core"
 import {
   append,
   type AppendResult,
-  type Appender,
+  type LogAppender,
   type Connection,
-  openAppender,
-  openTail,
-  type Tail,
+  openLogAppender,
+  openLogTail,
+  type LogTail,
 } from "@lockstep/nats"
 import type { HaltReport, ReplicaInput } from "@lockstep/replication"
 import type { HostEvent } from "./events.ts"
-import type { Place } from "../telemetry/place.ts"
-import type { TimeAhead } from "../dev/time-ahead.ts"
-import { Truncation } from "../admin/truncation.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import type { ClockOffsets } from "../dev/clock-offsets.ts"
+import { LogTruncator } from "../admin/log-truncator.ts"
 
 /** Callbacks into the replica that reads the log. */
-interface Reader {
+interface LogListener {
   /** Returns the position from which the protocol wants to continue reading. */
   readonly from: () => number
   readonly onInput: (input: ReplicaInput) => void
@@ -27,12 +27,12 @@ interface Reader {
 /** One replica's access to a partition's log: reads entries, appends attestations and truncates. */
 export class FollowedLog {
   readonly #connection: Connection
-  readonly #place: Place
-  readonly #reader: Reader
-  readonly #ahead: TimeAhead | undefined
-  readonly #truncation: Truncation
-  readonly #attestations: Appender
-  #tail: Tail
+  readonly #place: ReplicaLocation
+  readonly #listener: LogListener
+  readonly #clockOffsets: ClockOffsets | undefined
+  readonly #truncator: LogTruncator
+  readonly #attestations: LogAppender
+  #tail: LogTail
   #isAway = false
   /** True while the log rejects this replica's attestations. */
   #isRefused = false
@@ -40,29 +40,29 @@ export class FollowedLog {
 
   constructor(
     connection: Connection,
-    place: Place,
+    place: ReplicaLocation,
     options: {
       readonly truncateMarginEntries: number | undefined
       /** Signs appended entries. Undefined unless the group is signed. */
-      readonly signer: Signer | undefined
+      readonly signer: MessageSigner | undefined
       /** Clock offsets for `advance()`. Set only by `develop()`. */
-      readonly ahead: TimeAhead | undefined
+      readonly ahead: ClockOffsets | undefined
     },
-    reader: Reader,
+    reader: LogListener,
   ) {
     this.#connection = connection
     this.#place = place
-    this.#reader = reader
-    this.#ahead = options.ahead
+    this.#listener = reader
+    this.#clockOffsets = options.ahead
     const { partition } = place
-    this.#truncation = new Truncation(connection, place, options.truncateMarginEntries, (error) => {
+    this.#truncator = new LogTruncator(connection, place, options.truncateMarginEntries, (error) => {
       // Ignore failures during shutdown. The replica truncates again after it restarts.
       if (!this.#isClosed) reader.onEvent({ event: "truncation-failed", partition, error })
     })
-    this.#attestations = openAppender(
+    this.#attestations = openLogAppender(
       connection,
       { group: place.group, partition, writer: { replica: place.replica }, signer: options.signer },
-      (_, result) => this.#attested(result), // the protocol resends a lost attestation
+      (_, result) => this.#handleAttestResult(result), // the protocol resends a lost attestation
     )
     this.#tail = this.#openTail()
   }
@@ -95,8 +95,8 @@ export class FollowedLog {
   }
 
   /** Allows the log to be truncated below this position, which no replica needs. */
-  truncatable(below: number): void {
-    void this.#truncation.behind(below)
+  truncateBelow(below: number): void {
+    void this.#truncator.truncateBelow(below)
   }
 
   /**
@@ -105,20 +105,20 @@ export class FollowedLog {
    */
   reattach(complaint?: HaltReport): void {
     if (complaint !== undefined) {
-      this.#reader.onEvent({ event: "log-suspect", partition: this.#place.partition, ...complaint })
+      this.#listener.onEvent({ event: "log-suspect", partition: this.#place.partition, ...complaint })
       this.#suspect()
     }
     this.#tail.reattach()
   }
 
   /** Opens a new reader, through another server if there is one. Also works after `stopReading()`. */
-  beginAnew(): void {
+  reopen(): void {
     this.#suspect()
     this.#tail.close()
     this.#tail = this.#openTail(this.#tail.suspects)
   }
 
-  leave(): void {
+  stopReading(): void {
     this.#tail.close()
   }
 
@@ -129,7 +129,7 @@ export class FollowedLog {
   }
 
   #suspect(): void {
-    this.#connection.leave()
+    this.#connection.switchServer()
     this.#tail.suspect()
   }
 
@@ -137,9 +137,9 @@ export class FollowedLog {
    * Emits `log-refuses` when the log starts rejecting attestations. In an idle group, this is the first sign
    * that the log rejects appends.
    */
-  #attested(result: AppendResult): void {
+  #handleAttestResult(result: AppendResult): void {
     if (result._tag === "Refused" && !this.#isRefused)
-      this.#reader.onEvent({
+      this.#listener.onEvent({
         event: "log-refuses",
         partition: this.#place.partition,
         detail: result.detail,
@@ -147,25 +147,25 @@ export class FollowedLog {
     if (result._tag !== "Unknown") this.#isRefused = result._tag === "Refused"
   }
 
-  #openTail(suspects: ReadonlyArray<string> = []): Tail {
+  #openTail(suspects: ReadonlyArray<string> = []): LogTail {
     const { group, partition } = this.#place
-    const { from, onInput, onAttached, onEvent } = this.#reader
-    return openTail(
+    const { from, onInput, onAttached, onEvent } = this.#listener
+    return openLogTail(
       this.#connection,
       { group, partition, from, suspects },
       {
-        onFound: (log) => onInput({ _tag: "Attached", ...log }),
+        onLogInfo: (log) => onInput({ _tag: "Attached", ...log }),
         onAttached: ({ firstSeq, lastSeq }) => {
           this.#isAway = false
           onEvent({ event: "attached", partition, firstSeq, lastSeq })
           onAttached()
         },
-        onAway: (detail) => {
+        onUnavailable: (detail) => {
           this.#isAway = true
           onEvent({ event: "log-away", partition, detail })
         },
         onEntries: (read) =>
-          onInput({ _tag: "Entries", entries: this.#ahead?.entries(partition, read) ?? read }),
+          onInput({ _tag: "Entries", entries: this.#clockOffsets?.entries(partition, read) ?? read }),
       },
     )
   }

@@ -1,5 +1,5 @@
 import type { ActorClass, Determinism } from "@lockstep/actor"
-import type { Acceptance, ConnectionOptions, Environment, LogSettings } from "@lockstep/nats"
+import type { AcceptedRisk, ConnectionOptions, Environment, LogSettings } from "@lockstep/nats"
 import type { HostEvent } from "./events.ts"
 
 /** Options for `host()`, which runs one replica. */
@@ -47,7 +47,7 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly truncateMarginEntries?: number
   /** Unsafe settings to allow despite the safety checks. */
-  readonly accept?: ReadonlyArray<Acceptance>
+  readonly accept?: ReadonlyArray<AcceptedRisk>
   /**
    * Ids of permanently lost logs, as shown in the `waits` status. The replica sets aside its data from those
    * logs within `dataDir`, and starts on the current log. Without this option, a replica whose log is gone

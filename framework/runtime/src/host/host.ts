@@ -1,8 +1,8 @@
 import { randomBytes } from "node:crypto"
-import { define, defineAll } from "@lockstep/actor"
+import { defineActor, defineActors } from "@lockstep/actor"
 import { type Build, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import {
-  checkKey,
+  checkSigningKey,
   type Connection,
   createGroup,
   describeGroup,
@@ -13,29 +13,29 @@ import {
   openConnection,
 } from "@lockstep/nats"
 import { CLIENT_LIMITS, contractOf } from "@lockstep/replication"
-import { stateContract } from "../client/contract-watch.ts"
-import { CHECKPOINT_EVERY_BATCHES, replicaIds } from "../admin/create.ts"
+import { serveContract } from "../client/contract-watch.ts"
+import { CHECKPOINT_EVERY_BATCHES, parseReplicaIds } from "../admin/create.ts"
 import { DiskMarker } from "../storage/disk-marker.ts"
 import type { HostEvent } from "./events.ts"
-import { type HostStatus, hostStatus } from "./former-names.ts"
+import { type HostStatus, hostStatusOf } from "./deprecated-names.ts"
 import type { HostOptions } from "./host-options.ts"
-import { rememberGroup, tellGroup } from "../group/find-group.ts"
-import { checkTogether, hostable, usesLog, warningsOf } from "../group/hosting.ts"
-import { KnownGroup } from "../group/known-group.ts"
-import { tell } from "../group/listener.ts"
+import { findGroupOrCached, serveGroupDescriptor } from "../group/find-group.ts"
+import { checkCompatibleModes, hostableModeOf, usesLog, classWarningsOf } from "../group/hosting.ts"
+import { CachedGroup } from "../group/cached-group.ts"
+import { notifyListener } from "../group/listener.ts"
 import { type LogStatus, LogWatch } from "./log-watch.ts"
-import { actorBytesFor } from "./room.ts"
+import { defaultActorBytesMax } from "./memory-limits.ts"
 import { RosterWatch } from "./roster-watch.ts"
 import { ReplicaHost } from "./replica-host.ts"
-import type { StartedReplica } from "./replica-parts.ts"
-import { answerSurveys, type ReplicaReport, reportOf } from "./replica-report.ts"
+import type { ReplicaSetup } from "./replica-parts.ts"
+import { answerSurveys, type ReplicaReport, replicaReportOf } from "./replica-report.ts"
 import { ShapeHistory } from "../group/shape-history.ts"
 import { checkMarginEntries } from "../admin/truncate.ts"
-import type { TimeAhead } from "../dev/time-ahead.ts"
-import { admitTelemetry } from "../telemetry/traces/in-commands.ts"
-import { Failovers } from "../telemetry/traces/failovers.ts"
-import { Replays } from "../telemetry/traces/replays.ts"
-import { Records } from "../telemetry/logs/records.ts"
+import type { ClockOffsets } from "../dev/clock-offsets.ts"
+import { allowTelemetryInCommands } from "../telemetry/traces/in-commands.ts"
+import { FailoverTracer } from "../telemetry/traces/failover-tracer.ts"
+import { ReplayTracer } from "../telemetry/traces/replay-tracer.ts"
+import { HostEventLogger } from "../telemetry/logs/records.ts"
 import { ReplicaMetrics } from "../telemetry/metrics/replica-metrics.ts"
 
 /** One replica of a group, running in this process. */
@@ -103,23 +103,23 @@ export const DEVELOPMENT_LOG: LogSettings = { copies: 1, maxBytes: 1024 ** 3, ma
  * ```
  */
 export function host(options: HostOptions): Promise<Host> {
-  return hostAt(options)
+  return hostWithClockOffsets(options)
 }
 
 /**
  * Like {@link host}, but shifts the log's timestamps by `ahead`. `develop()` uses this to implement
  * `advance()`.
  */
-export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<Host> {
-  admitTelemetry()
-  const definitions = defineAll(options.actors)
+export async function hostWithClockOffsets(options: HostOptions, ahead?: ClockOffsets): Promise<Host> {
+  allowTelemetryInCommands()
+  const definitions = defineActors(options.actors)
   const replica = ReplicaId(options.replica)
   checkNames(options, replica)
   if (options.truncateMarginEntries !== undefined) checkMarginEntries(options.truncateMarginEntries)
-  for (const actorClass of options.actors) checkTogether(actorClass, options.actors[0] ?? actorClass)
+  for (const actorClass of options.actors) checkCompatibleModes(actorClass, options.actors[0] ?? actorClass)
   const hosted: Array<HostedPartition> = []
   // Events that concern the whole replica are counted under the first partition, once it exists.
-  const onEvent = (event: HostEvent): void => tell(hosted[0]?.onEvent ?? options.onEvent, event)
+  const onEvent = (event: HostEvent): void => notifyListener(hosted[0]?.onEvent ?? options.onEvent, event)
   const connection = await openReplicaConnection(options, replica, onEvent)
   let watch: LogWatch | undefined
   let rosters: RosterWatch | undefined
@@ -134,9 +134,9 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     const group = await joinGroup(connection, options, (detail) =>
       onEvent({ event: "group-differs", detail }),
     )
-    checkKey(connection.key, group, `replica-${replica}`)
-    if (options.standby !== true) checkKnown(group, replica)
-    const contract = contractOf(options.actors.map((one) => [define(one), hostable(one, group)]))
+    checkSigningKey(connection.key, group, `replica-${replica}`)
+    if (options.standby !== true) checkReplicaIsListed(group, replica)
+    const contract = contractOf(options.actors.map((one) => [defineActor(one), hostableModeOf(one, group)]))
     const environment = options.environment ?? currentEnvironment()
     const determinism = options.determinism ?? (environment === "production" ? "guarded" : "checked")
     const { describeBuild } = await import("../build/build.ts") // slow to load, and clients never need it
@@ -144,17 +144,19 @@ export async function hostAt(options: HostOptions, ahead?: TimeAhead): Promise<H
     const build = describeBuild(definitions, { determinism, name: options.build, onWarning })
     const all = { connection, group, replica, definitions, options, determinism, build, environment, ahead }
     const shapes = await ShapeHistory.check(all)
-    const hasJournal = options.actors.some((one) => hostable(one, group).uses.includes("journal"))
+    const hasJournal = options.actors.some((one) => hostableModeOf(one, group).uses.includes("journal"))
     const disks = hasJournal && !needsLog(options) ? await openDiskMarkers(all) : []
-    stateContract(connection, { group: group.group, replica }, contract)
+    serveContract(connection, { group: group.group, replica }, contract)
     for (let index = 0; index < group.partitions; index++)
       hosted.push(
         hostPartition({ ...all, partition: Partition(index), disk: disks[index] }, () => watch?.logs[index]),
       )
     shapes.commit(hosted.map(({ replicaHost }) => replicaHost.status))
-    for (const detail of warningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
+    for (const detail of classWarningsOf(options.actors, group)) onEvent({ event: "mode-warning", detail })
     if (!needsLog(options)) rosters = watchRosters(all, hosted)
-    watch = new LogWatch(connection, group, (event) => tell(hosted[event.partition]?.onEvent, event))
+    watch = new LogWatch(connection, group, (event) =>
+      notifyListener(hosted[event.partition]?.onEvent, event),
+    )
     const running = hostOf({ ...all, watch, replicaHosts: hosted.map((one) => one.replicaHost), drain })
     answerSurveys(connection, running)
     return running
@@ -173,11 +175,11 @@ function openDiskMarkers({
   group: descriptor,
   replica,
   options: { actors, dataDir, acceptDataLoss: acceptedLosses = [] },
-}: Pick<StartedReplica, "connection" | "group" | "replica" | "options">): Promise<ReadonlyArray<DiskMarker>> {
+}: Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">): Promise<ReadonlyArray<DiskMarker>> {
   const { group, logIds, replicas: founders } = descriptor
   // A new replica must copy its peers' state, unless the mode's rebalancing delivers its actors.
   const mustCopy =
-    !founders.includes(replica) && actors.some((one) => hostable(one, descriptor).moves === undefined)
+    !founders.includes(replica) && actors.some((one) => hostableModeOf(one, descriptor).moves === undefined)
   const disk = {
     group,
     replica,
@@ -195,19 +197,14 @@ function openDiskMarkers({
 
 /** For modes that read no log: polls for roster changes, and serves the group descriptor to clients. */
 function watchRosters(
-  {
-    connection,
-    group,
-    replica,
-    options,
-  }: Pick<StartedReplica, "connection" | "group" | "replica" | "options">,
+  { connection, group, replica, options }: Pick<ReplicaSetup, "connection" | "group" | "replica" | "options">,
   hosted: ReadonlyArray<HostedPartition>,
 ): RosterWatch {
   const watch = new RosterWatch(connection, group, {
-    known: knownGroup(options),
+    known: cachedGroupOf(options),
     onRoster: (partition, roster) => hosted[partition]?.replicaHost.follow(roster),
   })
-  tellGroup(connection, watch, replica)
+  serveGroupDescriptor(connection, watch, replica)
   return watch
 }
 
@@ -232,7 +229,7 @@ function hostOf({
       return watch.logs
     },
     get status() {
-      return replicaHosts.map(({ status }) => hostStatus(status))
+      return replicaHosts.map(({ status }) => hostStatusOf(status))
     },
     get live() {
       return replicaHosts.every(({ live }) => live)
@@ -241,7 +238,7 @@ function hostOf({
       return replicaHosts.every(({ status }) => status.caughtUp)
     },
     report() {
-      return reportOf(this, options)
+      return replicaReportOf(this, options)
     },
     handOver({ to, partition }) {
       const next = ReplicaId(to)
@@ -287,18 +284,18 @@ interface HostedPartition {
 }
 
 function hostPartition(
-  started: Omit<StartedReplica, "times">,
+  started: Omit<ReplicaSetup, "times">,
   log: () => LogStatus | undefined,
 ): HostedPartition {
   const { group, partition, replica, options } = started
   const place = { group: group.group, partition, replica }
   const metrics = new ReplicaMetrics(place)
-  const telling = [new Records(place), new Replays(place), new Failovers(place)]
-  const onEvent = metrics.hearing((event) => {
-    for (const one of telling) one.event(event)
+  const eventSinks = [new HostEventLogger(place), new ReplayTracer(place), new FailoverTracer(place)]
+  const onEvent = metrics.countingListener((event) => {
+    for (const one of eventSinks) one.event(event)
     options.onEvent?.(event)
   })
-  const actorBytesMax = options.actorBytesMax ?? actorBytesFor(group.partitions)
+  const actorBytesMax = options.actorBytesMax ?? defaultActorBytesMax(group.partitions)
   const { times } = metrics
   const replicaHost = new ReplicaHost({ ...started, options: { ...options, actorBytesMax, onEvent }, times })
   metrics.begin(replicaHost, log)
@@ -314,7 +311,7 @@ export function currentEnvironment(): Environment {
 function checkNames({ actors, create, standby }: HostOptions, replica: ReplicaId): void {
   if (actors.length === 0) throw new TypeError("`actors` must contain at least one actor class.")
   if (create === undefined) return
-  const names = replicaIds(create.replicas)
+  const names = parseReplicaIds(create.replicas)
   if (!names.includes(replica) && standby !== true)
     throw new TypeError(
       `Replica ${replica} is not in \`create.replicas\` (${names.join(", ")}). Use one of these names, or set \`standby: true\`.`,
@@ -325,7 +322,7 @@ function checkNames({ actors, create, standby }: HostOptions, replica: ReplicaId
  * Throws GroupMismatch if the name is neither an initial replica nor in a current roster, since it may be a
  * typo.
  */
-function checkKnown({ group, replicas, rosters }: GroupDescriptor, replica: ReplicaId): void {
+function checkReplicaIsListed({ group, replicas, rosters }: GroupDescriptor, replica: ReplicaId): void {
   const known = new Set([
     ...replicas,
     ...rosters.flatMap(({ voters, standbys, previous = [] }) => [...voters, ...standbys, ...previous]),
@@ -344,22 +341,22 @@ function joinGroup(
   options: HostOptions,
   onDifference: (detail: string) => void,
 ): Promise<GroupDescriptor> {
-  const stated = statedGroup(connection, options, onDifference)
-  const known = knownGroup(options)
-  return known === undefined ? stated : rememberGroup(known, stated)
+  const stated = createOrDescribeGroup(connection, options, onDifference)
+  const known = cachedGroupOf(options)
+  return known === undefined ? stated : findGroupOrCached(known, stated)
 }
 
 /**
  * Returns the on-disk cache of the group descriptor. Undefined if the mode needs the log or there is no
  * `dataDir`.
  */
-function knownGroup(options: HostOptions): KnownGroup | undefined {
+function cachedGroupOf(options: HostOptions): CachedGroup | undefined {
   if (needsLog(options) || options.dataDir === undefined) return undefined
   const of = { group: GroupName(options.group ?? "main"), replica: ReplicaId(options.replica) }
-  return new KnownGroup(options.dataDir, of)
+  return new CachedGroup(options.dataDir, of)
 }
 
-function statedGroup(
+function createOrDescribeGroup(
   connection: Connection,
   options: HostOptions,
   onDifference: (detail: string) => void,
@@ -370,7 +367,7 @@ function statedGroup(
   const { checkpointEveryBatches } = options.create
   return createGroup(connection, {
     group,
-    replicas: replicaIds(options.create.replicas),
+    replicas: parseReplicaIds(options.create.replicas),
     partitions: options.create.partitions ?? 1,
     checkpointEveryBatches: checkpointEveryBatches ?? CHECKPOINT_EVERY_BATCHES,
     log: { ...DEVELOPMENT_LOG, ...options.create.log },

@@ -1,4 +1,4 @@
-import { type Connection, type GroupDescriptor, type LogCopy, readCopies } from "@lockstep/nats"
+import { type Connection, type GroupDescriptor, type LogCopy, readLogCopies } from "@lockstep/nats"
 import type { HostEvent } from "./events.ts"
 
 /** Size and health of one partition's log, as reported by the NATS servers. */
@@ -12,21 +12,21 @@ export interface LogStatus {
    * The copy on each server that replied, with a lower bound on its missing entries. `damaged` lists the
    * copies that are missing any.
    */
-  readonly copies: ReadonlyArray<CopyStatus>
-  readonly damaged: ReadonlyArray<CopyStatus>
+  readonly copies: ReadonlyArray<LogCopyStatus>
+  readonly damaged: ReadonlyArray<LogCopyStatus>
 }
 
-export type CopyStatus = Pick<LogCopy, "server" | "missing" | "isLeader">
+export type LogCopyStatus = Pick<LogCopy, "server" | "missing" | "isLeader">
 
 /** Interval between polls of the NATS servers. */
-const WATCH_MS = 30_000
-const FIRST_MS = 3000
+const POLL_MS = 30_000
+const FIRST_POLL_MS = 3000
 /**
  * Fraction of the log's capacity that triggers `log-filling`. Replicas with permission to purge start
  * truncating at 0.5.
  */
-const FILLING = 0.75
-const FULL = 0.95
+const FILLING_FRACTION = 0.75
+const FULL_FRACTION = 0.95
 
 /**
  * Polls the NATS servers for the state of a group's logs. Nothing else detects that a log is filling up, or
@@ -39,7 +39,7 @@ export class LogWatch {
   #timer: NodeJS.Timeout | undefined
   #logs: ReadonlyArray<LogStatus> = []
   /** Conditions that have been reported, so each emits only one event. */
-  readonly #told = new Set<string>()
+  readonly #reported = new Set<string>()
   #isClosed = false
 
   constructor(
@@ -50,7 +50,7 @@ export class LogWatch {
     this.#connection = connection
     this.#group = group
     this.#onEvent = onEvent
-    this.#again(FIRST_MS)
+    this.#schedulePoll(FIRST_POLL_MS)
   }
 
   /** The status of each partition's log. Empty before the first poll. */
@@ -63,40 +63,40 @@ export class LogWatch {
     clearTimeout(this.#timer)
   }
 
-  #again(ms: number): void {
-    this.#timer = setTimeout(() => void this.#look(), ms).unref()
+  #schedulePoll(ms: number): void {
+    this.#timer = setTimeout(() => void this.#poll(), ms).unref()
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     try {
-      const copies = await readCopies(this.#connection, this.#group)
+      const copies = await readLogCopies(this.#connection, this.#group)
       if (this.#isClosed) return
       // Keep the previous status of a log that cannot be read now.
-      this.#logs = copies.map((found, index) => statusOf(found) ?? this.#logs[index] ?? UNKNOWN)
-      for (const [partition, log] of this.#logs.entries()) this.#tell(partition, log)
+      this.#logs = copies.map((found, index) => logStatusOf(found) ?? this.#logs[index] ?? UNKNOWN)
+      for (const [partition, log] of this.#logs.entries()) this.#report(partition, log)
     } catch {
       // The log is unavailable. `FollowedLog` reports that.
     }
-    if (!this.#isClosed) this.#again(WATCH_MS)
+    if (!this.#isClosed) this.#schedulePoll(POLL_MS)
   }
 
-  #tell(partition: number, { bytes, bytesMax, isFull, damaged }: LogStatus): void {
-    const isFilling = bytes >= FILLING * bytesMax
+  #report(partition: number, { bytes, bytesMax, isFull, damaged }: LogStatus): void {
+    const isFilling = bytes >= FILLING_FRACTION * bytesMax
     const log = { partition, bytes, bytesMax }
-    this.#once(`${partition} full`, isFull, { event: "log-full", ...log })
-    this.#once(`${partition} filling`, isFilling && !isFull, { event: "log-filling", ...log })
+    this.#reportOnce(`${partition} full`, isFull, { event: "log-full", ...log })
+    this.#reportOnce(`${partition} filling`, isFilling && !isFull, { event: "log-filling", ...log })
     for (const copy of damaged)
-      this.#once(`${partition} ${copy.server} ${copy.missing}`, true, {
+      this.#reportOnce(`${partition} ${copy.server} ${copy.missing}`, true, {
         event: "log-damaged",
         partition,
         ...copy,
       })
   }
 
-  #once(what: string, isSo: boolean, event: HostEvent & { readonly partition: number }): void {
-    if (isSo && !this.#told.has(what)) this.#onEvent(event)
-    if (isSo) this.#told.add(what)
-    else this.#told.delete(what)
+  #reportOnce(key: string, isActive: boolean, event: HostEvent & { readonly partition: number }): void {
+    if (isActive && !this.#reported.has(key)) this.#onEvent(event)
+    if (isActive) this.#reported.add(key)
+    else this.#reported.delete(key)
   }
 }
 
@@ -108,11 +108,11 @@ const UNKNOWN: LogStatus = {
   damaged: [],
 }
 
-export function statusOf(found: ReadonlyArray<LogCopy>): LogStatus | undefined {
+export function logStatusOf(found: ReadonlyArray<LogCopy>): LogStatus | undefined {
   const leader = found.find(({ isLeader }) => isLeader) ?? found[0]
   if (leader === undefined) return undefined
   const { bytes, bytesMax } = leader
   const copies = found.map(({ server, missing, isLeader }) => ({ server, missing, isLeader }))
   const damaged = copies.filter(({ missing }) => missing > 0)
-  return { bytes, bytesMax, isFull: bytes >= FULL * bytesMax, copies, damaged }
+  return { bytes, bytesMax, isFull: bytes >= FULL_FRACTION * bytesMax, copies, damaged }
 }

@@ -1,4 +1,4 @@
-import { invariant, type ReplicaId, type Roster, splitVote, type Verifier } from "@lockstep/core"
+import { invariant, type ReplicaId, type Roster, splitVote, type MessageVerifier } from "@lockstep/core"
 import { type Connection, logIdentityOf, signerOf, verifierOf } from "@lockstep/nats"
 import type {
   HaltReport,
@@ -8,21 +8,21 @@ import type {
   ReplicaStatus,
   ReplicationMode,
 } from "@lockstep/replication"
-import { departure } from "./departure.ts"
+import { announceDeparture } from "./departure.ts"
 import type { DiskMarker } from "../storage/disk-marker.ts"
-import { eventOf, type HostEvent } from "./events.ts"
+import { hostEventOf, type HostEvent } from "./events.ts"
 import { FollowedLog } from "./followed-log.ts"
-import { hostable } from "../group/hosting.ts"
-import { tell } from "../group/listener.ts"
-import { hearHandOvers, hearNotices } from "../transport/notices.ts"
-import { later } from "./pace.ts"
-import { PeerLine } from "../transport/peer-line.ts"
-import { ReplicaParts, type StartedReplica } from "./replica-parts.ts"
-import { askSubject, voteSubject } from "../transport/subjects.ts"
-import { Executions } from "../telemetry/traces/executions.ts"
-import type { Place } from "../telemetry/place.ts"
-import type { ReplicaTimes } from "../telemetry/metrics/replica-times.ts"
-import { Replications } from "../telemetry/traces/replications.ts"
+import { hostableModeOf } from "../group/hosting.ts"
+import { notifyListener } from "../group/listener.ts"
+import { subscribeToHandOvers, subscribeToDissentNotices } from "../transport/notices.ts"
+import { scheduleNextSlice } from "./time-slicer.ts"
+import { PeerChannel } from "../transport/peer-channel.ts"
+import { ReplicaParts, type ReplicaSetup } from "./replica-parts.ts"
+import { clientRequestSubject, voteSubject } from "../transport/subjects.ts"
+import { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
+import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
+import { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
 
 /**
  * I/O shell around one partition's replica protocol. Feeds inputs to the protocol one at a time, and
@@ -32,12 +32,12 @@ export class ReplicaHost {
   #protocol: ReplicaProtocol
   readonly #parts: ReplicaParts
   readonly #log: FollowedLog | undefined
-  readonly #peers: PeerLine
+  readonly #peers: PeerChannel
   readonly #connection: Connection
-  readonly #place: Place
+  readonly #place: ReplicaLocation
   readonly #onEvent: (event: HostEvent) => void
   /** Timing metrics. Undefined if metrics are disabled. */
-  readonly #times: ReplicaTimes | undefined
+  readonly #times: ReplicaTimings | undefined
   readonly #stops: ReadonlyArray<() => void>
   /**
    * Inputs that arrived during a step. An input with `by` is meant for that protocol instance, and is dropped
@@ -47,12 +47,12 @@ export class ReplicaHost {
   readonly #disk: DiskMarker | undefined
   /** The error that is currently blocking journal writes, if any. */
   #journalError: string | undefined
-  #isAtWork = false
+  #isStepping = false
   #caughtUp = false
   #failed = false
   #closing: Promise<void> | undefined
 
-  constructor(started: StartedReplica) {
+  constructor(started: ReplicaSetup) {
     const { connection, group, replica, partition, definitions, options, build, times } = started
     const place = { group: group.group, partition, replica }
     this.#connection = connection
@@ -61,18 +61,18 @@ export class ReplicaHost {
     this.#disk = started.disk
     const [actorClass] = options.actors
     invariant(actorClass !== undefined, "a host must have at least one actor class")
-    const mode = hostable(actorClass, group)
-    const replications = new Replications(place, mode.traits)
+    const mode = hostableModeOf(actorClass, group)
+    const replications = new ReplicationTracer(place, mode.traits)
     const onEvent = (this.#onEvent = (event) => {
       replications.event(event)
-      tell(options.onEvent, event)
+      notifyListener(options.onEvent, event)
     })
     const onInput = (input: ReplicaInput): void => this.#step(input)
     const { traceKeys = false, truncateMarginEntries } = options
     const executed = { mode, definitions, build: build.digest, traceKeys, ...place }
-    const observer = new Executions(executed, replications)
+    const observer = new ExecutionTracer(executed, replications)
     this.#parts = new ReplicaParts(started, { mode, observer, replications }, { onInput, onEvent })
-    const { protocol, isRestored } = this.#parts.begin()
+    const { protocol, isRestored } = this.#parts.createFirstProtocol()
     this.#protocol = protocol
     const { applied: seq, actors } = protocol.status
     if (isRestored && seq > 0) onEvent({ event: "restored", partition, seq, actors })
@@ -86,16 +86,16 @@ export class ReplicaHost {
         {
           from: () => this.#protocol.status.from,
           onInput,
-          onAttached: () => this.#tellCaughtUp(),
+          onAttached: () => this.#reportCaughtUp(),
           onEvent,
         },
       )
-    if (this.#parts.isOrphaned) this.#log?.leave()
-    this.#peers = new PeerLine(connection, place, mode.traits, (from, bytes) =>
+    if (this.#parts.isOrphaned) this.#log?.stopReading()
+    this.#peers = new PeerChannel(connection, place, mode.traits, (from, bytes) =>
       this.#step({ _tag: "Peer", from, bytes }),
     )
     this.#stops = this.#listen(mode, observer, verifierOf(identity))
-    this.#tellCaughtUp() // without a log, it may be caught up already
+    this.#reportCaughtUp() // without a log, it may be caught up already
   }
 
   /**
@@ -104,32 +104,32 @@ export class ReplicaHost {
    */
   #listen(
     { traits, tickMs }: ReplicationMode,
-    observer: Executions,
-    verifier: Verifier | undefined,
+    observer: ExecutionTracer,
+    verifier: MessageVerifier | undefined,
   ): ReadonlyArray<() => void> {
     const [connection, place] = [this.#connection, this.#place]
     const timer = setInterval(() => {
       this.#step({ _tag: "Tick" })
-      this.#parts.knownLogs?.note(this)
+      this.#parts.executedLogs?.recordFirstUse(this)
     }, tickMs)
-    const asked = askSubject(place.group, place.partition, place.replica)
+    const requestSubject = clientRequestSubject(place.group, place.partition, place.replica)
     return [
-      () => this.#log?.leave(),
+      () => this.#log?.stopReading(),
       () => clearInterval(timer),
-      () => this.#parts.checkpoints?.leave(),
+      () => this.#parts.checkpoints?.stopTransfers(),
       () => this.#peers.close(),
-      connection.subscribe(asked, (_, bytes) => {
+      connection.subscribe(requestSubject, (_, bytes) => {
         // In a state machine, a request only asks for a vote to be resent. Drop it under congestion: the
         // client retries.
         if (traits.executes !== "all" || !connection.isCongested)
           this.#step({
             _tag: "Message",
-            bytes: verifier?.question(place.replica, bytes) ?? bytes,
+            bytes: verifier?.verifyRequest(place.replica, bytes) ?? bytes,
             server: connection.server,
           })
       }),
-      ...(traits.decides === "votes" ? [hearNotices(connection, place, observer)] : []),
-      ...(traits.decides === "primary" ? [hearHandOvers(connection, place, this)] : []),
+      ...(traits.decides === "votes" ? [subscribeToDissentNotices(connection, place, observer)] : []),
+      ...(traits.decides === "primary" ? [subscribeToHandOvers(connection, place, this)] : []),
     ]
   }
 
@@ -140,7 +140,7 @@ export class ReplicaHost {
       return { ...status, caughtUp: false, waits }
     }
     if (this.#disk?.isLost === true && !status.caughtUp)
-      return { ...status, waits: `${(status.waits ?? LOST).replace(/\.$/, "")}. ${this.#disk.advice}` }
+      return { ...status, waits: `${(status.waits ?? DISK_LOST).replace(/\.$/, "")}. ${this.#disk.advice}` }
     // A replica that is not reading the log cannot know whether it is caught up.
     return status.caughtUp && this.#log?.isReading === false ? { ...status, caughtUp: false } : status
   }
@@ -177,14 +177,14 @@ export class ReplicaHost {
   }
 
   async #close(drainMs: number): Promise<void> {
-    await departure({
+    await announceDeparture({
       drainMs,
       // While the log is unavailable, the departure cannot be announced.
       status: () => (this.#failed || this.#log?.isAway === true ? {} : this.status),
       leave: () => this.#step({ _tag: "Leave" }),
     })
     for (const stop of this.#stops) stop()
-    this.#parts.knownLogs?.left(this.status)
+    this.#parts.executedLogs?.recordPosition(this.status)
     await this.#parts.close()
     this.#log?.close()
   }
@@ -195,13 +195,13 @@ export class ReplicaHost {
    */
   #step(input: ReplicaInput, by?: ReplicaProtocol): void {
     this.#inputs.push({ input, by })
-    if (this.#isAtWork) return
-    this.#isAtWork = true
+    if (this.#isStepping) return
+    this.#isStepping = true
     try {
       for (let next = this.#inputs.shift(); next !== undefined; next = this.#inputs.shift())
-        if (next.by === undefined || next.by === this.#protocol) this.#take(next.input)
+        if (next.by === undefined || next.by === this.#protocol) this.#process(next.input)
     } finally {
-      this.#isAtWork = false
+      this.#isStepping = false
     }
   }
 
@@ -209,28 +209,28 @@ export class ReplicaHost {
    * Runs one protocol step. Any exception stops this partition, because a replica in an unknown state must
    * not vote.
    */
-  #take(input: ReplicaInput): void {
+  #process(input: ReplicaInput): void {
     if (this.#failed) return
     try {
-      if (input._tag === "Journaled") this.#disk?.journaled()
+      if (input._tag === "Journaled") this.#disk?.markJournaled()
       else if (input._tag === "JournalFailed") this.#journalError = input.error
       else if (input._tag === "JournalResumed") this.#journalError = undefined
       const nowMs = performance.now()
-      this.#times?.turn(nowMs)
+      this.#times?.refillBudget(nowMs)
       const now = { monotonicMs: nowMs, wallMs: Date.now() }
       for (const output of this.#protocol.step(input, now)) this.#carryOut(output)
       if (input._tag === "Entries" && this.#caughtUp) this.#times?.applied(input.entries, nowMs)
     } catch (cause) {
       this.#failed = true
       this.#onEvent({ event: "failed", partition: this.#place.partition, error: String(cause) })
-      this.#log?.leave()
+      this.#log?.stopReading()
       return
     }
-    this.#tellCaughtUp()
+    this.#reportCaughtUp()
   }
 
   /** Emits `caught-up` once after start, and once after each rejoin. */
-  #tellCaughtUp(): void {
+  #reportCaughtUp(): void {
     if (this.#caughtUp || !this.status.caughtUp) return
     this.#caughtUp = true
     const { applied, executed } = this.#protocol.status
@@ -242,71 +242,75 @@ export class ReplicaHost {
     switch (output._tag) {
       case "Send":
         for (const part of splitVote(output.bytes, this.#connection.payloadBytesMax))
-          this.#connection.offer(voteSubject(group, replica, output.to), part)
+          this.#connection.publishUnlessCongested(voteSubject(group, replica, output.to), part)
         return
-      case "Tell":
-        return this.#peers.tell(output.bytes, output.to)
+      case "SendToPeer":
+        return this.#peers.send(output.bytes, output.to)
       case "Continue":
-        return later(() => this.#step({ _tag: "Continue" }))
+        return scheduleNextSlice(() => this.#step({ _tag: "Continue" }))
       case "Execute": {
         const protocol = this.#protocol
-        return used(this.#parts.executor).run(output.execution, (executed) =>
+        return requirePart(this.#parts.executor).run(output.execution, (executed) =>
           this.#step({ _tag: "Executed", executed }, protocol),
         )
       }
       case "Journal":
-        return used(this.#parts.journal).write(output)
+        return requirePart(this.#parts.journal).write(output)
       case "Trim":
-        used(this.#parts.journal).trim(output.below)
+        requirePart(this.#parts.journal).trim(output.below)
         return this.#parts.checkpoints?.release(output.below)
       case "Recovered": {
-        const { acceptsDataLoss } = used(this.#disk)
-        used(this.#disk).recovered()
+        const { acceptsDataLoss } = requirePart(this.#disk)
+        requirePart(this.#disk).markRecovered()
         return this.#onEvent({ event: "recovered", partition, acceptsDataLoss })
       }
       case "Persist":
-        return used(this.#parts.checkpoints).keep(output.changes)
+        return requirePart(this.#parts.checkpoints).persist(output.changes)
       case "Request":
-        return used(this.#parts.checkpoints).ask(output.to, output.request)
+        return requirePart(this.#parts.checkpoints).requestFromPeer(output.to, output.request)
       case "Stage":
-        return used(this.#parts.checkpoints).stage(output.bucket)
+        return requirePart(this.#parts.checkpoints).stage(output.bucket)
       case "Install":
         return this.#install(output)
       case "Attest":
-        return used(this.#log).attest(output.bytes)
+        return requirePart(this.#log).attest(output.bytes)
       case "Waive":
-        return used(this.#log).waive(output.bytes)
+        return requirePart(this.#log).waive(output.bytes)
       case "Truncatable":
         // With a journal, checkpoints use journal positions, so a log position cannot release them.
         if (this.#parts.journal === undefined) this.#parts.checkpoints?.release(output.below)
-        return used(this.#log).truncatable(output.below)
+        return requirePart(this.#log).truncateBelow(output.below)
       case "Reattach":
-        return used(this.#log).reattach(output.complaint)
+        return requirePart(this.#log).reattach(output.complaint)
       case "Report":
-        return this.#onEvent(eventOf(output.event, partition))
+        return this.#onEvent(hostEventOf(output.event, partition))
       case "Trusted":
-        this.#parts.checkpoints?.putOn("passed")
+        this.#parts.checkpoints?.setProbation("passed")
         return this.#onEvent({ event: "trusted", partition })
       case "Rejoin":
         return this.#rejoin(output.report)
       case "Halt":
-        this.#parts.knownLogs?.left(this.status)
+        this.#parts.executedLogs?.recordPosition(this.status)
         this.#onEvent({ event: "halted", partition, ...output.report })
-        return this.#log?.leave()
+        return this.#log?.stopReading()
     }
   }
 
   /** Replaces the protocol with one that starts from a checkpoint fetched from peers. */
   #install({ checkpoint, takesOverAt }: ReplicaOutput & { readonly _tag: "Install" }): void {
     const { probation } = this.#protocol.status
-    const trial = probation === undefined ? {} : { probation }
+    const probationOptions = probation === undefined ? {} : { probation }
     // Reset the journal first: its records do not continue from the new checkpoint, and a replica that needs
     // a checkpoint can do without them.
     this.#parts.journal?.reset()
-    const { isWhole, begun } = used(this.#parts.checkpoints).install(checkpoint, (restore) =>
-      this.#parts.make({ restore, ...trial, ...(takesOverAt !== undefined && { takesOverAt }) }),
+    const { isWhole, begun } = requirePart(this.#parts.checkpoints).install(checkpoint, (restore) =>
+      this.#parts.createProtocol({
+        restore,
+        ...probationOptions,
+        ...(takesOverAt !== undefined && { takesOverAt }),
+      }),
     )
-    this.#protocol = begun ?? this.#parts.make(trial)
+    this.#protocol = begun ?? this.#parts.createProtocol(probationOptions)
     const { applied: seq, actors } = this.#protocol.status
     if (isWhole) this.#onEvent({ event: "installed", partition: this.#place.partition, seq, actors })
     this.#log?.reattach()
@@ -316,34 +320,37 @@ export class ReplicaHost {
   #rejoin(report: HaltReport): void {
     // Write the markers first. After a crash midway, the replica must not restart as a voter with an empty
     // state.
-    this.#disk?.lose()
-    this.#parts.checkpoints?.putOn("open")
+    this.#disk?.markLost()
+    this.#parts.checkpoints?.setProbation("open")
     this.#parts.journal?.reset()
     const evidence = this.#parts.checkpoints?.putAside(report.applied)
     const { partition } = this.#place
     this.#onEvent({ event: "rejoining", partition, ...report, ...(evidence && { evidence }) })
-    this.#parts.knownLogs?.disproved()
+    this.#parts.executedLogs?.discardPosition()
     // Without a log to replay, keep the current roster. Otherwise the replica would revert to the roster from
     // process start.
     const { roster } = this.#protocol.status
-    this.#protocol = this.#parts.make({ probation: "open", ...(this.#log === undefined && { roster }) })
+    this.#protocol = this.#parts.createProtocol({
+      probation: "open",
+      ...(this.#log === undefined && { roster }),
+    })
     this.#caughtUp = false
-    this.#log?.beginAnew()
+    this.#log?.reopen()
     this.#reportLoss()
     if (this.#journalError !== undefined) this.#step({ _tag: "JournalFailed", error: this.#journalError })
   }
 
   #reportLoss(): void {
     if (this.#disk?.isLost !== true) return
-    const detail = `${LOST}. ${this.#disk.advice}`
+    const detail = `${DISK_LOST}. ${this.#disk.advice}`
     this.#onEvent({ event: "disk-lost", partition: this.#place.partition, detail })
   }
 }
 
-const LOST = "the replica's disk is new or damaged, and may be missing acknowledged writes"
+const DISK_LOST = "the replica's disk is new or damaged, and may be missing acknowledged writes"
 
 /** Asserts that the component needed for a protocol output was opened. */
-function used<Part>(part: Part | undefined): Part {
+function requirePart<Part>(part: Part | undefined): Part {
   invariant(part !== undefined, "the protocol needs a component that its mode does not list in `uses`")
   return part
 }

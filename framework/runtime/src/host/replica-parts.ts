@@ -1,6 +1,12 @@
 import { randomUUID } from "node:crypto"
-import { type ActorDefinition, type Callers, type Determinism, Executor } from "@lockstep/actor"
-import { type Build, genesisRoster, LEGACY_SEMANTICS, type Partition, type ReplicaId } from "@lockstep/core"
+import { type ActorDefinition, type CallerIdentityMode, type Determinism, Executor } from "@lockstep/actor"
+import {
+  type Build,
+  genesisRoster,
+  LEGACY_SEMANTICS_VERSION,
+  type Partition,
+  type ReplicaId,
+} from "@lockstep/core"
 import type { Connection, Environment, GroupDescriptor } from "@lockstep/nats"
 import {
   OrphanedReplica,
@@ -9,22 +15,22 @@ import {
   type ReplicaProtocol,
   type ReplicationMode,
 } from "@lockstep/replication"
-import { Checkpoints } from "./checkpoints.ts"
+import { ReplicaCheckpoints } from "./checkpoints.ts"
 import type { DiskMarker } from "../storage/disk-marker.ts"
-import { eventOf, type HostEvent } from "./events.ts"
+import { hostEventOf, type HostEvent } from "./events.ts"
 import type { HostOptions } from "./host-options.ts"
-import { cautionOf } from "../group/hosting.ts"
-import type { Journaling } from "../storage/journal.ts"
-import { KnownLogs, missing } from "../storage/known-logs.ts"
+import { quorumSizesOf } from "../group/hosting.ts"
+import type { ReplicaJournal } from "../storage/journal.ts"
+import { ExecutedLogs, describeLostLog } from "../storage/executed-logs.ts"
 import { openJournal } from "../storage/locked-journal.ts"
-import type { Executions } from "../telemetry/traces/executions.ts"
-import type { ReplicaTimes } from "../telemetry/metrics/replica-times.ts"
-import type { Replications } from "../telemetry/traces/replications.ts"
-import { Rounds } from "../telemetry/traces/rounds.ts"
-import type { TimeAhead } from "../dev/time-ahead.ts"
+import type { ExecutionTracer } from "../telemetry/traces/execution-tracer.ts"
+import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
+import type { ReplicationTracer } from "../telemetry/traces/replication-tracer.ts"
+import { QuorumTracer } from "../telemetry/traces/quorum-tracer.ts"
+import type { ClockOffsets } from "../dev/clock-offsets.ts"
 
 /** Everything needed to start one partition of a replica. */
-export interface StartedReplica {
+export interface ReplicaSetup {
   readonly connection: Connection
   readonly group: GroupDescriptor
   readonly replica: ReplicaId
@@ -35,18 +41,18 @@ export interface StartedReplica {
   readonly build: Build
   readonly environment: Environment
   /** Clock offsets for `advance()`. Set only by `develop()`. */
-  readonly ahead: TimeAhead | undefined
+  readonly ahead: ClockOffsets | undefined
   /** Tracks disk loss. Set only in modes that have a journal and read no log. */
   readonly disk: DiskMarker | undefined
   /** Timing metrics. Undefined if metrics are disabled. */
-  readonly times: ReplicaTimes | undefined
+  readonly times: ReplicaTimings | undefined
 }
 
 /** The replication mode, and the tracing observers for execution and replication. */
-interface Surroundings {
+interface ModeAndObservers {
   readonly mode: ReplicationMode
-  readonly observer: Executions
-  readonly replications: Replications
+  readonly observer: ExecutionTracer
+  readonly replications: ReplicationTracer
 }
 
 /**
@@ -54,38 +60,38 @@ interface Surroundings {
  * protocol instances on top of them.
  */
 export class ReplicaParts {
-  readonly checkpoints: Checkpoints | undefined
-  readonly journal: Journaling | undefined
+  readonly checkpoints: ReplicaCheckpoints | undefined
+  readonly journal: ReplicaJournal | undefined
   /** Runs commands in modes in which one replica executes and the others receive the resulting state. */
   readonly executor: Executor | undefined
   /** Records which logs this replica has executed. Undefined without a `dataDir`. */
-  readonly knownLogs: KnownLogs | undefined
+  readonly executedLogs: ExecutedLogs | undefined
   /** An inert protocol that replaces the real one if the replica's log is gone. */
   readonly #orphaned: OrphanedReplica | undefined
-  readonly #started: StartedReplica
-  readonly #surroundings: Surroundings
+  readonly #setup: ReplicaSetup
+  readonly #modeAndObservers: ModeAndObservers
 
   constructor(
-    started: StartedReplica,
-    surroundings: Surroundings,
+    setup: ReplicaSetup,
+    modeAndObservers: ModeAndObservers,
     listener: {
       readonly onInput: (input: ReplicaInput) => void
       readonly onEvent: (event: HostEvent) => void
     },
   ) {
-    this.#started = started
-    this.#surroundings = surroundings
-    const { mode, observer } = surroundings
-    const { partition, definitions, options, times } = started
+    this.#setup = setup
+    this.#modeAndObservers = modeAndObservers
+    const { mode, observer } = modeAndObservers
+    const { partition, definitions, options, times } = setup
     const { onInput, onEvent } = listener
     const uses = new Set(mode.uses)
     const place = this.#place
-    const knownLogs =
-      uses.has("log") && options.dataDir !== undefined ? new KnownLogs(options.dataDir, place) : undefined
-    const lost = knownLogs?.lost(options.forgetLogs ?? [])
-    if (lost === undefined) this.knownLogs = knownLogs
+    const executedLogs =
+      uses.has("log") && options.dataDir !== undefined ? new ExecutedLogs(options.dataDir, place) : undefined
+    const lost = executedLogs?.findLostLog(options.forgetLogs ?? [])
+    if (lost === undefined) this.executedLogs = executedLogs
     else {
-      const found = { lostLog: lost.logId, applied: lost.seq, why: missing(lost, place) }
+      const found = { lostLog: lost.logId, applied: lost.seq, why: describeLostLog(lost, place) }
       this.#orphaned = new OrphanedReplica(place, found)
     }
     // A replica whose log is gone must leave its `dataDir` untouched.
@@ -99,7 +105,7 @@ export class ReplicaParts {
           onFailed: (error) => onEvent({ event: "journal-failed", partition, error }),
           onBlocked: (error) =>
             onInput(error === undefined ? { _tag: "JournalResumed" } : { _tag: "JournalFailed", error }),
-          onDamaged: () => started.disk?.lose(),
+          onDamaged: () => setup.disk?.markLost(),
           onCut: (cut) => onEvent({ event: "journal-cut", partition, ...cut }),
         },
       )
@@ -110,7 +116,7 @@ export class ReplicaParts {
         clock: Date.now,
         random: Math.random,
         uuid: randomUUID,
-        onUncaught: (uncaught) => onEvent(eventOf({ event: "actor-threw", ...uncaught }, partition)),
+        onUncaught: (uncaught) => onEvent(hostEventOf({ event: "actor-threw", ...uncaught }, partition)),
         observer,
         ...(times && { stopwatch: times }),
         ...(mode.state && { state: mode.state }),
@@ -118,7 +124,7 @@ export class ReplicaParts {
     if (!uses.has("checkpoints")) return
     try {
       const kept = { ...place, dataDir, storage: mode.storage, times }
-      this.checkpoints = new Checkpoints(started.connection, kept, listener)
+      this.checkpoints = new ReplicaCheckpoints(setup.connection, kept, listener)
     } catch (cause) {
       void this.journal?.close() // release the lock for a retry in this process
       throw cause
@@ -131,10 +137,10 @@ export class ReplicaParts {
   }
 
   /** Creates the protocol at process start. `isRestored` is true if it starts from a checkpoint. */
-  begin(): { readonly protocol: ReplicaProtocol; readonly isRestored: boolean } {
+  createFirstProtocol(): { readonly protocol: ReplicaProtocol; readonly isRestored: boolean } {
     try {
-      const restored = this.checkpoints?.restore((beginning) => this.make(beginning))
-      return { protocol: restored ?? this.make({}), isRestored: restored !== undefined }
+      const restored = this.checkpoints?.restore((beginning) => this.createProtocol(beginning))
+      return { protocol: restored ?? this.createProtocol({}), isRestored: restored !== undefined }
     } catch (cause) {
       this.checkpoints?.close()
       void this.journal?.close()
@@ -143,9 +149,9 @@ export class ReplicaParts {
   }
 
   /** Creates a protocol instance, which replaces any previous one. */
-  make(beginning: Partial<ReplicaOptions>): ReplicaProtocol {
-    const { group, definitions, options, determinism, build, environment, times, disk } = this.#started
-    const { mode, observer, replications } = this.#surroundings
+  createProtocol(beginning: Partial<ReplicaOptions>): ReplicaProtocol {
+    const { group, definitions, options, determinism, build, environment, times, disk } = this.#setup
+    const { mode, observer, replications } = this.#modeAndObservers
     replications.end()
     if (this.#orphaned !== undefined) return this.#orphaned
     return mode.replica({
@@ -154,21 +160,21 @@ export class ReplicaParts {
       determinism,
       build,
       callers: this.#callers,
-      semantics: group.semantics ?? LEGACY_SEMANTICS,
+      semantics: group.semantics ?? LEGACY_SEMANTICS_VERSION,
       mayWaive: environment === "development",
       acceptsEngines: options.accept?.includes("other-engine") === true,
-      caution: cautionOf(options.actors, group),
+      caution: quorumSizesOf(options.actors, group),
       checkpointEveryBatches: group.checkpointEveryBatches,
       checkpointEveryBytes: group.checkpointEveryBytes,
       incarnation: randomUUID(),
       observer,
       ...(times && { stopwatch: times }),
       ...(mode.traits.executes !== "all" && { shipments: replications }),
-      ...(mode.traits.decides === "quorum" && { quorums: new Rounds(this.#place) }),
+      ...(mode.traits.decides === "quorum" && { quorums: new QuorumTracer(this.#place) }),
       ...(options.actorBytesMax !== undefined && { actorBytesMax: options.actorBytesMax }),
       ...(this.journal && { journal: this.journal.records() }),
-      ...this.checkpoints?.begin(),
-      ...this.knownLogs?.begin(),
+      ...this.checkpoints?.protocolOptions(),
+      ...this.executedLogs?.protocolOptions(),
       ...disk?.begin({ journalFirst: this.journal?.first, hasCheckpoint: beginning.restore !== undefined }),
       ...beginning,
     })
@@ -176,23 +182,25 @@ export class ReplicaParts {
 
   /** Closes the journal and checkpoints. Resolves when all writes are durable. */
   async close(): Promise<void> {
-    this.#surroundings.replications.end()
+    this.#modeAndObservers.replications.end()
     await this.journal?.close()
     this.checkpoints?.close()
   }
 
-  get #callers(): Callers {
-    const { group, options } = this.#started
+  get #callers(): CallerIdentityMode {
+    const { group, options } = this.#setup
     const isNamed = group.authority !== undefined || options.accept?.includes("unverified-callers") === true
     return isNamed ? "named" : "anonymous"
   }
 
   /** The replica's identity, its initial roster and the id of its log. */
   get #place(): Pick<ReplicaOptions, "group" | "partition" | "replica" | "roster" | "logId"> {
-    const { group, partition, replica } = this.#started
+    const { group, partition, replica } = this.#setup
     const first = genesisRoster(group.replicas)
     // A replica that reads no log cannot replay roster changes, so it starts with the latest roster.
-    const roster = this.#surroundings.mode.uses.includes("log") ? first : (group.rosters[partition] ?? first)
+    const roster = this.#modeAndObservers.mode.uses.includes("log")
+      ? first
+      : (group.rosters[partition] ?? first)
     const logId = group.logIds[partition] ?? ""
     return { group: group.group, partition, replica, roster, logId }
   }

@@ -1,15 +1,15 @@
-import { define } from "@lockstep/actor"
+import { defineActor } from "@lockstep/actor"
 import { statfsSync } from "node:fs"
 import type { Build } from "@lockstep/core"
 import type { Connection, GroupDescriptor } from "@lockstep/nats"
 import { CLIENT_LIMITS } from "@lockstep/replication"
-import type { HostStatus } from "./former-names.ts"
+import type { HostStatus } from "./deprecated-names.ts"
 import type { HostOptions } from "./host-options.ts"
-import { hostable } from "../group/hosting.ts"
+import { hostableModeOf } from "../group/hosting.ts"
 import type { LogStatus } from "./log-watch.ts"
-import { Parcels } from "../transport/parcels.ts"
-import { type ClassShape, shapeOf } from "../group/class-shape.ts"
-import { Rate } from "../telemetry/rate.ts"
+import { Fragmenter } from "../transport/fragmenter.ts"
+import { type ClassShape, classShapeOf } from "../group/class-shape.ts"
+import { RateLimiter } from "../telemetry/rate-limiter.ts"
 
 /** A replica's status report, served on `/status` and sent in reply to an operator's survey. */
 export interface ReplicaReport {
@@ -39,7 +39,7 @@ export interface ReplicaReport {
 }
 
 /** The part of a {@link ReplicaReport} that describes one partition. */
-export type PartitionReport = Readonly<ReturnType<typeof partitionOf>>
+export type PartitionReport = Readonly<ReturnType<typeof partitionReportOf>>
 
 interface Reporter {
   readonly group: GroupDescriptor
@@ -66,18 +66,18 @@ export function reportSubject(group: string, replica: string): string {
 }
 
 const ANSWERS_PER_SECOND = 100
-const WORD_BYTES_MAX = 64
+const SURVEY_ID_BYTES_MAX = 64
 const REPORT_BYTES_MAX = 4 * 1024 * 1024
 
 /** Replies to operators' status surveys, with a rate limit, until the connection closes. */
 export function answerSurveys(connection: Connection, host: Reporter): void {
   const { group } = host.group
-  const rate = new Rate(ANSWERS_PER_SECOND)
-  connection.subscribe(surveySubject(group), (_, word) => {
-    if (word.length > WORD_BYTES_MAX || !rate.take()) return
-    const answer = Buffer.from(JSON.stringify({ survey: Buffer.from(word).toString(), ...host.report() }))
-    for (const part of new Parcels().pack(answer, connection.payloadBytesMax))
-      connection.offer(reportSubject(group, host.replica), part)
+  const rate = new RateLimiter(ANSWERS_PER_SECOND)
+  connection.subscribe(surveySubject(group), (_, surveyId) => {
+    if (surveyId.length > SURVEY_ID_BYTES_MAX || !rate.take()) return
+    const answer = Buffer.from(JSON.stringify({ survey: Buffer.from(surveyId).toString(), ...host.report() }))
+    for (const part of new Fragmenter().split(answer, connection.payloadBytesMax))
+      connection.publishUnlessCongested(reportSubject(group, host.replica), part)
   })
 }
 
@@ -90,22 +90,22 @@ export function subscribeToReports(
   group: string,
   onReport: (subject: string, bytes: Uint8Array) => void,
 ): () => void {
-  const parcels = new Parcels(REPORT_BYTES_MAX)
+  const fragmenter = new Fragmenter(REPORT_BYTES_MAX)
   return connection.subscribe(reportSubject(group, "*"), (subject, part) => {
-    const bytes = parcels.unpack(subject, part)
+    const bytes = fragmenter.reassemble(subject, part)
     if (bytes !== undefined) onReport(subject, bytes)
   })
 }
 
-export function reportOf(host: Reporter, { actors, dataDir, drainMs }: HostOptions): ReplicaReport {
+export function replicaReportOf(host: Reporter, { actors, dataDir, drainMs }: HostOptions): ReplicaReport {
   const { kind, traits, quorum, uses } = actors
-    .map((actorClass) => hostable(actorClass, host.group))
+    .map((actorClass) => hostableModeOf(actorClass, host.group))
     .reduce((most, other) => (other.quorum > most.quorum ? other : most))
   return {
     replica: host.replica,
     group: host.group.group,
     build: host.build.digest.slice(0, 8),
-    shapes: actors.map(define).map(shapeOf),
+    shapes: actors.map(defineActor).map(classShapeOf),
     followsRosters: true,
     engine: host.build.parts.get("Node"),
     mode: { kind, decides: traits.decides, quorum, usesLog: uses.includes("log") },
@@ -114,7 +114,9 @@ export function reportOf(host: Reporter, { actors, dataDir, drainMs }: HostOptio
     clockMs: Date.now(),
     disk: dataDir === undefined ? undefined : diskOf(dataDir),
     drainMs: drainMs ?? CLIENT_LIMITS.deadlineMs,
-    partitions: host.status.map((status, partition) => partitionOf(status, partition, host.logs[partition])),
+    partitions: host.status.map((status, partition) =>
+      partitionReportOf(status, partition, host.logs[partition]),
+    ),
   }
 }
 
@@ -127,7 +129,7 @@ function diskOf(folder: string): ReplicaReport["disk"] {
   }
 }
 
-function partitionOf(status: HostStatus, partition: number, log: LogStatus | undefined) {
+function partitionReportOf(status: HostStatus, partition: number, log: LogStatus | undefined) {
   const { build, term, reign } = status
   return {
     partition,

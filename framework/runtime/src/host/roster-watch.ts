@@ -1,29 +1,29 @@
 import { Partition, type Roster } from "@lockstep/core"
-import { type Connection, type GroupDescriptor, readRoster } from "@lockstep/nats"
-import type { KnownGroup } from "../group/known-group.ts"
+import { type Connection, type GroupDescriptor, readRosterCopy } from "@lockstep/nats"
+import type { CachedGroup } from "../group/cached-group.ts"
 
-const WATCH_MS = 1000
+const POLL_MS = 1000
 
 /** The cache and the callback that receive polled rosters. */
-interface Followers {
-  readonly known: KnownGroup | undefined
+interface RosterListeners {
+  readonly known: CachedGroup | undefined
   readonly onRoster: (partition: Partition, roster: Roster) => void
 }
 
 /** Polls the rosters in the logs' stream metadata, for a replica that does not read the log. */
 export class RosterWatch {
   readonly #connection: Connection
-  readonly #followers: Followers
-  readonly #timer = setTimeout(() => void this.#look(), WATCH_MS).unref()
+  readonly #listeners: RosterListeners
+  readonly #timer = setTimeout(() => void this.#poll(), POLL_MS).unref()
   #group: GroupDescriptor
   /** The descriptor last written to disk. */
-  #kept: GroupDescriptor
+  #persisted: GroupDescriptor
   #isClosed = false
 
-  constructor(connection: Connection, group: GroupDescriptor, followers: Followers) {
+  constructor(connection: Connection, group: GroupDescriptor, listeners: RosterListeners) {
     this.#connection = connection
-    this.#group = this.#kept = group
-    this.#followers = followers
+    this.#group = this.#persisted = group
+    this.#listeners = listeners
   }
 
   /** The group descriptor, with the latest rosters seen. */
@@ -36,24 +36,24 @@ export class RosterWatch {
     clearTimeout(this.#timer)
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     // Ignore failures while the log is unavailable. Peers may deliver the roster in the meantime.
     await Promise.allSettled(this.#group.rosters.map((known, index) => this.#read(Partition(index), known)))
     if (this.#isClosed) return
     this.#timer.refresh()
     try {
-      if (this.#kept !== this.#group) this.#followers.known?.write(this.#group)
-      this.#kept = this.#group
+      if (this.#persisted !== this.#group) this.#listeners.known?.write(this.#group)
+      this.#persisted = this.#group
     } catch {
       // The next poll retries the write. The journal reports disk failures.
     }
   }
 
   async #read(partition: Partition, known: Roster): Promise<void> {
-    const roster = await readRoster(this.#connection, { group: this.#group.group, partition })
+    const roster = await readRosterCopy(this.#connection, { group: this.#group.group, partition })
     if (this.#isClosed || roster.epoch < known.epoch) return
     if (roster.epoch > known.epoch)
       this.#group = { ...this.#group, rosters: this.#group.rosters.with(partition, roster) }
-    this.#followers.onRoster(partition, roster)
+    this.#listeners.onRoster(partition, roster)
   }
 }

@@ -1,6 +1,6 @@
 import { existsSync, renameSync, rmSync, statSync } from "node:fs"
 import type { DatabaseSync } from "node:sqlite"
-import { sqlite } from "./sqlite.ts"
+import { loadSqlite } from "./sqlite.ts"
 
 /**
  * Selects the SQLite page size. Erasure-coded shards use `"large"`, because a page that fits fewer than four
@@ -12,21 +12,21 @@ export type RowSize = "small" | "large"
  * Opens a checkpoint database, creating it if necessary. An existing file is not validated until it is read.
  */
 export function openDatabase(file: string, rows: RowSize): DatabaseSync {
-  if (!existsSync(file) || statSync(file).size === 0) make(file, rows)
-  return new (sqlite().DatabaseSync)(file)
+  if (!existsSync(file) || statSync(file).size === 0) createDatabase(file, rows)
+  return new (loadSqlite().DatabaseSync)(file)
 }
 
 /**
  * Creates the database under a temporary name and then renames it, so a crash leaves no file that looks
  * corrupt.
  */
-function make(file: string, rows: RowSize): void {
+function createDatabase(file: string, rows: RowSize): void {
   const unfinished = `${file}.new`
   rmSync(unfinished, { force: true })
   // Remove leftover WAL files, which SQLite would apply to the new database.
   for (const name of [unfinished, file])
     for (const ending of ["-wal", "-shm"]) rmSync(`${name}${ending}`, { force: true })
-  const database = new (sqlite().DatabaseSync)(unfinished)
+  const database = new (loadSqlite().DatabaseSync)(unfinished)
   try {
     database.exec(`
       PRAGMA page_size = ${rows === "small" ? 4096 : 16_384};

@@ -3,13 +3,13 @@ import { join } from "node:path"
 import { type Connection, recordStart } from "@lockstep/nats"
 import type { ReplicaOptions } from "@lockstep/replication"
 import { hasJournal } from "./journal.ts"
-import { syncNow } from "./synced.ts"
-import type { Place } from "../telemetry/place.ts"
+import { fsyncPath } from "./synced.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 
 /** State of a replica's disk. `empty` means that no data is missing and no journal has been written yet. */
 type State = "empty" | "intact" | `lost-${string}`
 
-interface Disk extends Place {
+interface Disk extends ReplicaLocation {
   readonly logId: string
   readonly dataDir: string | undefined
   /** True if the replica must copy its peers' state even on its first start. */
@@ -62,7 +62,7 @@ export class DiskMarker {
       // Record the start in case an earlier release did not. If the log is unavailable, the next start
       // retries.
       recordStart(connection, disk, disk.replica).catch(() => undefined)
-      if (marker.isLost) marker.lose() // adds an id to a hand-written `lost` marker
+      if (marker.isLost) marker.markLost() // adds an id to a hand-written `lost` marker
     }
     return marker
   }
@@ -99,7 +99,7 @@ export class DiskMarker {
     const { journalFirst, hasCheckpoint } = found
     this.#hasJournal = journalFirst !== undefined
     if (journalFirst === undefined ? this.#state === "intact" : journalFirst > 1 && !hasCheckpoint)
-      this.lose()
+      this.markLost()
     if (this.isLost) return { disk: "lost", acceptsDataLoss: this.acceptsDataLoss }
     return { disk: this.#isFirstStart ? "first-start" : "intact" }
   }
@@ -108,17 +108,17 @@ export class DiskMarker {
    * Records that a journal exists, so a missing journal later counts as data loss. Call it before
    * acknowledging a write.
    */
-  journaled(): void {
+  markJournaled(): void {
     this.#hasJournal = true
     if (this.#state === "empty") this.#set("intact")
   }
 
   /** Marks the disk as lost. Call it before discarding damaged data. */
-  lose(): void {
+  markLost(): void {
     if (this.#state?.startsWith("lost-") !== true) this.#set(`lost-${this.#disk.lossId}`)
   }
 
-  recovered(): void {
+  markRecovered(): void {
     this.#set(this.#hasJournal ? "intact" : "empty")
   }
 
@@ -129,7 +129,7 @@ export class DiskMarker {
       mkdirSync(dataDir, { recursive: true })
       if (this.#state === undefined) writeFileSync(path + state, "")
       else renameSync(path + this.#state, path + state)
-      syncNow(dataDir)
+      fsyncPath(dataDir)
     }
     this.#state = state
   }

@@ -13,9 +13,9 @@ import { type FileHandle, open, readFile, rm } from "node:fs/promises"
 import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { type GroupName, invariant, type Partition, type ReplicaId } from "@lockstep/core"
-import { exchange } from "./aside.ts"
-import { decodeHeader, encodeFrames, encodeHeader, framesOf, isTorn } from "./segment.ts"
-import { openSynced, syncNow, writeSynced } from "./synced.ts"
+import { swapInFilesOfLog } from "./set-aside.ts"
+import { decodeSegmentHeader, encodeFrames, encodeSegmentHeader, framesOf, isTornWrite } from "./segment.ts"
+import { openSynced, fsyncPath, writeSynced } from "./synced.ts"
 
 /** A write that replaces everything in the journal from position `from` onwards with `records`. */
 export interface JournalWrite {
@@ -48,7 +48,7 @@ export interface JournalListener {
 }
 
 /** The journal interface that a replica host uses. Implemented on disk and in memory. */
-export type Journaling = Pick<Journal, "first" | "records" | "write" | "trim" | "reset" | "close">
+export type ReplicaJournal = Pick<Journal, "first" | "records" | "write" | "trim" | "reset" | "close">
 
 /**
  * The write-ahead journal of one replica's partition, stored in segment files. Records are addressed by
@@ -110,7 +110,7 @@ export class Journal {
     invariant(this.#untouched, "the journal must be read before it is written to")
     for (const { file } of this.#segments) {
       const bytes = readFileSync(file)
-      const header = decodeHeader(bytes)
+      const header = decodeSegmentHeader(bytes)
       if (header === undefined) return // corrupted since it was opened
       for (const { record } of framesOf(bytes, header)) yield record
     }
@@ -138,7 +138,7 @@ export class Journal {
    */
   reset(): void {
     closeSync(openSync(this.#marker, "w"))
-    syncNow(this.#directory)
+    fsyncPath(this.#directory)
     this.#resets++
     this.#queue = []
     this.#trimBelow = 0
@@ -150,7 +150,7 @@ export class Journal {
     this.#closing = true
     await this.#running
     this.#closed = true
-    await this.#letGo()
+    await this.#closeHandle()
   }
 
   get #end(): number {
@@ -184,29 +184,29 @@ export class Journal {
   }
 
   /** Sets aside segments of other logs, and restores any segments of this log that were set aside. */
-  #exchange(): void {
+  #swapInOwnFiles(): void {
     const files = this.#files().map(({ file }) => ({
       file,
-      logId: decodeHeader(readFileSync(file))?.logId,
+      logId: decodeSegmentHeader(readFileSync(file))?.logId,
     }))
     const isOurs = (name: string): boolean => this.#firstOf(name) !== undefined
-    if (exchange(this.#directory, files, this.#logId, isOurs)) syncNow(this.#directory)
+    if (swapInFilesOfLog(this.#directory, files, this.#logId, isOurs)) fsyncPath(this.#directory)
   }
 
   /** Loads the segments up to the first torn or corrupt record, and discards the rest. */
   #open(): Array<Segment> {
     if (existsSync(this.#marker)) {
       for (const { file } of this.#files()) rmSync(file, { force: true })
-      syncNow(this.#directory)
+      fsyncPath(this.#directory)
       rmSync(this.#marker, { force: true })
     }
-    this.#exchange()
+    this.#swapInOwnFiles()
     const files = this.#files()
     const segments: Array<Segment> = []
     let cutBytes = 0
     for (const { first, file } of files) {
       const bytes = readFileSync(file)
-      const header = decodeHeader(bytes)
+      const header = decodeSegmentHeader(bytes)
       const last = segments.at(-1)
       const follows = last === undefined || (header?.first === last.end && header.chain === last.chain)
       if (cutBytes > 0 || header === undefined || header.first !== first || !follows) {
@@ -220,13 +220,13 @@ export class Journal {
         [end, bytesWhole, chain] = [frame.position + 1, frame.end, frame.chain]
       segments.push({ file, first, end, bytes: bytesWhole, chain })
       cutBytes += bytes.length - bytesWhole
-      if (!isTorn(bytes.subarray(bytesWhole), { position: end, chain })) this.#listener.onDamaged?.()
+      if (!isTornWrite(bytes.subarray(bytesWhole), { position: end, chain })) this.#listener.onDamaged?.()
       if (cutBytes > 0) truncateSync(file, bytesWhole)
     }
     if (cutBytes > 0) {
       const last = segments.at(-1)
-      if (last !== undefined) syncNow(last.file)
-      syncNow(this.#directory)
+      if (last !== undefined) fsyncPath(last.file)
+      fsyncPath(this.#directory)
       this.#listener.onCut({ position: (last?.end ?? 1) - 1, bytes: cutBytes })
     }
     return segments
@@ -240,8 +240,9 @@ export class Journal {
   async #run(): Promise<void> {
     await Promise.resolve() // lets writes from the same tick share a flush
     for (;;) {
-      if (this.#resetsDone < this.#resets) await this.#persist(() => this.#empty(this.#resets))
-      else if (this.#trimBelow > 0) await this.#shorten()
+      if (this.#resetsDone < this.#resets)
+        await this.#retryUntilDone(() => this.#removeAllSegments(this.#resets))
+      else if (this.#trimBelow > 0) await this.#removeTrimmedSegments()
       else if (this.#queue.length > 0) await this.#flush()
       else break
       if (this.#closing && this.#failing) break
@@ -268,12 +269,12 @@ export class Journal {
       count++
     }
     this.#queue.splice(0, count)
-    if (await this.#persist(() => this.#put(from, records)))
+    if (await this.#retryUntilDone(() => this.#writeRecords(from, records)))
       if (resets === this.#resets) this.#listener.onJournaled(last.write)
   }
 
   /** Retries `attempt` until it succeeds, or the journal is closed or reset. Returns whether it succeeded. */
-  async #persist(attempt: () => Promise<void>): Promise<boolean> {
+  async #retryUntilDone(attempt: () => Promise<void>): Promise<boolean> {
     const resets = this.#resets
     for (;;) {
       try {
@@ -282,16 +283,16 @@ export class Journal {
         this.#failing = false
         return true
       } catch (cause) {
-        await this.#letGo()
-        const isNews = !this.#failing
+        await this.#closeHandle()
+        const isFirstFailure = !this.#failing
         this.#failing = true
-        if (isNews) {
+        if (isFirstFailure) {
           const error = cause instanceof Error ? cause.message : String(cause)
           this.#listener.onFailed(error)
           this.#listener.onBlocked?.(error)
         }
         // The disk may be full, and a pending trim can free space.
-        if (this.#trimBelow > 0) await this.#shorten()
+        if (this.#trimBelow > 0) await this.#removeTrimmedSegments()
         if (!this.#closing) await sleep(RETRY_MS)
         if (this.#closing || resets !== this.#resets) return false
       }
@@ -302,8 +303,8 @@ export class Journal {
    * Writes and syncs records. Safe to retry after any failure, because segment metadata is updated only after
    * the sync.
    */
-  async #put(from: number, records: ReadonlyArray<Uint8Array>): Promise<void> {
-    if (from !== this.#end) await this.#cut(from)
+  async #writeRecords(from: number, records: ReadonlyArray<Uint8Array>): Promise<void> {
+    if (from !== this.#end) await this.#truncateFrom(from)
     if (records.length === 0) return
     const last = this.#segments.at(-1)
     if (last !== undefined && last.bytes < this.#segmentBytesMax) {
@@ -314,9 +315,9 @@ export class Journal {
       last.end = from + records.length
       last.chain = frames.chain
     } else {
-      await this.#letGo()
+      await this.#closeHandle()
       const before = last?.chain ?? 0
-      const header = encodeHeader({ logId: this.#logId, first: from, chain: before })
+      const header = encodeSegmentHeader({ logId: this.#logId, first: from, chain: before })
       const frames = encodeFrames(records, from, before)
       const bytes = Buffer.concat([header, frames.bytes])
       const file = this.#file(from)
@@ -332,9 +333,9 @@ export class Journal {
    * Removes all records from position `from` onwards. If `from` is past the end, removes everything, because
    * the journal cannot have gaps.
    */
-  async #cut(from: number): Promise<void> {
+  async #truncateFrom(from: number): Promise<void> {
     const begin = from > this.#end ? 0 : from
-    await this.#letGo()
+    await this.#closeHandle()
     for (;;) {
       const last = this.#segments.at(-1)
       if (last === undefined || last.first < begin) break
@@ -344,7 +345,7 @@ export class Journal {
     const last = this.#segments.at(-1)
     if (last !== undefined && begin < last.end) {
       const bytes = await readFile(last.file)
-      const header = decodeHeader(bytes)
+      const header = decodeSegmentHeader(bytes)
       const frames = header === undefined ? [] : [...framesOf(bytes, header)]
       const before = frames.find(({ position }) => position === begin - 1)
       if (before === undefined)
@@ -360,7 +361,7 @@ export class Journal {
   }
 
   /** Deletes trimmed segments one at a time, oldest first, so a crash never leaves a gap. */
-  async #shorten(): Promise<void> {
+  async #removeTrimmedSegments(): Promise<void> {
     const below = this.#trimBelow
     this.#trimBelow = 0
     try {
@@ -377,8 +378,8 @@ export class Journal {
     }
   }
 
-  async #empty(resets: number): Promise<void> {
-    await this.#letGo()
+  async #removeAllSegments(resets: number): Promise<void> {
+    await this.#closeHandle()
     for (const { file } of this.#files()) await rm(file, { force: true })
     await this.#syncDirectory()
     this.#segments = []
@@ -386,7 +387,7 @@ export class Journal {
     this.#resetsDone = resets
   }
 
-  async #letGo(): Promise<void> {
+  async #closeHandle(): Promise<void> {
     const handle = this.#handle
     this.#handle = undefined
     // A close error is harmless, because this handle is never used again.
@@ -410,7 +411,7 @@ export function hasJournal(directory: string, of: ConstructorParameters<typeof J
     .filter(
       (name) => name.startsWith(`${of.group}-${of.partition}-${of.replica}.`) && name.endsWith(".journal"),
     )
-    .some((name) => decodeHeader(readFileSync(join(directory, name)))?.logId === of.logId)
+    .some((name) => decodeSegmentHeader(readFileSync(join(directory, name)))?.logId === of.logId)
 }
 
 /** The durable part of one journal file. */

@@ -1,9 +1,9 @@
 import { mkdirSync } from "node:fs"
 import { join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
-import { Journal, type Journaling, type JournalListener } from "./journal.ts"
-import { sqlite } from "./sqlite.ts"
-import type { Place } from "../telemetry/place.ts"
+import { Journal, type ReplicaJournal, type JournalListener } from "./journal.ts"
+import { loadSqlite } from "./sqlite.ts"
+import type { ReplicaLocation } from "../telemetry/replica-location.ts"
 import { VolatileJournal } from "./volatile-journal.ts"
 
 /**
@@ -11,12 +11,12 @@ import { VolatileJournal } from "./volatile-journal.ts"
  * one.
  */
 export function openJournal(
-  of: Place & { readonly logId: string; readonly dataDir: string | undefined },
+  of: ReplicaLocation & { readonly logId: string; readonly dataDir: string | undefined },
   listener: JournalListener,
-): Journaling {
+): ReplicaJournal {
   const { dataDir, group, partition, replica } = of
   if (dataDir === undefined) return new VolatileJournal((write) => listener.onJournaled(write))
-  const lock = lockOf(dataDir, `${group}-${partition}-${replica}.lock`)
+  const lock = acquireLock(dataDir, `${group}-${partition}-${replica}.lock`)
   try {
     return new LockedJournal(lock, dataDir, of, listener)
   } catch (cause) {
@@ -45,9 +45,9 @@ const SQLITE_BUSY = 5
  * Takes an exclusive file lock through SQLite. The lock is released on close or when the process exits.
  * Throws if another process holds it.
  */
-function lockOf(dataDir: string, name: string): DatabaseSync {
+function acquireLock(dataDir: string, name: string): DatabaseSync {
   mkdirSync(dataDir, { recursive: true })
-  const lock = new (sqlite().DatabaseSync)(join(dataDir, name))
+  const lock = new (loadSqlite().DatabaseSync)(join(dataDir, name))
   try {
     lock.exec("BEGIN EXCLUSIVE")
     return lock

@@ -16,7 +16,7 @@ export interface SegmentHeader {
 }
 
 /** A record as stored in a segment file, with its position and chained checksum. */
-export interface Frame {
+export interface JournalFrame {
   readonly position: number
   readonly record: Buffer
   readonly chain: number
@@ -24,7 +24,7 @@ export interface Frame {
   readonly end: number
 }
 
-export function encodeHeader({ logId, first, chain }: SegmentHeader): Buffer {
+export function encodeSegmentHeader({ logId, first, chain }: SegmentHeader): Buffer {
   const name = Buffer.from(logId)
   const bytes = Buffer.alloc(HEADER_BYTES + name.length)
   bytes.write(MAGIC, 0, "latin1")
@@ -37,7 +37,7 @@ export function encodeHeader({ logId, first, chain }: SegmentHeader): Buffer {
 }
 
 /** Parses a segment header. Returns undefined if it is torn or corrupt. */
-export function decodeHeader(bytes: Buffer): (SegmentHeader & { readonly end: number }) | undefined {
+export function decodeSegmentHeader(bytes: Buffer): (SegmentHeader & { readonly end: number }) | undefined {
   if (bytes.length < HEADER_BYTES || bytes.toString("latin1", 0, 4) !== MAGIC) return undefined
   const end = HEADER_BYTES + bytes.readUInt16LE(18)
   if (end > bytes.length || crc32(bytes.subarray(8, end)) !== bytes.readUInt32LE(4)) return undefined
@@ -76,7 +76,7 @@ export function encodeFrames(
 export function* framesOf(
   bytes: Buffer,
   header: SegmentHeader & { readonly end: number },
-): Generator<Frame, void> {
+): Generator<JournalFrame, void> {
   let { first: position, chain, end: at } = header
   while (at + FRAME_BYTES <= bytes.length) {
     const end = at + FRAME_BYTES + bytes.readUInt32LE(at + 4)
@@ -93,7 +93,7 @@ export function* framesOf(
  * Whether the bytes after a file's last intact frame are an unfinished write, which was never acknowledged.
  * Anything else may be a damaged record. `next` gives the expected position and the preceding checksum.
  */
-export function isTorn(rest: Buffer, next: Pick<Frame, "position" | "chain">): boolean {
+export function isTornWrite(rest: Buffer, next: Pick<JournalFrame, "position" | "chain">): boolean {
   if (rest.length < FRAME_BYTES || rest.every((byte) => byte === 0)) return true
   if (rest.readUIntLE(8, POSITION_BYTES) !== next.position) return false
   if (FRAME_BYTES + rest.readUInt32LE(4) <= rest.length) return false

@@ -1,4 +1,4 @@
 /** Loads `node:sqlite` on first use, so processes that only run clients never load it. */
-export function sqlite(): typeof import("node:sqlite") {
+export function loadSqlite(): typeof import("node:sqlite") {
   return process.getBuiltinModule("node:sqlite")
 }

@@ -1,7 +1,7 @@
 import type { DatabaseSync, StatementSync } from "node:sqlite"
 
 /** The checkpoint store's frequently used SQL statements, prepared once. */
-export class Statements {
+export class PreparedStatements {
   readonly newest: StatementSync
   readonly oldest: StatementSync
   readonly base: StatementSync
@@ -28,7 +28,9 @@ export class Statements {
     this.base = prepare("SELECT max(seq) AS seq FROM checkpoint WHERE seq <= ?")
     this.checkpoint = prepare("SELECT seq, log, header FROM checkpoint WHERE seq = ?")
     this.row = prepare("SELECT bytes FROM row WHERE bucket = ? AND id = ? ORDER BY seq DESC LIMIT 1")
-    this.bucketRows = prepare(`SELECT ${NAME}, bytes FROM row WHERE bucket = ? AND seq <= ? ORDER BY id, seq`)
+    this.bucketRows = prepare(
+      `SELECT ${ID_AS_BLOB_SQL}, bytes FROM row WHERE bucket = ? AND seq <= ? ORDER BY id, seq`,
+    )
     this.buckets = prepare("SELECT bucket, digest FROM bucket WHERE seq <= ? ORDER BY bucket, seq")
     this.setRow = prepare("INSERT OR REPLACE INTO row (bucket, id, seq, bytes) VALUES (?, ?, ?, ?)")
     this.setBucket = prepare("INSERT OR REPLACE INTO bucket (bucket, seq, digest) VALUES (?, ?, ?)")
@@ -50,7 +52,7 @@ export class Statements {
 }
 
 /** SQL that keeps only the newest version of each row, and removes deleted rows entirely. */
-export const OLD_VERSIONS = `
+export const DELETE_OLD_VERSIONS_SQL = `
   DELETE FROM row WHERE EXISTS (
     SELECT 1 FROM row AS newer WHERE newer.bucket = row.bucket AND newer.id = row.id AND newer.seq > row.seq);
   DELETE FROM row WHERE bytes IS NULL`
@@ -59,8 +61,8 @@ export const OLD_VERSIONS = `
  * SQL expression that selects a row's id as bytes. Ids contain NUL characters, and Node before 24.16
  * truncates text columns at the first one.
  */
-export const NAME = "CAST(id AS BLOB) AS name"
+export const ID_AS_BLOB_SQL = "CAST(id AS BLOB) AS name"
 
-export function idOf(name: Uint8Array): string {
+export function decodeRowId(name: Uint8Array): string {
   return Buffer.from(name.buffer, name.byteOffset, name.byteLength).toString("utf8")
 }

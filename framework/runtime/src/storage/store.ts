@@ -3,7 +3,7 @@ import { dirname, join } from "node:path"
 import type { DatabaseSync } from "node:sqlite"
 import {
   bucketDigest,
-  BUCKETS,
+  BUCKET_COUNT,
   type Digest,
   type GroupName,
   type Partition,
@@ -12,15 +12,15 @@ import {
 import {
   type Checkpoint,
   type CheckpointChanges,
-  type Library,
-  placeOf,
-  type Shelf,
+  type TransferSource,
+  bucketOfRow,
+  type CheckpointReader,
   type StagedBucket,
   type StagedCheckpoint,
 } from "@lockstep/replication"
 import { openDatabase, type RowSize } from "./database.ts"
-import { idOf, NAME, OLD_VERSIONS, Statements } from "./statements.ts"
-import { syncNow } from "./synced.ts"
+import { decodeRowId, ID_AS_BLOB_SQL, DELETE_OLD_VERSIONS_SQL, PreparedStatements } from "./statements.ts"
+import { fsyncPath } from "./synced.ts"
 
 /**
  * Stores the recent checkpoints of one replica's partition in SQLite (`synchronous = FULL`), as versioned
@@ -28,10 +28,10 @@ import { syncNow } from "./synced.ts"
  * checkpoint is written atomically. The store does not verify row contents: a checkpoint carries its own
  * digest, which is checked on restore.
  */
-export class CheckpointStore implements Shelf, Library {
+export class CheckpointStore implements CheckpointReader, TransferSource {
   readonly #file: string
   #database: DatabaseSync
-  #prepared: Statements | undefined
+  #prepared: PreparedStatements | undefined
   readonly #logId: string
   readonly #rows: RowSize
   /** Path to which the last `load()` moved a database that belonged to another log, if any. */
@@ -67,8 +67,8 @@ export class CheckpointStore implements Shelf, Library {
   load(): Checkpoint | undefined {
     const found = this.#newest()
     const isOther =
-      found?.log !== this.#logId && (found !== undefined || existsSync(this.#asideOf(this.#logId)))
-    this.aside = isOther ? this.#exchange(found) : undefined
+      found?.log !== this.#logId && (found !== undefined || existsSync(this.#asidePathOf(this.#logId)))
+    this.aside = isOther ? this.#swapInOwnFile(found) : undefined
     const newest = isOther ? this.#newest() : found
     if (newest === undefined) return undefined
     this.#findChanges()
@@ -80,7 +80,7 @@ export class CheckpointStore implements Shelf, Library {
   }
 
   /** Returns the path of the set-aside database for `log`, used while the replica follows a different log. */
-  #asideOf(log: string): string {
+  #asidePathOf(log: string): string {
     return `${this.#file}.of-${log}`
   }
 
@@ -89,11 +89,11 @@ export class CheckpointStore implements Shelf, Library {
    * This preserves data if a replica is started against the wrong servers. Returns the path of the set-aside
    * file, which remains until an operator deletes it.
    */
-  #exchange(found: HeaderRow | undefined): string | undefined {
+  #swapInOwnFile(found: HeaderRow | undefined): string | undefined {
     this.#database.close()
-    const wanted = this.#asideOf(this.#logId)
+    const wanted = this.#asidePathOf(this.#logId)
     // A checkpoint at position 0 holds no data. Delete it, so it cannot overwrite a set-aside file that does.
-    const aside = found === undefined || found.seq === 0 ? undefined : this.#asideOf(found.log)
+    const aside = found === undefined || found.seq === 0 ? undefined : this.#asidePathOf(found.log)
     if (aside === undefined) rmSync(this.#file)
     else renameSync(this.#file, aside)
     if (existsSync(wanted)) renameSync(wanted, this.#file)
@@ -113,10 +113,10 @@ export class CheckpointStore implements Shelf, Library {
     // The versions of a row are adjacent, newest first.
     let last: string | undefined
     for (const row of this.#database
-      .prepare(`SELECT ${NAME}, bytes FROM row ORDER BY bucket, id, seq DESC`)
+      .prepare(`SELECT ${ID_AS_BLOB_SQL}, bytes FROM row ORDER BY bucket, id, seq DESC`)
       .iterate()) {
       const { name, bytes } = row as unknown as VersionRow // matches the SQL schema
-      const id = idOf(name)
+      const id = decodeRowId(name)
       if (id !== last && bytes !== null) yield [id, bytes]
       last = id
     }
@@ -124,7 +124,7 @@ export class CheckpointStore implements Shelf, Library {
 
   /** Reads one row of the newest checkpoint. */
   read(id: string): Uint8Array | undefined {
-    const row = this.#statements.row.get(placeOf(id), id) as VersionRow | undefined // matches the SQL schema
+    const row = this.#statements.row.get(bucketOfRow(id), id) as VersionRow | undefined // matches the SQL schema
     return row?.bytes ?? undefined
   }
 
@@ -133,7 +133,7 @@ export class CheckpointStore implements Shelf, Library {
   ): { readonly header: Uint8Array; readonly buckets: ReadonlyArray<Digest> } | undefined {
     const kept = this.#statements.checkpoint.get(seq) as HeaderRow | undefined // matches the SQL schema
     if (kept === undefined) return undefined
-    const buckets = Array.from({ length: BUCKETS }, () => EMPTY_BUCKET)
+    const buckets = Array.from({ length: BUCKET_COUNT }, () => EMPTY_BUCKET)
     for (const row of this.#statements.buckets.iterate(seq)) {
       const { bucket, digest } = row as { readonly bucket: number; readonly digest: Digest } // matches the SQL schema
       buckets[bucket] = digest
@@ -145,7 +145,7 @@ export class CheckpointStore implements Shelf, Library {
     const rows = new Map<string, Uint8Array>()
     for (const row of this.#statements.bucketRows.iterate(index, seq)) {
       const { name, bytes } = row as unknown as VersionRow // matches the SQL schema
-      const id = idOf(name)
+      const id = decodeRowId(name)
       if (bytes === null) rows.delete(id)
       else rows.set(id, bytes)
     }
@@ -165,13 +165,13 @@ export class CheckpointStore implements Shelf, Library {
   *writing(changes: CheckpointChanges, floor = 0): Generator<void, void> {
     const { seq, header, rows, buckets } = changes
     const { setRow, setBucket, setCheckpoint } = this.#statements
-    const placed = yield* inPlace(rows)
+    const placed = yield* groupByBucket(rows)
     const changed: Array<Change> = []
     this.#begin("now")
     try {
       for (const [bucket, id, bytes] of placed) {
         setRow.run(bucket, id, seq, bytes ?? null)
-        if (changed.push({ bucket, id, isGone: bytes === undefined }) % PART_ROWS === 0) yield
+        if (changed.push({ bucket, id, isGone: bytes === undefined }) % ROWS_PER_STEP === 0) yield
       }
       for (const [bucket, digest] of buckets) setBucket.run(bucket, seq, digest)
       yield
@@ -214,7 +214,7 @@ export class CheckpointStore implements Shelf, Library {
     this.#transaction(() => {
       const { keepOnly, moveBack, unstage, setBucket, setCheckpoint } = this.#statements
       keepOnly.run(JSON.stringify(staying))
-      this.#database.exec(`${OLD_VERSIONS}; DELETE FROM bucket; DELETE FROM checkpoint`)
+      this.#database.exec(`${DELETE_OLD_VERSIONS_SQL}; DELETE FROM bucket; DELETE FROM checkpoint`)
       moveBack.run(seq, seq)
       for (const [index, digest] of buckets) {
         if (newest[index] !== digest) unstage.run(index, seq, digest)
@@ -238,12 +238,12 @@ export class CheckpointStore implements Shelf, Library {
     rmSync(unfinished, { force: true })
     try {
       this.#database.prepare("VACUUM INTO ?").run(unfinished)
-      syncNow(unfinished)
+      fsyncPath(unfinished)
       renameSync(unfinished, file)
     } finally {
       rmSync(unfinished, { force: true })
     }
-    syncNow(dirname(this.#file))
+    fsyncPath(dirname(this.#file))
     return file
   }
 
@@ -283,8 +283,8 @@ export class CheckpointStore implements Shelf, Library {
     this.#database.close()
   }
 
-  get #statements(): Statements {
-    return (this.#prepared ??= new Statements(this.#database))
+  get #statements(): PreparedStatements {
+    return (this.#prepared ??= new PreparedStatements(this.#database))
   }
 
   /** The digests of the newest checkpoint's buckets, by index. */
@@ -319,7 +319,7 @@ export class CheckpointStore implements Shelf, Library {
         olderVersions.run(bucket, id, at)
         if (isGone) goneRow.run(bucket, id, at)
         buckets.add(bucket)
-        if (++rows % PART_ROWS === 0) yield
+        if (++rows % ROWS_PER_STEP === 0) yield
       }
     }
     for (const bucket of buckets) oldDigests.run(bucket, bucket, seq)
@@ -330,11 +330,11 @@ export class CheckpointStore implements Shelf, Library {
     const changed = new Map<number, Array<Change>>()
     for (const row of this.#database
       .prepare(
-        `SELECT bucket, ${NAME}, seq, bytes IS NULL AS gone FROM row WHERE seq > ? ORDER BY bucket, id, seq`,
+        `SELECT bucket, ${ID_AS_BLOB_SQL}, seq, bytes IS NULL AS gone FROM row WHERE seq > ? ORDER BY bucket, id, seq`,
       )
       .iterate(this.#oldest)) {
       const { seq, bucket, name, gone } = row as unknown as ChangeRow // matches the SQL schema
-      const change = { bucket, id: idOf(name), isGone: gone === 1 }
+      const change = { bucket, id: decodeRowId(name), isGone: gone === 1 }
       const changes = changed.get(seq)
       if (changes === undefined) changed.set(seq, [change])
       else changes.push(change)
@@ -365,21 +365,21 @@ export class CheckpointStore implements Shelf, Library {
 }
 
 /** Orders rows by bucket, as in the file, so each page is written once rather than once per row. */
-function* inPlace(rows: CheckpointChanges["rows"]): Generator<void, Iterable<Placed>> {
-  const places: Array<Array<Placed> | undefined> = []
+function* groupByBucket(rows: CheckpointChanges["rows"]): Generator<void, Iterable<BucketedRow>> {
+  const places: Array<Array<BucketedRow> | undefined> = []
   let placed = 0
   for (const [id, bytes] of rows) {
-    const bucket = placeOf(id)
+    const bucket = bucketOfRow(id)
     ;(places[bucket] ??= []).push([bucket, id, bytes])
-    if (++placed % PART_ROWS === 0) yield
+    if (++placed % ROWS_PER_STEP === 0) yield
   }
   return places.flatMap((place) => place ?? [])
 }
 
-type Placed = readonly [bucket: number, id: string, bytes: Uint8Array | undefined]
+type BucketedRow = readonly [bucket: number, id: string, bytes: Uint8Array | undefined]
 
 /** Number of rows to process before yielding. Takes about 0.5 ms. */
-const PART_ROWS = 128
+const ROWS_PER_STEP = 128
 
 interface HeaderRow {
   readonly seq: number

@@ -6,11 +6,11 @@ import { dirname } from "node:path"
  * Whether `O_DSYNC` makes writes durable on this platform. That saves the thread pool round trip of a
  * separate sync.
  */
-const CAN_SYNC = process.platform === "linux"
+const USES_DSYNC = process.platform === "linux"
 
 /** Opens a file for use with {@link writeSynced}. */
 export function openSynced(file: string, flags = 0): Promise<FileHandle> {
-  return open(file, constants.O_RDWR | flags | (CAN_SYNC ? constants.O_DSYNC : 0))
+  return open(file, constants.O_RDWR | flags | (USES_DSYNC ? constants.O_DSYNC : 0))
 }
 
 /**
@@ -21,14 +21,14 @@ export async function writeSynced(handle: FileHandle, bytes: Buffer, at: number)
     const { bytesWritten } = await handle.write(bytes, done, bytes.length - done, at + done)
     done += bytesWritten
   }
-  if (!CAN_SYNC) await handle.datasync()
+  if (!USES_DSYNC) await handle.datasync()
 }
 
 /**
  * Synchronously fsyncs a file or directory. Syncing a directory makes its entries durable. Does nothing on
  * Windows, which cannot open directories and journals file names itself.
  */
-export function syncNow(file: string): void {
+export function fsyncPath(file: string): void {
   if (process.platform === "win32") return
   const descriptor = openSync(file, "r")
   try {
@@ -42,7 +42,7 @@ export function syncNow(file: string): void {
  * Atomically replaces a file's contents. The new contents are durable on return, and a crash leaves the old
  * ones intact.
  */
-export function replaceNow(file: string, text: string): void {
+export function replaceFileAtomically(file: string, text: string): void {
   const unfinished = `${file}.new`
   const descriptor = openSync(unfinished, "w")
   try {
@@ -52,5 +52,5 @@ export function replaceNow(file: string, text: string): void {
     closeSync(descriptor)
   }
   renameSync(unfinished, file)
-  syncNow(dirname(file))
+  fsyncPath(dirname(file))
 }

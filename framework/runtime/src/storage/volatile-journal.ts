@@ -1,10 +1,10 @@
-import type { Journaling, JournalWrite } from "./journal.ts"
+import type { ReplicaJournal, JournalWrite } from "./journal.ts"
 
 /**
  * The journal of a replica without a `dataDir`. It acknowledges writes without storing them, so the data
  * exists only in the replica's memory.
  */
-export class VolatileJournal implements Journaling {
+export class VolatileJournal implements ReplicaJournal {
   readonly first = undefined
   readonly #onJournaled: (write: number) => void
   #last: number | undefined
@@ -17,7 +17,7 @@ export class VolatileJournal implements Journaling {
   *records(): Generator<Buffer, void> {}
 
   write({ write }: JournalWrite): void {
-    if (this.#last === undefined) setImmediate(() => this.#tell())
+    if (this.#last === undefined) setImmediate(() => this.#notifyJournaled())
     this.#last = write
   }
 
@@ -31,7 +31,7 @@ export class VolatileJournal implements Journaling {
     this.#closed = true
   }
 
-  #tell(): void {
+  #notifyJournaled(): void {
     const last = this.#last
     this.#last = undefined
     if (last !== undefined && !this.#closed) this.#onJournaled(last)

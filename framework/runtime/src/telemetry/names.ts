@@ -2,7 +2,7 @@
 // follow semantic conventions 1.45. A test checks these lists against the docs.
 
 /** The OpenTelemetry instrumentation scope of Lockstep's tracer, meter and logger. */
-export const SCOPE = "lockstep"
+export const INSTRUMENTATION_SCOPE = "lockstep"
 /**
  * The instrumentation scope of dummy instruments, which are created only to reach the SDK's classes and never
  * record.
@@ -155,10 +155,10 @@ export const EVENTS = {
  * Templates of the per-partition NATS subjects that commands are sent to, for
  * `messaging.destination.template`.
  */
-export const DESTINATIONS = {
+export const DESTINATION_TEMPLATES = {
   log: "cmd.{group}.{partition}",
   replica: "ask.{group}.{partition}",
 } as const
 
-export const SYSTEM = "lockstep"
+export const RPC_SYSTEM = "lockstep"
 export const MESSAGING_SYSTEM = "nats"

@@ -16,7 +16,7 @@ export interface PrimaryView {
 }
 
 /** Encodes an operator's request to make `to` the primary. */
-export function encodeHandOver(to: ReplicaId): Buffer {
+export function encodeHandOverRequest(to: ReplicaId): Buffer {
   return encode({ handOverTo: to })
 }
 
@@ -24,19 +24,19 @@ export function encodeHandOver(to: ReplicaId): Buffer {
  * Returns the target of a hand-over request, or undefined if the message is malformed. NATS permissions, not
  * this function, restrict who can send one.
  */
-export function decodeHandOver(bytes: Uint8Array): ReplicaId | undefined {
-  return understood(() => ReplicaId(String(fieldsOf(bytes)["handOverTo"])))
+export function decodeHandOverRequest(bytes: Uint8Array): ReplicaId | undefined {
+  return tryDecode(() => ReplicaId(String(fieldsOf(bytes)["handOverTo"])))
 }
 
-export function encodeView(replica: ReplicaId, term: TermStatus): Buffer {
+export function encodePrimaryView(replica: ReplicaId, term: TermStatus): Buffer {
   const { primary, inSync, leased } = term
   const isSure = leased && primary === replica
   return encode({ [TERM]: term.term, [PRIMARY]: primary ?? "", inSync: [...inSync], isSure })
 }
 
 /** Decodes a {@link PrimaryView}. Returns undefined if the message is malformed. */
-export function decodeView(bytes: Uint8Array): PrimaryView | undefined {
-  return understood(() => {
+export function decodePrimaryView(bytes: Uint8Array): PrimaryView | undefined {
+  return tryDecode(() => {
     const { [TERM]: term, [PRIMARY]: primary, inSync, isSure } = fieldsOf(bytes)
     if (!Array.isArray(inSync)) throw new Malformed("invalid primary view: inSync is not an array")
     const replicas = (inSync as ReadonlyArray<unknown>).map(String) // narrows any[] to unknown
@@ -51,7 +51,7 @@ function fieldsOf(bytes: Uint8Array): Readonly<Record<string, unknown>> {
   return value as Readonly<Record<string, unknown>> // callers validate each field
 }
 
-function understood<Value>(read: () => Value): Value | undefined {
+function tryDecode<Value>(read: () => Value): Value | undefined {
   try {
     return read()
   } catch (cause) {

@@ -5,12 +5,12 @@ import { callerOf, type ClientId, type GroupName, type Partition, type ReplicaId
  * under its own name, which authenticates the sender.
  */
 export function voteSubject(group: GroupName, replica: ReplicaId, client: ClientId): string {
-  return votesOf(group, replica, client)
+  return formatVoteSubject(group, replica, client)
 }
 
 /** Wildcard subject for the votes and replies of all replicas to a client. */
-export function votesSubject(group: GroupName, client: ClientId): string {
-  return votesOf(group, "*", client)
+export function allVotesSubject(group: GroupName, client: ClientId): string {
+  return formatVoteSubject(group, "*", client)
 }
 
 /**
@@ -18,7 +18,7 @@ export function votesSubject(group: GroupName, client: ClientId): string {
  * from subscribing. These subjects use the prefix `answer` instead of `vote`, because permission to subscribe
  * to a final `*` also allows `>`.
  */
-function votesOf(group: GroupName, replica: string, client: ClientId): string {
+function formatVoteSubject(group: GroupName, replica: string, client: ClientId): string {
   const caller = callerOf(client)
   return caller === undefined
     ? `vote.${group}.${replica}.${client}`
@@ -26,12 +26,12 @@ function votesOf(group: GroupName, replica: string, client: ClientId): string {
 }
 
 /** Returns the name of the replica that sent a message on a vote subject. */
-export function voter(subject: string): string {
+export function voteSenderOf(subject: string): string {
   return token(subject, 2)
 }
 
 /** Subject for clients' requests to one replica of a partition. */
-export function askSubject(group: GroupName, partition: Partition, replica: ReplicaId): string {
+export function clientRequestSubject(group: GroupName, partition: Partition, replica: ReplicaId): string {
   return `ask.${group}.${partition}.${replica}`
 }
 
@@ -47,7 +47,7 @@ export function contractSubject(group: GroupName, replica: ReplicaId): string {
  * Subject on which clients request the group descriptor from any replica. Replicas reply on the client's vote
  * subject.
  */
-export function groupSubject(group: GroupName): string {
+export function groupLookupSubject(group: GroupName): string {
   return `ask.${group}`
 }
 
@@ -63,16 +63,16 @@ export function peerSubject(
 ): string {
   return to === undefined
     ? `peer.${group}.${partition}.${replica}`
-    : directSubject(group, partition, replica, to)
+    : directPeerSubject(group, partition, replica, to)
 }
 
 /** Wildcard subject for the broadcasts of all replicas of a partition. */
-export function peersSubject(group: GroupName, partition: Partition): string {
+export function allPeersSubject(group: GroupName, partition: Partition): string {
   return `peer.${group}.${partition}.*`
 }
 
 /** Subject for messages from one replica to a single peer. */
-export function directSubject(group: GroupName, partition: Partition, from: string, to: string): string {
+export function directPeerSubject(group: GroupName, partition: Partition, from: string, to: string): string {
   return `peer.${group}.${partition}.${from}.${to}`
 }
 
@@ -88,7 +88,7 @@ export function handOverSubject(group: GroupName, partition: Partition): string 
  * Subject on which a replica reports the current primary to operators. NATS permissions let each replica
  * publish only under its own name.
  */
-export function primarySubject(group: GroupName, partition: Partition, replica: string): string {
+export function primaryViewSubject(group: GroupName, partition: Partition, replica: string): string {
   return `reign.${group}.${partition}.${replica}`
 }
 
@@ -96,7 +96,7 @@ export function primarySubject(group: GroupName, partition: Partition, replica: 
  * Subject on which a client that saw a dissent asks all replicas of a partition for trace data about the
  * unsampled calls involved.
  */
-export function noticeSubject(group: GroupName, partition: Partition): string {
+export function dissentNoticeSubject(group: GroupName, partition: Partition): string {
   return `dissent.${group}.${partition}`
 }
 
@@ -106,12 +106,12 @@ export function transferSubject(group: GroupName, partition: Partition, to: stri
 }
 
 /** Returns the name of the replica that sent a message on a transfer subject. */
-export function transferrer(subject: string): string {
+export function transferSenderOf(subject: string): string {
   return token(subject, 4)
 }
 
 /** Returns the name of the replica that sent a message on a peer subject or a primary view subject. */
-export function peer(subject: string): string {
+export function peerSenderOf(subject: string): string {
   return token(subject, 3)
 }
 

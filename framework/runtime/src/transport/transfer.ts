@@ -1,10 +1,10 @@
-import { type Canonical, decode, encode, Malformed } from "@lockstep/core"
-import type { TransferAnswer, TransferRequest } from "@lockstep/replication"
+import { type CanonicalValue, decode, encode, Malformed } from "@lockstep/core"
+import type { TransferReply, TransferRequest } from "@lockstep/replication"
 
 /** A request or reply that peers exchange during a checkpoint transfer. */
 export type TransferMessage =
   | { readonly _tag: "Asks"; readonly request: TransferRequest }
-  | { readonly _tag: "Answers"; readonly answer: TransferAnswer }
+  | { readonly _tag: "Answers"; readonly answer: TransferReply }
 
 export function encodeTransfer(message: TransferMessage): Buffer {
   return encode(message)
@@ -18,14 +18,14 @@ export function decodeTransfer(bytes: Uint8Array): TransferMessage {
   throw new Malformed("checkpoint transfer message is neither a request nor a reply")
 }
 
-type Fields = Readonly<Record<string, Canonical>>
+type Fields = Readonly<Record<string, CanonicalValue>>
 
 function requestOf(fields: Fields): TransferRequest {
   const { _tag, wanted } = fields
   const seq = natural(fields["seq"])
   if (_tag === "Manifest") return { _tag, seq }
   if (_tag !== "Pieces" || !Array.isArray(wanted)) throw new Malformed("invalid checkpoint transfer request")
-  const items = (wanted as ReadonlyArray<Canonical>).map(record) // an array of canonical values
+  const items = (wanted as ReadonlyArray<CanonicalValue>).map(record) // an array of canonical values
   return {
     _tag,
     seq,
@@ -33,7 +33,7 @@ function requestOf(fields: Fields): TransferRequest {
   }
 }
 
-function answerOf(fields: Fields): TransferAnswer {
+function answerOf(fields: Fields): TransferReply {
   const { _tag, header, buckets, bytes } = fields
   if (_tag === "Manifest" && header instanceof Uint8Array && Array.isArray(buckets))
     return { _tag, header, buckets: (buckets as ReadonlyArray<unknown>).map(text) as never } // only ever compared with digests
@@ -45,7 +45,7 @@ function answerOf(fields: Fields): TransferAnswer {
   return { _tag, seq, index: natural(index), part: natural(part), parts: natural(parts), bytes }
 }
 
-function record(value: Canonical): Fields {
+function record(value: CanonicalValue): Fields {
   if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype)
     throw new Malformed("expected a plain object")
   return value as Fields // a plain object of canonical values

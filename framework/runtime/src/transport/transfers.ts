@@ -1,9 +1,9 @@
 import { type GroupName, Malformed, type Partition, ReplicaId } from "@lockstep/core"
 import type { Connection } from "@lockstep/nats"
-import type { TransferAnswer, TransferRequest } from "@lockstep/replication"
-import type { Keeper } from "../storage/keeper.ts"
-import { Parcels } from "./parcels.ts"
-import { transferrer, transferSubject } from "./subjects.ts"
+import type { TransferReply, TransferRequest } from "@lockstep/replication"
+import type { CheckpointPersister } from "../storage/checkpoint-persister.ts"
+import { Fragmenter } from "./fragmenter.ts"
+import { transferSenderOf, transferSubject } from "./subjects.ts"
 import { decodeTransfer, encodeTransfer, type TransferMessage } from "./transfer.ts"
 
 /**
@@ -16,30 +16,30 @@ const MESSAGE_BYTES_MAX = 16 * 1024 * 1024
  * Serves this replica's checkpoints to peers over NATS, and requests theirs. With erasure coding, a replica
  * also requests its own shard this way.
  */
-export class Transfers {
+export class CheckpointTransfers {
   readonly #connection: Connection
   readonly #of: { readonly group: GroupName; readonly partition: Partition; readonly replica: ReplicaId }
-  readonly #keeper: Keeper | undefined
-  readonly #onAnswer: (from: ReplicaId, answer: TransferAnswer) => void
-  readonly #parcels = new Parcels(MESSAGE_BYTES_MAX)
+  readonly #persister: CheckpointPersister | undefined
+  readonly #onAnswer: (from: ReplicaId, answer: TransferReply) => void
+  readonly #fragmenter = new Fragmenter(MESSAGE_BYTES_MAX)
   readonly #stop: () => void
 
   constructor(
     connection: Connection,
     of: { readonly group: GroupName; readonly partition: Partition; readonly replica: ReplicaId },
-    keeper: Keeper | undefined,
-    onAnswer: (from: ReplicaId, answer: TransferAnswer) => void,
+    persister: CheckpointPersister | undefined,
+    onAnswer: (from: ReplicaId, answer: TransferReply) => void,
   ) {
     this.#connection = connection
     this.#of = of
-    this.#keeper = keeper
+    this.#persister = persister
     this.#onAnswer = onAnswer
     const subject = transferSubject(of.group, of.partition, of.replica, "*")
-    this.#stop = connection.subscribe(subject, (from, bytes) => this.#receive(transferrer(from), bytes))
+    this.#stop = connection.subscribe(subject, (from, bytes) => this.#receive(transferSenderOf(from), bytes))
   }
 
   ask(to: ReplicaId, request: TransferRequest): void {
-    this.#tell(to, { _tag: "Asks", request })
+    this.#send(to, { _tag: "Asks", request })
   }
 
   close(): void {
@@ -47,15 +47,15 @@ export class Transfers {
   }
 
   #receive(from: string, part: Uint8Array): void {
-    const bytes = this.#parcels.unpack(from, part)
+    const bytes = this.#fragmenter.reassemble(from, part)
     if (bytes === undefined) return
     try {
       const other = ReplicaId(from)
       const message = decodeTransfer(bytes)
       if (message._tag === "Answers") this.#onAnswer(other, message.answer)
       else if (!this.#connection.isCongested)
-        for (const answer of this.#keeper?.read(other, message.request) ?? [])
-          this.#tell(other, { _tag: "Answers", answer })
+        for (const answer of this.#persister?.read(other, message.request) ?? [])
+          this.#send(other, { _tag: "Answers", answer })
     } catch (cause) {
       // Ignore malformed messages. A TypeError means an invalid sender name in the subject, which is
       // untrusted input.
@@ -63,11 +63,11 @@ export class Transfers {
     }
   }
 
-  #tell(to: ReplicaId, message: TransferMessage): void {
+  #send(to: ReplicaId, message: TransferMessage): void {
     const { group, partition, replica } = this.#of
     const subject = transferSubject(group, partition, to, replica)
     // Earlier releases do not reassemble on this subject, so only what the server would refuse is split.
-    for (const part of this.#parcels.pack(encodeTransfer(message), this.#connection.payloadBytesMax))
+    for (const part of this.#fragmenter.split(encodeTransfer(message), this.#connection.payloadBytesMax))
       this.#connection.publish(subject, part)
   }
 }

@@ -1,5 +1,5 @@
 import { GroupName, Partition } from "@lockstep/core"
-import { openConnection, stateSchema } from "@lockstep/nats"
+import { openConnection, appendSchema } from "@lockstep/nats"
 import { SchemaConflict, UpgradeRefused, UpgradeUnfinished } from "lockstep"
 import { describe, expect, it, vi } from "vitest"
 import { Clerk, Tally, TallyOfTenths, upgrades } from "./upgrades.ts"
@@ -30,7 +30,7 @@ describe("an upgrade", () => {
     await using connection = await openConnection({ servers: servers(), name: "a quicker operator" })
     const slow = upgrade([TallyOfTenths])
     for (const index of [0, 1])
-      await stateSchema(
+      await appendSchema(
         connection,
         { group: GroupName("main"), partition: Partition(index) },
         { number: 2, versions: new Map([["test/Tally", 7]]) },
@@ -46,7 +46,7 @@ describe("an upgrade", () => {
     await using connection = await openConnection({ servers: servers(), name: "an operator who dies" })
     await stop()
     for (const index of [0, 1])
-      await stateSchema(
+      await appendSchema(
         connection,
         { group: GroupName("main"), partition: Partition(index) },
         { number: 2, versions: new Map([["test/Tally", 2]]) },

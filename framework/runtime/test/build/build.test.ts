@@ -25,10 +25,10 @@ function built(name: string, files: Partial<typeof FILES> = {}) {
     writeFileSync(join(folder, name, file), text)
   }
   const program = `
-    import { defineAll } from "@lockstep/actor"
+    import { defineActors } from "@lockstep/actor"
     import { describeBuild } from "${root}framework/runtime/src/build/build.ts"
     const { Account } = await import("${join(folder, name, "actors.mjs")}")
-    const { digest, parts, classes } = describeBuild(defineAll([Account]), { determinism: "guarded" })
+    const { digest, parts, classes } = describeBuild(defineActors([Account]), { determinism: "guarded" })
     console.log(JSON.stringify({ digest, parts: Object.fromEntries(parts), classes: Object.fromEntries(classes) }))`
   writeFileSync(join(folder, name, "program.mts"), program)
   const { stdout, stderr } = spawnSync(

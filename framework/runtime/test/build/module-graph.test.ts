@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { afterAll, describe, expect, it } from "vitest"
-import { type Modules, modulesFrom } from "../../src/build/module-graph.ts"
+import { type ModuleDependencies, dependenciesOfFiles } from "../../src/build/module-graph.ts"
 
 const root = realpathSync(mkdtempSync(join(tmpdir(), "lockstep-modules-")))
 afterAll(() => rmSync(root, { recursive: true }))
@@ -10,7 +10,7 @@ afterAll(() => rmSync(root, { recursive: true }))
 type Files = Readonly<Record<string, string>>
 
 /** Walks a project in a new folder, from its main.ts. A text that begins with "->" is a symbolic link. */
-function walk(...files: ReadonlyArray<Files>): Modules {
+function walk(...files: ReadonlyArray<Files>): ModuleDependencies {
   const folder = mkdtempSync(join(root, "project-"))
   for (const [name, text] of files.flatMap((some) => Object.entries(some))) {
     const path = join(folder, name)
@@ -18,7 +18,7 @@ function walk(...files: ReadonlyArray<Files>): Modules {
     if (text.startsWith("->")) symlinkSync(join(folder, text.slice(2)), path)
     else writeFileSync(path, text)
   }
-  return modulesFrom([join(folder, "main.ts")])
+  return dependenciesOfFiles([join(folder, "main.ts")])
 }
 
 function pack(name: string, manifest: object = {}, parent = "node_modules"): Files {
@@ -28,7 +28,7 @@ function pack(name: string, manifest: object = {}, parent = "node_modules"): Fil
 
 const MAIN = { "main.ts": `import "fees"\n` }
 const FEES = pack("fees", { dependencies: { rates: "*" } })
-const namesOf = ({ files }: Modules) => files.map(([name]) => name)
+const namesOf = ({ files }: ModuleDependencies) => files.map(([name]) => name)
 
 describe("the modules of a build", () => {
   it("include transitive dependencies, also circular ones", () => {

@@ -1,6 +1,6 @@
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
-import { decodeStatement, decodeVote, encode, encodeAsk } from "@lockstep/core"
+import { decodeStatement, decodeVote, encode, encodeVoteRequest } from "@lockstep/core"
 import { connect } from "lockstep"
 import { type Development, develop } from "lockstep/develop"
 import { afterAll, afterEach, beforeAll, expect, it, vi } from "vitest"
@@ -47,7 +47,7 @@ it("who asks for an answer of megabytes a hundred times at once is told a few ti
   await intruder.append(intruder.batch({ number: 1, methods, commands }))
   await heard(1)
   for (let i = 0; i < 100; i++)
-    connection.publish("ask.main.0.r0", encodeAsk({ client, session, number: 1, wants: "bytes" }))
+    connection.publish("ask.main.0.r0", encodeVoteRequest({ client, session, number: 1, wants: "bytes" }))
   await connection.flush()
   await intruder.append(intruder.batch({ number: 9 }))
   await heard(9) // and so all that was sent before
@@ -67,7 +67,7 @@ it("who sends a batch with an answer of megabytes again and again does not fill 
   for (let i = 0; i < 300; i++) connection.publish("cmd.main.0.client.intruder", batch)
   connection.publish("cmd.main.0.client.intruder", intruder.batch({ number: 30 }))
   const heard = (): boolean => {
-    connection.publish("ask.main.0.r0", encodeAsk({ client, session, number: 30, wants: "bytes" }))
+    connection.publish("ask.main.0.r0", encodeVoteRequest({ client, session, number: 30, wants: "bytes" }))
     return isHeard
   }
   await expect.poll(heard, { timeout: 60_000 }).toBe(true)

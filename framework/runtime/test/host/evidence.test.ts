@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { expect, it, onTestFinished, vi } from "vitest"
 import { CheckpointStore } from "../../src/storage/store.ts"
-import { syncNow } from "../../src/storage/synced.ts"
+import { fsyncPath } from "../../src/storage/synced.ts"
 
 vi.mock("../../src/storage/synced.ts", { spy: true })
 
@@ -53,7 +53,7 @@ it("is on the disk before it has its name, and then its name is: a power failure
   onTestFinished(() => store.close())
   const synced: Array<readonly [file: string, hasItsName: boolean]> = []
   const copy = join(folder, "g-0-r0.sqlite.diverged-at-1")
-  vi.mocked(syncNow).mockImplementation((file) => void synced.push([file, existsSync(copy)]))
+  vi.mocked(fsyncPath).mockImplementation((file) => void synced.push([file, existsSync(copy)]))
   expect(store.copy("diverged-at-1")).toBe(copy)
   expect(synced).toEqual([
     [`${copy}.new`, false],

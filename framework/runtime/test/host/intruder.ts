@@ -6,7 +6,7 @@ import {
   decodeStatement,
   decodeVote,
   encode,
-  encodeOpening,
+  encodeSessionOpening,
   type Outcome,
   SessionId,
   sliceOf,
@@ -45,7 +45,7 @@ export async function intrude(servers: string): Promise<Intruder> {
     const ack = await connection.nats.request("cmd.main.0.client.intruder", payload, { timeout: 60_000 })
     return ack.json<{ readonly seq: number }>().seq
   }
-  const session = SessionId(await append(encodeOpening({ client, number: 0 })))
+  const session = SessionId(await append(encodeSessionOpening({ client, number: 0 })))
   let number = 1
   const batch = (given: Partial<Sent>): Buffer =>
     seal({

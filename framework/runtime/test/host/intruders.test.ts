@@ -6,7 +6,7 @@ import {
   decodeVote,
   digest,
   encode,
-  encodeAsk,
+  encodeVoteRequest,
   encodePeerReport,
   encodeStatement,
   encodeVote,
@@ -14,10 +14,10 @@ import {
   GroupName,
   Partition,
   type PeerReport,
-  type Refusal,
+  type RefusalReason,
   ReplicaId,
   SessionId,
-  type Statement,
+  type VoteStatement,
 } from "@lockstep/core"
 import fc from "fast-check"
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest"
@@ -111,7 +111,7 @@ describe("entries that no client wrote", () => {
   const method = (type: string, member: string) => ({ methods: [{ type, member }] })
   const args = (bytes: Buffer) => ({ commands: [command({ args: bytes })] })
   const nest = Array.from({ length: 10_000 }, () => encode([null]).subarray(0, 2))
-  const forgeries: ReadonlyArray<readonly [what: string, given: Partial<Sent>, reason: Refusal]> = [
+  const forgeries: ReadonlyArray<readonly [what: string, given: Partial<Sent>, reason: RefusalReason]> = [
     ["a session that was never opened", { session: SessionId(77) }, "SessionExpired"],
     ["an actor that is not hosted", method("test/Ghost", "boo"), "UnknownActor"],
     ["the prototype of everything", method("__proto__", "__proto__"), "UnknownActor"],
@@ -144,7 +144,7 @@ describe("votes that no replica cast", () => {
     return votes
   }
 
-  const forged = (bytes: Uint8Array, replica: string, change: Partial<Statement> = {}): Buffer => {
+  const forged = (bytes: Uint8Array, replica: string, change: Partial<VoteStatement> = {}): Buffer => {
     const statement = { ...statementOf(bytes), ...change }
     const [vote] = encodeVote(ReplicaId(replica), encodeStatement(statement), decodeVote(bytes).bytes)
     return vote ?? Buffer.alloc(0)
@@ -202,7 +202,12 @@ describe("votes that no replica cast", () => {
 describe("questions that no client asked", () => {
   it("are counted by the replica that they reach, and ignored", async () => {
     const malformed = malformedSince()
-    const ask = encodeAsk({ client: intruder.client, session: intruder.session, number: 0, wants: "bytes" })
+    const ask = encodeVoteRequest({
+      client: intruder.client,
+      session: intruder.session,
+      number: 0,
+      wants: "bytes",
+    })
     const garbage = [Buffer.alloc(0), Buffer.from("why?"), ask.subarray(0, 5), Buffer.concat([ask, ask])]
     for (const bytes of garbage) intruder.connection.publish("ask.main.0.r1", bytes)
     await expect.poll(malformed, soon).toEqual([0, garbage.length, 0])
@@ -221,7 +226,7 @@ describe("questions that no client asked", () => {
       { client: asking, session, number: 1_000_001 },
       { client: asking, session, number: 1_000_000 },
     ])
-      intruder.connection.publish("ask.main.0.r0", encodeAsk({ ...ask, wants: "bytes" }))
+      intruder.connection.publish("ask.main.0.r0", encodeVoteRequest({ ...ask, wants: "bytes" }))
     await expect.poll(() => heard, soon).toEqual(["vote.main.r0.intruder", "vote.main.r0.intruder"])
     stop()
   })
@@ -282,7 +287,7 @@ describe("bytes at random", () => {
       const { client: asking, session } = intruder
       if (kind === "entry") return ["cmd.main.0.client.intruder", intruder.batch({})]
       if (kind === "ask")
-        return ["ask.main.0.r2", encodeAsk({ client: asking, session, number: 1, wants: "bytes" })]
+        return ["ask.main.0.r2", encodeVoteRequest({ client: asking, session, number: 1, wants: "bytes" })]
       return kind === "vote" ? vote : ["peer.main.0.r0", report()]
     }
     const messages = fc.array(message, { minLength: 20, maxLength: 60 })
@@ -327,6 +332,6 @@ function report(change: Partial<PeerReport> = {}): Buffer {
   })
 }
 
-function statementOf(vote: Uint8Array): Statement {
+function statementOf(vote: Uint8Array): VoteStatement {
   return decodeStatement(decodeVote(vote).statement)
 }

@@ -1,7 +1,7 @@
 import { closeSync, globSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
-import { openConnection, startCluster, streamState } from "@lockstep/nats"
+import { openConnection, startCluster, readStreamState } from "@lockstep/nats"
 import { createGroup } from "lockstep"
 import { expect, it, onTestFinished, vi } from "vitest"
 import type { HostEvent } from "../../src/host/events.ts"
@@ -27,7 +27,7 @@ it("whoever watches a log names a server that only follows, and has lost entries
   const missing = () => watch.logs[0]?.copies.map((copy) => copy.missing)
   await expect.poll(missing, { timeout: 60_000 }).toEqual([0, 0, 0])
 
-  const [, follower = ""] = (await streamState(connection, "LOG_main_0")).hosts
+  const [, follower = ""] = (await readStreamState(connection, "LOG_main_0")).hosts
   const server = cluster.servers[Number(follower.slice(1))]
   await server?.kill("SIGTERM")
   const isFollower = (config: string) => readFileSync(config, "utf8").includes(`server_name: ${follower}\n`)

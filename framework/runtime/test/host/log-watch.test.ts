@@ -6,7 +6,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { describe, expect, it } from "vitest"
 import type { HostEvent } from "../../src/host/events.ts"
-import { LogWatch, statusOf } from "../../src/host/log-watch.ts"
+import { LogWatch, logStatusOf } from "../../src/host/log-watch.ts"
 
 const log = { copies: 1, maxBytes: 1024 ** 2, maxEntryBytes: 64 * 1024 } as const
 
@@ -44,8 +44,8 @@ describe("whoever watches a log", () => {
       { ...whole, server: "n1", isLeader: true },
     ]
     const damaged = [{ server: "n0", missing: 3, isLeader: false }]
-    expect(statusOf(copies)).toMatchObject({ bytes: 96, bytesMax: 100, isFull: true, damaged })
-    expect(statusOf([])).toBeUndefined()
+    expect(logStatusOf(copies)).toMatchObject({ bytes: 96, bytesMax: 100, isFull: true, damaged })
+    expect(logStatusOf([])).toBeUndefined()
   })
 })
 

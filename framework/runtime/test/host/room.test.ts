@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest"
-import { actorBytesFor } from "../../src/host/room.ts"
+import { defaultActorBytesMax } from "../../src/host/memory-limits.ts"
 
 const MiB = 1024 ** 2
 const GiB = 1024 ** 3
@@ -14,11 +14,11 @@ describe("actors that stay in memory", () => {
   ])(
     "have an eighth of what there is, and no more than 256 MiB: %s",
     (_, partitions, heap, container, expected) => {
-      expect(actorBytesFor(partitions, { heapBytes: heap, containerBytes: container })).toBe(expected)
+      expect(defaultActorBytesMax(partitions, { heapBytes: heap, containerBytes: container })).toBe(expected)
     },
   )
 
   it("have some room here", () => {
-    expect(actorBytesFor(1)).toBeGreaterThan(MiB)
+    expect(defaultActorBytesMax(1)).toBeGreaterThan(MiB)
   })
 })

@@ -7,7 +7,7 @@ import {
   openConnection,
   type Server,
   startServer,
-  streamInfo,
+  readStreamInfo,
   truncateLog,
 } from "@lockstep/nats"
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest"
@@ -58,8 +58,8 @@ async function replica() {
       ...options,
     })
     const journal = new Journal(dataDir, place, {
-      onJournaled: () => marker.journaled(),
-      onDamaged: () => marker.lose(),
+      onJournaled: () => marker.markJournaled(),
+      onDamaged: () => marker.markLost(),
       onFailed: (error) => expect.fail(error),
       onCut: () => undefined,
     })
@@ -80,7 +80,7 @@ it("tells a first start from a restart and from a lost disk, which stays lost un
   wipe()
   expect((await start({ writesAt: 1 })).disk).toBe("lost")
   const { disk, marker } = await start()
-  marker.recovered()
+  marker.markRecovered()
   expect([disk, (await start()).disk]).toEqual(["lost", "intact"])
 })
 
@@ -111,7 +111,7 @@ it("takes no purged log as proof of a first start", async () => {
 it("counts an empty folder as lost in a group of an earlier release, and an unmarked journal as intact", async () => {
   const { place, start, file } = await replica()
   const stream = `LOG_${place.group}_0`
-  const { config } = (await streamInfo(connection, stream)) ?? {}
+  const { config } = (await readStreamInfo(connection, stream)) ?? {}
   const metadata = { ...config?.metadata, "lockstep.starts": undefined }
   await connection.nats.request(`$JS.API.STREAM.UPDATE.${stream}`, JSON.stringify({ ...config, metadata }))
   expect((await start({ writesAt: 1 })).disk).toBe("lost")

@@ -6,7 +6,7 @@ import { bucketDigest, GroupName, Partition, ReplicaId } from "@lockstep/core"
 import type { Checkpoint, CheckpointChanges } from "@lockstep/replication"
 import { afterAll, describe, expect, it } from "vitest"
 import type { HostEvent } from "../../src/host/events.ts"
-import { Keeper } from "../../src/storage/keeper.ts"
+import { CheckpointPersister } from "../../src/storage/checkpoint-persister.ts"
 
 const folder = mkdtempSync(join(tmpdir(), "lockstep-keeper-"))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
@@ -25,7 +25,7 @@ function keeper(at = partition++, logId = "log") {
     logId,
     storage: "copies",
   } as const
-  const opened = new Keeper(
+  const opened = new CheckpointPersister(
     folder,
     of,
     (event) => events.push(event),
@@ -46,7 +46,9 @@ function changes(seq: number, rows: Iterable<string>): CheckpointChanges {
 
 const MANY = Array.from({ length: ROWS }, (_, i) => `row ${i}`)
 
-function restored(of: Keeper): readonly [header: string, rows: ReadonlyMap<string, string>] | undefined {
+function restored(
+  of: CheckpointPersister,
+): readonly [header: string, rows: ReadonlyMap<string, string>] | undefined {
   return of.restore(({ header, rows }: Checkpoint) => {
     const texts = [...rows].map(([id, bytes]) => [id, Buffer.from(bytes).toString()] as const)
     return [Buffer.from(header).toString(), new Map(texts)] as const
@@ -56,10 +58,10 @@ function restored(of: Keeper): readonly [header: string, rows: ReadonlyMap<strin
 describe("a checkpoint of many rows", () => {
   it("is written while other things happen, and the next one after it", async () => {
     const { keeper: own, kept, again } = keeper()
-    own.keep(changes(1, MANY))
+    own.persist(changes(1, MANY))
     await sleep(3)
-    own.keep(changes(2, ["a"]))
-    own.keep(changes(3, ["b"]))
+    own.persist(changes(2, ["a"]))
+    own.persist(changes(3, ["b"]))
     let turns = 1
     for (; kept.length === 0; turns++) await sleep(1)
     expect(turns).toBeGreaterThan(5)
@@ -77,13 +79,13 @@ describe("a checkpoint of many rows", () => {
 
   it("is completed first where a bucket of a peer's is to be put aside", async () => {
     const { keeper: own, kept } = keeper()
-    own.keep(changes(1, MANY))
+    own.persist(changes(1, MANY))
     await sleep(3)
     const rows = new Map([["theirs", Buffer.from("row")]])
     own.stage({ digest: bucketDigest(rows), rows })
     expect(kept).toEqual([1])
     const digest = bucketDigest(rows)
-    expect([...own.begin().staged]).toContain(digest)
+    expect([...own.protocolOptions().staged]).toContain(digest)
     const checkpoint = { seq: 9, header: Buffer.from("header 9") }
     expect(own.holds({ ...checkpoint, buckets: new Map([[0, digest]]) })).toBe(true)
     const other = bucketDigest(new Map([["theirs", Buffer.from("another row")]]))
@@ -93,14 +95,14 @@ describe("a checkpoint of many rows", () => {
 
   it("is nowhere where another takes its place, or the keeper is closed, while it is written", async () => {
     const { keeper: own, kept, again } = keeper()
-    own.keep(changes(1, ["a"]))
+    own.persist(changes(1, ["a"]))
     await expect.poll(() => kept).toEqual([1])
-    own.keep(changes(2, MANY))
+    own.persist(changes(2, MANY))
     await sleep(3)
     own.close()
     const next = again()
     expect(restored(next.keeper)).toEqual(["header 1", new Map([["a", "1"]])])
-    next.keeper.keep(changes(2, MANY))
+    next.keeper.persist(changes(2, MANY))
     await sleep(3)
     next.keeper.install({ seq: 9, header: Buffer.from("header 9"), buckets: new Map() })
     for (let i = 0; i < 50; i++) await sleep(1)

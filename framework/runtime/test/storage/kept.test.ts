@@ -6,7 +6,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
-import { Keeper } from "../../src/storage/keeper.ts"
+import { CheckpointPersister } from "../../src/storage/checkpoint-persister.ts"
 import { CheckpointStore } from "../../src/storage/store.ts"
 
 let folder = ""
@@ -29,7 +29,7 @@ describe("a checkpoint on a replica's disk is kept", () => {
   it("when it cannot be read just now, because somebody has the file, or the disk is full", () => {
     const place = { group: GroupName("g"), replica: ReplicaId("r0"), partition: Partition(0), logId: "log" }
     const restore = () =>
-      new Keeper(
+      new CheckpointPersister(
         folder,
         { ...place, storage: "copies" },
         () => undefined,

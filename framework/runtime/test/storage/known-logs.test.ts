@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { afterEach, beforeEach, describe, expect, it } from "vitest"
-import { KnownLogs, missing } from "../../src/storage/known-logs.ts"
+import { ExecutedLogs, describeLostLog } from "../../src/storage/executed-logs.ts"
 import { CheckpointStore } from "../../src/storage/store.ts"
 
 let folder = ""
@@ -14,33 +14,33 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true, force: true }))
 
 const place = { group: GroupName("g"), replica: ReplicaId("r0"), partition: Partition(0) }
-const logs = (logId: string): KnownLogs => new KnownLogs(folder, { ...place, logId })
+const logs = (logId: string): ExecutedLogs => new ExecutedLogs(folder, { ...place, logId })
 const at = (applied: number, executed = applied): ReplicaStatus =>
   ({ applied, chain: digest(`${applied}`), actors: 0, sessions: 0, executed }) as ReplicaStatus // what is read of it
 
 describe("a replica misses the log that it has executed", () => {
   it("in the place of another, until that one is given up", () => {
-    logs("a").note({ status: at(7) })
-    expect(logs("a").lost([])).toBeUndefined()
-    expect(logs("b").lost([])).toMatchObject({ logId: "a", seq: 7, checkpoint: undefined })
-    expect(logs("b").lost(["a"])).toBeUndefined()
-    logs("b").note({ status: at(3) })
+    logs("a").recordFirstUse({ status: at(7) })
+    expect(logs("a").findLostLog([])).toBeUndefined()
+    expect(logs("b").findLostLog([])).toMatchObject({ logId: "a", seq: 7, checkpoint: undefined })
+    expect(logs("b").findLostLog(["a"])).toBeUndefined()
+    logs("b").recordFirstUse({ status: at(3) })
     // a second loss is another one
-    expect(logs("c").lost(["a"])).toMatchObject({ logId: "b", seq: 3 })
-    expect(logs("a").lost([])).toBeUndefined()
+    expect(logs("c").findLostLog(["a"])).toMatchObject({ logId: "b", seq: 3 })
+    expect(logs("a").findLostLog([])).toBeUndefined()
   })
 
   it("only where it has executed something", () => {
-    logs("a").left(at(2, 0))
-    expect(logs("b").lost([])).toBeUndefined()
+    logs("a").recordPosition(at(2, 0))
+    expect(logs("b").findLostLog([])).toBeUndefined()
   })
 
   it("as far as it had got, whatever a later life has seen of it again", () => {
-    logs("a").left(at(9))
-    logs("a").left(at(4))
-    expect(logs("a").begin()).toEqual({ before: { seq: 9, chain: digest("9") } })
-    logs("a").disproved()
-    expect(logs("a").begin()).toEqual({})
+    logs("a").recordPosition(at(9))
+    logs("a").recordPosition(at(4))
+    expect(logs("a").protocolOptions()).toEqual({ before: { seq: 9, chain: digest("9") } })
+    logs("a").discardPosition()
+    expect(logs("a").protocolOptions()).toEqual({})
   })
 
   it("where an earlier release has left nothing but a checkpoint, which is named", () => {
@@ -48,8 +48,10 @@ describe("a replica misses the log that it has executed", () => {
     const state = digest("")
     store.write({ seq: 12, header: Buffer.from("header"), state, rows: new Map(), buckets: new Map() })
     store.close()
-    const lost = logs("b").lost([])
+    const lost = logs("b").findLostLog([])
     expect(lost).toEqual({ logId: "a", seq: 12, checkpoint: 12 })
-    expect(lost && missing(lost, place)).toMatch(/log of g\/0 .* checkpoint at its entry 12.*FORGET_LOGS=a\)/)
+    expect(lost && describeLostLog(lost, place)).toMatch(
+      /log of g\/0 .* checkpoint at its entry 12.*FORGET_LOGS=a\)/,
+    )
   })
 })

@@ -3,13 +3,13 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { openConnection } from "@lockstep/nats"
 import { digest, ReplicaId } from "@lockstep/core"
-import type { TermBegun, TermStatus } from "@lockstep/replication"
+import type { TermStarted, TermStatus } from "@lockstep/replication"
 import { handOver, HandOverUnfinished, type Host, host, type HostEvent, Query, Replicated } from "lockstep"
 import { type Server, startServer } from "lockstep/develop"
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from "vitest"
 import { Journal } from "../../src/storage/journal.ts"
-import { Keeper } from "../../src/storage/keeper.ts"
-import { Trial } from "../../src/storage/trial.ts"
+import { CheckpointPersister } from "../../src/storage/checkpoint-persister.ts"
+import { ProbationMarker } from "../../src/storage/probation-marker.ts"
 import { rejection } from "../rejection.ts"
 import { scripted, type ScriptedReplica } from "../scripted-mode.ts"
 
@@ -98,7 +98,7 @@ function term(primary: string, given: Partial<TermStatus> = {}): TermStatus {
 }
 
 /** Says of this primary that it was elected just now, and is another replica. */
-function reportOf(replica: string): TermBegun {
+function reportOf(replica: string): TermStarted {
   const { term: number, primary, inSync, acknowledgements, degraded, position, lossWindow } = term(replica)
   const report = { term: number, primary, inSync, acknowledgements, degraded, position, lossWindow }
   return { ...report, cause: "first", before: undefined, isPrimary: false }
@@ -121,8 +121,8 @@ describe("a replicaHost of a mode in which one replica executes", () => {
     protocolOf("r0").answer = ({ _tag }) =>
       _tag === "Message"
         ? [
-            { _tag: "Tell", to: ReplicaId("r1"), bytes: bytes("for r1") },
-            { _tag: "Tell", bytes: bytes("for all") },
+            { _tag: "SendToPeer", to: ReplicaId("r1"), bytes: bytes("for r1") },
+            { _tag: "SendToPeer", bytes: bytes("for all") },
           ]
         : []
     await prompt("r0")
@@ -180,9 +180,9 @@ describe("a replicaHost of a mode in which one replica executes", () => {
   it("is on probation before it forgets anything: it may end at any moment, and begin with nothing and a vote", async () => {
     await using _ = await start("r0", mkdtempSync(join(root, "data-")))
     const steps = [
-      vi.spyOn(Trial.prototype, "begin"),
+      vi.spyOn(ProbationMarker.prototype, "begin"),
       vi.spyOn(Journal.prototype, "reset"),
-      vi.spyOn(Keeper.prototype, "putAside"),
+      vi.spyOn(CheckpointPersister.prototype, "putAside"),
     ]
     onTestFinished(() => void vi.restoreAllMocks())
     const protocol = protocolOf("r0")
@@ -216,7 +216,7 @@ describe("a replicaHost of a mode in which one replica executes", () => {
     await using _ = await start("r1")
     const report = reportOf("r0")
     onEvent = ({ event }) => event === "reign" && r0.handOver({ to: "r1" })
-    const say = (text: string) => ({ _tag: "Tell", bytes: bytes(text) }) as const
+    const say = (text: string) => ({ _tag: "SendToPeer", bytes: bytes(text) }) as const
     protocolOf("r0").answer = ({ _tag }) => {
       if (_tag === "HandOver") return [say("then that")]
       return _tag === "Message"

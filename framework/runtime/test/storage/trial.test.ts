@@ -3,14 +3,14 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { afterAll, describe, expect, it } from "vitest"
-import { Keeper } from "../../src/storage/keeper.ts"
+import { CheckpointPersister } from "../../src/storage/checkpoint-persister.ts"
 
 const folder = mkdtempSync(join(tmpdir(), "lockstep-trial-"))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
-function keeper(replica: string): Keeper {
+function keeper(replica: string): CheckpointPersister {
   const of = { group: GroupName("g"), replica: ReplicaId(replica), partition: Partition(0), logId: "log" }
-  return new Keeper(
+  return new CheckpointPersister(
     folder,
     { ...of, storage: "copies" },
     () => undefined,
@@ -21,23 +21,23 @@ function keeper(replica: string): Keeper {
 describe("a replica's probation", () => {
   it("outlives its process and what it had kept, until it is trusted again", () => {
     const first = keeper("r0")
-    expect(first.trial()).toEqual({})
+    expect(first.probationOptions()).toEqual({})
     first.putAside(7)
-    first.putOn("open")
+    first.setProbation("open")
     first.close()
     const second = keeper("r0")
-    expect(second.trial()).toEqual({ probation: "open" })
-    second.putOn("passed")
+    expect(second.probationOptions()).toEqual({ probation: "open" })
+    second.setProbation("passed")
     second.close()
     const third = keeper("r0")
-    expect(third.trial()).toEqual({})
+    expect(third.probationOptions()).toEqual({})
     third.close()
   })
 
   it("is its own, and nobody else's", () => {
     const [wrong, right] = [keeper("r1"), keeper("r2")]
-    wrong.putOn("open")
-    expect(right.trial()).toEqual({})
+    wrong.setProbation("open")
+    expect(right.probationOptions()).toEqual({})
     wrong.close()
     right.close()
   })

@@ -1,11 +1,15 @@
-import { Command, defineAll, Replicated } from "@lockstep/actor"
+import { Command, defineActors, Replicated } from "@lockstep/actor"
 import { ByteWriter, ClientId, digest, GroupName, Partition, ReplicaId, writeReturned } from "@lockstep/core"
 import { stateMachine } from "@lockstep/replication"
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
-import { NOTICES_PER_SECOND } from "../../src/telemetry/traces/unsampled/afterwards.ts"
-import { Executions } from "../../src/telemetry/traces/executions.ts"
-import { decodeTold, encodeNotice, type NoticedCall } from "../../src/telemetry/traces/unsampled/notice.ts"
-import { Replications } from "../../src/telemetry/traces/replications.ts"
+import { NOTICES_PER_SECOND } from "../../src/telemetry/traces/unsampled/retroactive-spans.ts"
+import { ExecutionTracer } from "../../src/telemetry/traces/execution-tracer.ts"
+import {
+  decodeNoticeReply,
+  encodeDissentNotice,
+  type DissentNoticeCall,
+} from "../../src/telemetry/traces/unsampled/notice.ts"
+import { ReplicationTracer } from "../../src/telemetry/traces/replication-tracer.ts"
 import { Recorder } from "../recorder.ts"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
@@ -21,7 +25,7 @@ class Box {
 const client = ClientId("c0")
 const TRACE = "0af7651916cd43dd8448eb211c80319c"
 const PARENT = "b7ad6b7169203331"
-const call = (of: Partial<NoticedCall> = {}): NoticedCall => ({
+const call = (of: Partial<DissentNoticeCall> = {}): DissentNoticeCall => ({
   index: 0,
   type: "test/Box",
   member: "put",
@@ -38,11 +42,11 @@ function returned(...values: ReadonlyArray<number>): Buffer {
 
 function replica() {
   const place = { group: GroupName("main"), partition: Partition(0), replica: ReplicaId("r1") }
-  const executions = new Executions(
-    { mode, definitions: defineAll([Box]), build: "c0ffee", traceKeys: true, ...place },
-    new Replications(place, { executes: "all" }),
+  const executions = new ExecutionTracer(
+    { mode, definitions: defineActors([Box]), build: "c0ffee", traceKeys: true, ...place },
+    new ReplicationTracer(place, { executes: "all" }),
   )
-  const told: Array<ReturnType<typeof decodeTold>> = []
+  const told: Array<ReturnType<typeof decodeNoticeReply>> = []
   return {
     told,
     execute(seq: number, ...results: ReadonlyArray<number>): void {
@@ -50,13 +54,13 @@ function replica() {
       vi.advanceTimersByTime(40)
       executions.batchEnds(returned(...results), results.length)
     },
-    notice(seq: number, ...calls: ReadonlyArray<NoticedCall>): void {
-      executions.hear(encodeNotice({ client, seq, calls }), (to, bytes) => {
+    notice(seq: number, ...calls: ReadonlyArray<DissentNoticeCall>): void {
+      executions.handleNotice(encodeDissentNotice({ client, seq, calls }), (to, bytes) => {
         expect(to).toBe(client)
-        told.push(decodeTold(bytes))
+        told.push(decodeNoticeReply(bytes))
       })
     },
-    hear: (bytes: Uint8Array) => executions.hear(bytes, () => told.push(undefined)),
+    hear: (bytes: Uint8Array) => executions.handleNotice(bytes, () => told.push(undefined)),
   }
 }
 

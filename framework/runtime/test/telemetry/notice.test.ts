@@ -2,14 +2,14 @@ import { ClientId, encode, NAME_LENGTH_MAX } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import {
-  decodeNotice,
-  decodeTold,
-  encodeNotice,
-  encodeTold,
-  isTold,
+  decodeDissentNotice,
+  decodeNoticeReply,
+  encodeDissentNotice,
+  encodeNoticeReply,
+  isNoticeReply,
   NOTICE_CALLS_MAX,
 } from "../../src/telemetry/traces/unsampled/notice.ts"
-import { Rate } from "../../src/telemetry/rate.ts"
+import { RateLimiter } from "../../src/telemetry/rate-limiter.ts"
 import { runs } from "../../../core/test/runs.ts"
 
 const text = fc.stringMatching(/^[A-Za-z/]{0,40}$/)
@@ -28,7 +28,7 @@ const notice = fc.record({
 describe("a notice of a dissent", () => {
   it("says what it was made of", () => {
     const law = fc.property(notice, (said) => {
-      expect(decodeNotice(encodeNotice(said))).toEqual(said)
+      expect(decodeDissentNotice(encodeDissentNotice(said))).toEqual(said)
     })
     fc.assert(law)
   })
@@ -39,7 +39,7 @@ describe("a notice of a dissent", () => {
       fc.jsonValue().map((value) => encode(value)),
     )
     fc.assert(
-      fc.property(nonsense, (bytes) => decodeNotice(bytes) === undefined),
+      fc.property(nonsense, (bytes) => decodeDissentNotice(bytes) === undefined),
       { numRuns: runs(1000) },
     )
   })
@@ -56,13 +56,13 @@ describe("a notice of a dissent", () => {
     ["a position that is no count", { client: "c", seq: 1.5, calls: [] }],
     ["a client that is none", { client: "vote.>", seq: 1, calls: [] }],
   ])("is none with %s", (_, fields) => {
-    expect(decodeNotice(encode(fields))).toBeUndefined()
+    expect(decodeDissentNotice(encode(fields))).toBeUndefined()
   })
 
   it("is none where it is larger than it need be", () => {
     const padded = { client: "c", seq: 1, calls: [], more: "x".repeat(8 * 1024) }
-    expect(decodeNotice(encode({ ...padded, more: "x" }))).toEqual({ client: "c", seq: 1, calls: [] })
-    expect(decodeNotice(encode(padded))).toBeUndefined()
+    expect(decodeDissentNotice(encode({ ...padded, more: "x" }))).toEqual({ client: "c", seq: 1, calls: [] })
+    expect(decodeDissentNotice(encode(padded))).toBeUndefined()
   })
 })
 
@@ -73,9 +73,9 @@ describe("the answer to a notice", () => {
     })
     const law = fc.property(fc.maxSafeNat(), spans, (seq, byIndex) => {
       const told = { seq, spans: new Map(Object.entries(byIndex).map(([index, id]) => [Number(index), id])) }
-      const bytes = encodeTold(told)
-      expect([isTold(bytes), bytes[0] === 0x56 || bytes[0] === 0x57]).toEqual([true, false])
-      expect(decodeTold(bytes)).toEqual(told)
+      const bytes = encodeNoticeReply(told)
+      expect([isNoticeReply(bytes), bytes[0] === 0x56 || bytes[0] === 0x57]).toEqual([true, false])
+      expect(decodeNoticeReply(bytes)).toEqual(told)
     })
     fc.assert(law)
   })
@@ -83,7 +83,7 @@ describe("the answer to a notice", () => {
   it("is none where the bytes are anything else, and never throws", () => {
     const nonsense = fc.uint8Array({ maxLength: 200 })
     fc.assert(
-      fc.property(nonsense, (bytes) => decodeTold(bytes) === undefined),
+      fc.property(nonsense, (bytes) => decodeNoticeReply(bytes) === undefined),
       { numRuns: runs(1000) },
     )
   })
@@ -91,7 +91,7 @@ describe("the answer to a notice", () => {
 
 describe("a rate", () => {
   it("lets through so many at once, and so many in a second", () => {
-    const rate = new Rate(4, 0)
+    const rate = new RateLimiter(4, 0)
     const taken = (nowMs: number): number =>
       Array.from({ length: 9 }, () => rate.take(nowMs)).filter(Boolean).length
     expect([0, 0, 250, 500, 10_000, 9_000].map(taken)).toEqual([4, 0, 1, 1, 4, 0])

@@ -1,7 +1,11 @@
 import { ReplicaId, type VoteSpans } from "@lockstep/core"
 import type { Decision } from "@lockstep/replication"
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
-import { OPEN_VOTES_MAX, OpenVote, OpenVotes } from "../../src/telemetry/traces/unsampled/open-votes.ts"
+import {
+  OPEN_VOTE_SPANS_MAX,
+  OpenVoteSpan,
+  OpenVoteSpans,
+} from "../../src/telemetry/traces/unsampled/open-vote-spans.ts"
 import { RecordedSpan } from "../recorder.ts"
 
 const [r0, r1, r2] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2")]
@@ -13,9 +17,14 @@ function decision(spans: ReadonlyMap<ReplicaId, VoteSpans>): Decision {
   return { firstVoteMs: 1, match: [r0, r1], dissent: [], missing: [r2], spans }
 }
 
-function open(votes: OpenVotes, of: { readonly seq: number; readonly decision?: Decision }): RecordedSpan {
+function open(
+  votes: OpenVoteSpans,
+  of: { readonly seq: number; readonly decision?: Decision },
+): RecordedSpan {
   const span = new RecordedSpan()
-  votes.add(new OpenVote({ index: 0, decision: decision(new Map()), ...of, span, endTime: 1000 + of.seq }))
+  votes.add(
+    new OpenVoteSpan({ index: 0, decision: decision(new Map()), ...of, span, endTime: 1000 + of.seq }),
+  )
   return span
 }
 
@@ -28,7 +37,7 @@ afterEach(() => {
 
 describe("the span of a vote", () => {
   it("links to what each voter tells of this command; it has ended at the decision, whenever the last vote comes", () => {
-    const votes = new OpenVotes()
+    const votes = new OpenVoteSpans()
     const spans = new Map([
       [r0, named(id(1))],
       [r1, named(id(2))],
@@ -50,19 +59,19 @@ describe("the span of a vote", () => {
   })
 
   it("calls a vote that comes late, and differs, a dissent", () => {
-    const votes = new OpenVotes()
+    const votes = new OpenVoteSpans()
     const span = open(votes, { seq: 7 })
     votes.late({ replica: r2, seq: 7, isMatch: false, spans: named(id(3)) })
     expect(span.linked).toEqual([[id(3), { "lockstep.replica": "r2", "lockstep.vote": "dissent" }]])
   })
 
   it("has ended at once where all have voted", () => {
-    const span = open(new OpenVotes(), { seq: 7, decision: { ...decision(new Map()), missing: [] } })
+    const span = open(new OpenVoteSpans(), { seq: 7, decision: { ...decision(new Map()), missing: [] } })
     expect(span.ends).toEqual([1007])
   })
 
   it("waits a second for who is missing, and no longer", () => {
-    const votes = new OpenVotes()
+    const votes = new OpenVoteSpans()
     const first = open(votes, { seq: 7 })
     vi.advanceTimersByTime(900)
     const second = open(votes, { seq: 8 })
@@ -76,7 +85,7 @@ describe("the span of a vote", () => {
   })
 
   it("ends with the partitionClient, and what is decided afterwards ends at once", () => {
-    const votes = new OpenVotes()
+    const votes = new OpenVoteSpans()
     const span = open(votes, { seq: 7 })
     votes.close()
     expect(span.ends).toEqual([1007])
@@ -85,8 +94,8 @@ describe("the span of a vote", () => {
   })
 
   it("gives way where too many wait", () => {
-    const votes = new OpenVotes()
-    const spans = Array.from({ length: OPEN_VOTES_MAX + 2 }, (_, seq) => open(votes, { seq }))
+    const votes = new OpenVoteSpans()
+    const spans = Array.from({ length: OPEN_VOTE_SPANS_MAX + 2 }, (_, seq) => open(votes, { seq }))
     expect(spans.filter(({ ends }) => ends.length > 0)).toEqual(spans.slice(0, 2))
     votes.close()
   })
@@ -100,14 +109,14 @@ describe("the span of a vote", () => {
     "?".repeat(16),
     `${"1".repeat(16)}\n`,
   ])("links to nothing that is no id of a span: %j", (spanId) => {
-    const votes = new OpenVotes()
+    const votes = new OpenVoteSpans()
     const span = open(votes, { seq: 7, decision: decision(new Map([[r0, named(spanId)]])) })
     votes.late({ replica: r2, seq: 7, isMatch: true, spans: named(spanId) })
     expect([span.links, span.ends]).toEqual([[], [1007]])
   })
 
   it("links to nothing where another command is named", () => {
-    const span = open(new OpenVotes(), { seq: 7, decision: decision(new Map([[r0, named(id(1), 1)]])) })
+    const span = open(new OpenVoteSpans(), { seq: 7, decision: decision(new Map([[r0, named(id(1), 1)]])) })
     expect(span.links).toEqual([])
   })
 })

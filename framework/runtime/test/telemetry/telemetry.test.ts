@@ -3,7 +3,7 @@ import { describe, expect, it } from "vitest"
 import { registeredMeter } from "../../src/telemetry/metrics/instruments.ts"
 import { METRICS, REPLICA_STATES } from "../../src/telemetry/metrics/metrics.ts"
 import { ATTRIBUTES, EVENTS, SPANS } from "../../src/telemetry/names.ts"
-import { contextOf, traceparentOf } from "../../src/telemetry/traces/traceparent.ts"
+import { decodeTraceContext, traceparentOf } from "../../src/telemetry/traces/traceparent.ts"
 import { trace } from "@opentelemetry/api"
 
 const page = readFileSync(new URL("../../../../docs/reference/telemetry.md", import.meta.url), "utf8")
@@ -85,7 +85,7 @@ describe("a traceparent", () => {
   const text = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
   it("names the context that it was made of", () => {
-    const context = contextOf(text)
+    const context = decodeTraceContext(text)
     expect(context && traceparentOf(trace.getSpan(context))).toBe(text)
   })
 
@@ -97,6 +97,6 @@ describe("a traceparent", () => {
     "00-0af7651916cd43dd8448eb211c80319c-0000000000000000-01",
     "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-1",
   ])("is none where it is malformed: %j", (malformed) => {
-    expect(contextOf(malformed)).toBeUndefined()
+    expect(decodeTraceContext(malformed)).toBeUndefined()
   })
 })

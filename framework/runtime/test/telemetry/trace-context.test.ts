@@ -12,10 +12,10 @@ import { describe, expect, it } from "vitest"
 import {
   BAGGAGE_ENTRIES_MAX,
   BAGGAGE_LENGTH_MAX,
-  baggageText,
-  checkBaggage,
+  encodeBaggage,
+  checkBaggageNames,
 } from "../../src/telemetry/traces/baggage.ts"
-import { contextOf, traceOf } from "../../src/telemetry/traces/traceparent.ts"
+import { decodeTraceContext, encodeTraceContext } from "../../src/telemetry/traces/traceparent.ts"
 
 const SPAN = { traceId: "0af7651916cd43dd8448eb211c80319c", spanId: "b7ad6b7169203331", traceFlags: 1 }
 const TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
@@ -38,7 +38,7 @@ const withEntries = (entries: Readonly<Record<string, string>>): Context => {
 /** What a caller sends of a span with this state and baggage. */
 const sent = (tracestate: string | undefined, baggage: string) => {
   const state = tracestate === undefined ? {} : { traceState: createTraceState(tracestate) }
-  return traceOf(trace.wrapSpanContext({ ...SPAN, ...state }), baggage) ?? ""
+  return encodeTraceContext(trace.wrapSpanContext({ ...SPAN, ...state }), baggage) ?? ""
 }
 
 const names = fc.string({
@@ -65,7 +65,9 @@ describe("what travels with a call", () => {
     fc.assert(
       fc.property(members, fc.dictionary(names, values, { maxKeys: 10 }), (state, entries) => {
         const tracestate = createTraceState(state.map((member) => member.join("=")).join(",")).serialize()
-        const context = contextOf(sent(tracestate, baggageText(withEntries(entries), Object.keys(entries))))
+        const context = decodeTraceContext(
+          sent(tracestate, encodeBaggage(withEntries(entries), Object.keys(entries))),
+        )
         expect(stateIn(context) ?? "").toBe(tracestate)
         expect(entriesIn(context)).toEqual(entries)
         expect(context && trace.getSpanContext(context)).toMatchObject({ ...SPAN, isRemote: true })
@@ -80,9 +82,9 @@ describe("what travels with a call", () => {
     })
     fc.assert(
       fc.property(long, (entries) => {
-        const text = baggageText(withEntries(entries), Object.keys(entries))
+        const text = encodeBaggage(withEntries(entries), Object.keys(entries))
         expect(text.length).toBeLessThanOrEqual(BAGGAGE_LENGTH_MAX)
-        const context = contextOf(sent("vendor=1", text))
+        const context = decodeTraceContext(sent("vendor=1", text))
         expect(stateIn(context)).toBe("vendor=1")
         expect(entries).toMatchObject(entriesIn(context) ?? {})
       }),
@@ -91,31 +93,31 @@ describe("what travels with a call", () => {
 
   it("leaves out whole entries that do not fit, the last ones first", () => {
     const entries = { a: "x".repeat(8000), b: "y".repeat(300), c: "z" }
-    expect(entriesIn(contextOf(sent(undefined, baggageText(withEntries(entries), ["a", "b", "c"]))))).toEqual(
-      { a: entries.a, c: "z" },
-    )
+    expect(
+      entriesIn(decodeTraceContext(sent(undefined, encodeBaggage(withEntries(entries), ["a", "b", "c"])))),
+    ).toEqual({ a: entries.a, c: "z" })
   })
 
   it.each([`a=${"b".repeat(600)}`, "a=1\nb=2", "a=é"])(
     "leaves a tracestate behind that is none, whoever made it: %j",
     (text) => {
       const traceState = { ...createTraceState(), serialize: () => text }
-      expect(traceOf(trace.wrapSpanContext({ ...SPAN, traceState }))).toBe(TRACEPARENT)
+      expect(encodeTraceContext(trace.wrapSpanContext({ ...SPAN, traceState }))).toBe(TRACEPARENT)
     },
   )
 
   it("has the entries that are named, and no others", () => {
     const context = withEntries({ tenant: "acme", password: "secret" })
-    expect(baggageText(context, ["tenant", "region"])).toBe("tenant=acme")
-    expect(baggageText(context, [])).toBe("")
+    expect(encodeBaggage(context, ["tenant", "region"])).toBe("tenant=acme")
+    expect(encodeBaggage(context, [])).toBe("")
   })
 
   it("keeps what is said of an entry", () => {
     const metadata = baggageEntryMetadataFromString("ttl=60")
     const baggage = propagation.createBaggage({ tenant: { value: "a,b", metadata } })
-    const text = baggageText(propagation.setBaggage(ROOT_CONTEXT, baggage), ["tenant"])
+    const text = encodeBaggage(propagation.setBaggage(ROOT_CONTEXT, baggage), ["tenant"])
     expect(text).toBe("tenant=a%2Cb;ttl=60")
-    const context = contextOf(sent(undefined, text))
+    const context = decodeTraceContext(sent(undefined, text))
     const entry = context && propagation.getBaggage(context)?.getEntry("tenant")
     expect(String(entry?.metadata)).toBe("ttl=60")
   })
@@ -132,7 +134,7 @@ describe("what travels with a call", () => {
       `${TRACEPARENT}\n\n${Array.from({ length: BAGGAGE_ENTRIES_MAX + 1 }, (_, i) => `e${i}=1`).join(",")}`,
     ],
   ])("is taken without %s", (_, text) => {
-    const context = contextOf(text)
+    const context = decodeTraceContext(text)
     expect(context && trace.getSpanContext(context)).toMatchObject(SPAN)
     expect([stateIn(context), entriesIn(context)]).toEqual([undefined, {}])
   })
@@ -142,9 +144,9 @@ describe("what travels with a call", () => {
       const whole = `${TRACEPARENT}\nvendor=1,other=2\ntenant=acme,region=eu`
       return whole.slice(0, at) + text + whole.slice(at + text.length)
     })
-    fc.assert(fc.property(fc.oneof(fc.string(), damaged), (text) => void contextOf(text)))
-    expect(contextOf(`${TRACEPARENT}\n\n\nmore`)).toBeUndefined()
-    expect(contextOf(`${TRACEPARENT}\n\n${"x".repeat(100_000)}`)).toBeUndefined()
+    fc.assert(fc.property(fc.oneof(fc.string(), damaged), (text) => void decodeTraceContext(text)))
+    expect(decodeTraceContext(`${TRACEPARENT}\n\n\nmore`)).toBeUndefined()
+    expect(decodeTraceContext(`${TRACEPARENT}\n\n${"x".repeat(100_000)}`)).toBeUndefined()
   })
 })
 
@@ -152,12 +154,12 @@ describe("names of baggage entries", () => {
   it.each([["two words"], [""], ["naïve"], ["a=b"], ["a,b"]])(
     "are refused where they are none: %j",
     (name) => {
-      expect(() => checkBaggage(["tenant", name])).toThrow(TypeError)
+      expect(() => checkBaggageNames(["tenant", name])).toThrow(TypeError)
     },
   )
 
   it("are not more than may travel", () => {
     const many = Array.from({ length: BAGGAGE_ENTRIES_MAX + 1 }, (_, i) => `e${i}`)
-    expect(() => checkBaggage(many)).toThrow("at most 64")
+    expect(() => checkBaggageNames(many)).toThrow("at most 64")
   })
 })

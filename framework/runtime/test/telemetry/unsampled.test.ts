@@ -1,6 +1,6 @@
 import { setFlagsFromString } from "node:v8"
 import { runInNewContext } from "node:vm"
-import { type Callee, Command, define, Replicated } from "@lockstep/actor"
+import { type Callee, Command, defineActor, Replicated } from "@lockstep/actor"
 import {
   ClientId,
   digest,
@@ -16,14 +16,14 @@ import {
 import { type Decision, stateMachine } from "@lockstep/replication"
 import { context, type Context, trace, TraceFlags } from "@opentelemetry/api"
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest"
-import { Calls } from "../../src/telemetry/traces/calls.ts"
-import { decodeNotice, encodeTold } from "../../src/telemetry/traces/unsampled/notice.ts"
+import { CallTracer } from "../../src/telemetry/traces/call-tracer.ts"
+import { decodeDissentNotice, encodeNoticeReply } from "../../src/telemetry/traces/unsampled/notice.ts"
 import {
-  KEPT_OF_BATCH_MAX,
-  KEPT_PER_SECOND,
-  UNSAMPLED_MAX,
+  RETROACTIVE_CALLS_PER_BATCH_MAX,
+  RETROACTIVE_CALLS_PER_SECOND,
+  UNSAMPLED_CALLS_MAX,
 } from "../../src/telemetry/traces/unsampled/unsampled.ts"
-import { type Turn, Waiting } from "../../src/client/waiting.ts"
+import { type EventLoopTurn, PendingCall } from "../../src/client/pending-call.ts"
 import { Recorder } from "../recorder.ts"
 
 const mode = stateMachine({ faults: 2, faultModel: "byzantine" })
@@ -45,7 +45,7 @@ class Box {
   }
 }
 
-const definition = define(Box)
+const definition = defineActor(Box)
 const member = definition.members.get("put")
 if (member === undefined) throw new Error("the class has lost its method")
 const callee: Callee = { definition, member, key: "k" }
@@ -61,8 +61,8 @@ const decision: Decision = {
 }
 
 function partitionClient() {
-  const notices: Array<NonNullable<ReturnType<typeof decodeNotice>>> = []
-  const calls = new Calls({
+  const notices: Array<NonNullable<ReturnType<typeof decodeDissentNotice>>> = []
+  const calls = new CallTracer({
     mode,
     group: GroupName("main"),
     partition: Partition(0),
@@ -71,17 +71,18 @@ function partitionClient() {
     baggage: [],
     traceKeys: true,
     notify: (bytes) => {
-      const notice = decodeNotice(bytes)
+      const notice = decodeDissentNotice(bytes)
       if (notice === undefined) throw new Error("a notice that nobody understands")
       notices.push(notice)
     },
   })
-  const begun = (count: number, startMs = 10): ReadonlyArray<Waiting> => {
+  const begun = (count: number, startMs = 10): ReadonlyArray<PendingCall> => {
     const caller = { resolve: () => undefined, reject: () => undefined }
-    const turn: Turn = { startMs, overlooked: undefined, isTraced: true }
+    const turn: EventLoopTurn = { startMs, overlooked: undefined, isTraced: true }
     const made = Array.from(
       { length: count },
-      (_, place) => new Waiting([callee, args, undefined], caller, { parent: context.active(), turn, place }),
+      (_, place) =>
+        new PendingCall([callee, args, undefined], caller, { parent: context.active(), turn, place }),
     )
     calls.begin(made, turn)
     return made
@@ -89,7 +90,7 @@ function partitionClient() {
   return {
     calls,
     notices,
-    begin: (count = 1, startMs = 10): ReadonlyArray<Waiting> => begun(count, startMs),
+    begin: (count = 1, startMs = 10): ReadonlyArray<PendingCall> => begun(count, startMs),
     /** A batch of so many calls is made, sent and decided. */
     decide: (
       seq: number,
@@ -103,7 +104,7 @@ function partitionClient() {
       calls.settled({ calls: made, outcomes, seq, decision: of.decision ?? decision }, 30)
     },
     dissents: (replica: ReplicaId, seq: number, differing: ReadonlyArray<number> = []): void => {
-      calls.heard({
+      calls.handleDissent({
         _tag: "Dissent",
         replica,
         seq,
@@ -111,7 +112,7 @@ function partitionClient() {
         actual: digest("wrong"),
         differing: () => differing,
       })
-      calls.tell()
+      calls.flush()
     },
   }
 }
@@ -134,8 +135,8 @@ describe("a call that was not sampled", () => {
     const { begin, calls, decide, notices } = partitionClient()
     expect(begin().map((made) => made.trace)).toEqual([undefined])
     decide(7)
-    calls.late({ replica: r3, seq: 7, isMatch: true, spans: undefined })
-    calls.tell()
+    calls.handleLateVote({ replica: r3, seq: 7, isMatch: true, spans: undefined })
+    calls.flush()
     expect([recorder.spans, notices]).toEqual([[], []])
   })
 
@@ -185,14 +186,14 @@ describe("a call that was not sampled", () => {
   it("is told of once, whoever else dissents, and the vote links to what each replica tells, whichever comes first", () => {
     const { calls, decide, dissents, notices } = partitionClient()
     const told = (replica: ReplicaId, spanId: string): void =>
-      calls.told(replica, encodeTold({ seq: 7, spans: new Map([[0, spanId]]) }))
+      calls.handleNoticeReply(replica, encodeNoticeReply({ seq: 7, spans: new Map([[0, spanId]]) }))
     decide(7)
-    calls.late({ replica: r3, seq: 7, isMatch: false, spans: undefined })
+    calls.handleLateVote({ replica: r3, seq: 7, isMatch: false, spans: undefined })
     dissents(r3, 7)
     told(r0, id(1))
     told(r4, id(5))
     told(r1, id(2))
-    calls.late({ replica: r4, seq: 7, isMatch: false, spans: undefined })
+    calls.handleLateVote({ replica: r4, seq: 7, isMatch: false, spans: undefined })
     dissents(r4, 7)
     told(r3, id(4))
     told(r3, id(6))
@@ -233,7 +234,7 @@ describe("a call that was not sampled", () => {
     dissents(r3, 7)
     dissents(r4, 7)
     expect(notices.map(({ calls }) => calls.map(({ index }) => index))).toEqual([
-      Array.from({ length: KEPT_OF_BATCH_MAX }, (_, index) => index),
+      Array.from({ length: RETROACTIVE_CALLS_PER_BATCH_MAX }, (_, index) => index),
     ])
   })
 
@@ -267,16 +268,16 @@ describe("a call that was not sampled", () => {
       decide(seq)
       dissents(r3, seq)
     }
-    expect(named("test/Box/put")).toHaveLength(KEPT_PER_SECOND)
+    expect(named("test/Box/put")).toHaveLength(RETROACTIVE_CALLS_PER_SECOND)
     vi.advanceTimersByTime(1000)
     decide(201)
     dissents(r3, 201)
-    expect(named("test/Box/put")).toHaveLength(KEPT_PER_SECOND + 1)
+    expect(named("test/Box/put")).toHaveLength(RETROACTIVE_CALLS_PER_SECOND + 1)
   })
 
   it.each([
-    [UNSAMPLED_MAX - 1, 1],
-    [UNSAMPLED_MAX, 0],
+    [UNSAMPLED_CALLS_MAX - 1, 1],
+    [UNSAMPLED_CALLS_MAX, 0],
   ])(
     "is forgotten once there were so many others: after %i of them it is told of %i times",
     (others, times) => {
@@ -325,11 +326,11 @@ describe("a call that was not sampled, and that too few equal votes came for", (
     calls.sent(made, 15)
     const error = new Diverged(undecided)
     const contexts = made.slice(3).map((each) => calls.failed({ call: each, error, calls: made }, 30))
-    calls.tell()
-    calls.tell()
+    calls.flush()
+    calls.flush()
     const told = named("test/Box/put")
-    expect(told).toHaveLength(KEPT_OF_BATCH_MAX)
-    expect(contexts.filter((each) => each !== undefined)).toHaveLength(KEPT_OF_BATCH_MAX)
+    expect(told).toHaveLength(RETROACTIVE_CALLS_PER_BATCH_MAX)
+    expect(contexts.filter((each) => each !== undefined)).toHaveLength(RETROACTIVE_CALLS_PER_BATCH_MAX)
     expect(contexts[0] && trace.getSpanContext(contexts[0])).toEqual(told[0]?.spanContext())
     expect(told[0]?.attributes).toMatchObject({
       "error.type": "Diverged",
@@ -344,7 +345,7 @@ describe("a call that was not sampled, and that too few equal votes came for", (
     expect(send?.times).toEqual(times(10, 15))
     const { traceId, spanId } = send?.spanContext() ?? {}
     expect(notices.map(({ seq, calls: noticed }) => [seq, noticed.map(({ index }) => index)])).toEqual([
-      [7, Array.from({ length: KEPT_OF_BATCH_MAX }, (_, i) => i + 3)],
+      [7, Array.from({ length: RETROACTIVE_CALLS_PER_BATCH_MAX }, (_, i) => i + 3)],
     ])
     expect(notices[0]?.calls[0]?.trace).toBe(`00-${traceId}-${spanId}-01`)
   })
@@ -354,7 +355,7 @@ describe("a call that was not sampled, and that too few equal votes came for", (
     const [made] = begin()
     const error = new NoQuorum({ ...undecided, testimonies: [], seq: undefined })
     if (made !== undefined) calls.failed({ call: made, error }, 30)
-    calls.tell()
+    calls.flush()
     expect(named("test/Box/put").map(({ attributes }) => attributes["error.type"])).toEqual(["NoQuorum"])
     expect(notices).toEqual([])
   })
@@ -367,9 +368,9 @@ describe("a call that was not sampled, and that too few equal votes came for", (
       if (waiting === undefined) continue
       calls.failed({ call: waiting, error: new Overloaded("much to do"), calls: made }, 30)
       calls.failed({ call: waiting, error: new NoQuorum({ ...undecided, seq }), calls: made }, 30)
-      calls.tell()
+      calls.flush()
     }
-    expect(named("test/Box/put")).toHaveLength(KEPT_PER_SECOND)
+    expect(named("test/Box/put")).toHaveLength(RETROACTIVE_CALLS_PER_SECOND)
   })
 })
 

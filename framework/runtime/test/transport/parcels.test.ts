@@ -1,6 +1,6 @@
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { Parcels } from "../../src/transport/parcels.ts"
+import { Fragmenter } from "../../src/transport/fragmenter.ts"
 import { runs } from "../../../core/test/runs.ts"
 
 const PART = 512 * 1024
@@ -9,12 +9,12 @@ describe("what one replica tells another", () => {
   it("arrives whole, however large it is", () => {
     const sizes = fc.oneof(fc.nat(100), fc.nat(4 * PART), fc.constantFrom(PART, PART + 1, 2 * PART))
     const law = fc.property(fc.array(sizes, { minLength: 1, maxLength: 4 }), (lengths) => {
-      const [from, to] = [new Parcels(), new Parcels()]
+      const [from, to] = [new Fragmenter(), new Fragmenter()]
       for (const [i, length] of lengths.entries()) {
         const bytes = Buffer.alloc(length, i + 1)
-        const arrived = [...from.pack(bytes)].map((part) => {
+        const arrived = [...from.split(bytes)].map((part) => {
           expect(part.length).toBeLessThan(1024 * 1024)
-          return to.unpack("a", part)
+          return to.reassemble("a", part)
         })
         expect(Buffer.from(arrived.pop() ?? []).equals(bytes)).toBe(true)
         expect(arrived.every((whole) => whole === undefined)).toBe(true)
@@ -24,25 +24,25 @@ describe("what one replica tells another", () => {
   })
 
   it("does not arrive where a part is lost, and what follows does", () => {
-    const parcels = new Parcels()
-    const [first, , ...others] = [...parcels.pack(Buffer.alloc(3 * PART, 1))]
-    for (const part of [first, ...others]) expect(part && parcels.unpack("a", part)).toBeUndefined()
+    const parcels = new Fragmenter()
+    const [first, , ...others] = [...parcels.split(Buffer.alloc(3 * PART, 1))]
+    for (const part of [first, ...others]) expect(part && parcels.reassemble("a", part)).toBeUndefined()
     const next = Buffer.alloc(2 * PART, 2)
-    const whole = [...parcels.pack(next)].map((part) => parcels.unpack("a", part)).at(-1)
+    const whole = [...parcels.split(next)].map((part) => parcels.reassemble("a", part)).at(-1)
     expect(whole && next.equals(whole)).toBe(true)
   })
 
   it("is put together for each sender apart", () => {
-    const parcels = new Parcels()
+    const parcels = new Fragmenter()
     const [a, b] = [Buffer.alloc(PART + 5, 1), Buffer.alloc(PART + 7, 2)]
-    const [a1, a2] = [...parcels.pack(a)]
-    const [b1, b2] = [...parcels.pack(b)]
+    const [a1, a2] = [...parcels.split(a)]
+    const [b1, b2] = [...parcels.split(b)]
     const arrived = [
       ["a", a1],
       ["b", b1],
       ["a", a2],
       ["b", b2],
-    ].flatMap(([from, part]) => parcels.unpack(String(from), part as Uint8Array) ?? [])
+    ].flatMap(([from, part]) => parcels.reassemble(String(from), part as Uint8Array) ?? [])
     expect(arrived.map((bytes) => bytes.length)).toEqual([a.length, b.length])
   })
 })

@@ -4,7 +4,7 @@ import type { ReplicaStatus } from "@lockstep/replication"
 const DIGEST_EVERY = 32
 
 /** Checks that all correct replicas agree on the chain, roster, state and checkpoint at each log position. */
-export class Agreement {
+export class AgreementChecker {
   /** Descriptions of the disagreements found so far. */
   readonly disagreements: Array<string> = []
   readonly #chains = new Map<number, string>()
@@ -19,7 +19,7 @@ export class Agreement {
   /**
    * Suspect replicas whose latest checkpoint differs from that of the correct replicas, with its position.
    */
-  get wrong(): ReadonlyArray<readonly [index: number, seq: number]> {
+  get divergedReplicas(): ReadonlyArray<readonly [index: number, seq: number]> {
     return [...this.#suspects].flatMap(([index, { seq, state }]) => {
       const right = this.#checkpoints.get(seq)
       return right === undefined || right === state ? [] : [[index, seq] as const]
@@ -27,7 +27,7 @@ export class Agreement {
   }
 
   /** Records a checkpoint of a possibly faulty replica, to be compared in `divergedReplicas`. */
-  suspect(index: number, seq: number, state: string): void {
+  recordSuspectCheckpoint(index: number, seq: number, state: string): void {
     this.#suspects.set(index, { seq, state })
   }
 
@@ -41,9 +41,9 @@ export class Agreement {
   /** Checks that correct replicas have the same chain at each position and the same voters in each epoch. */
   log({ applied: seq, chain, roster }: ReplicaStatus): void {
     const known = this.#chains.get(seq)
-    const said = `${chain} in ${roster.epoch}`
-    if (known === undefined) this.#chains.set(seq, said)
-    else if (known !== said) this.disagreements.push(`chains or epochs differ at position ${seq}`)
+    const actual = `${chain} in ${roster.epoch}`
+    if (known === undefined) this.#chains.set(seq, actual)
+    else if (known !== actual) this.disagreements.push(`chains or epochs differ at position ${seq}`)
     const voters = roster.voters.join()
     const others = this.#voters.get(roster.epoch)
     if (others === undefined) this.#voters.set(roster.epoch, voters)

@@ -1,4 +1,4 @@
-import { type ActorDefinition, callMethod, type Member } from "@lockstep/actor"
+import { type ActorDefinition, callMethod, type ActorMethod } from "@lockstep/actor"
 
 /**
  * Calls a method for a checker's reference model and applies the class's `onError` policy. Rolls back from a
@@ -6,7 +6,7 @@ import { type ActorDefinition, callMethod, type Member } from "@lockstep/actor"
  */
 export function callAtomically(
   { onError }: ActorDefinition,
-  member: Member,
+  member: ActorMethod,
   actor: object,
   args: Array<unknown>,
 ): unknown {

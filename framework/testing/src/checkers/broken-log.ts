@@ -1,19 +1,19 @@
 import type { HaltReport } from "@lockstep/replication"
-import type { BrokenLog } from "../faults/breakage.ts"
+import type { BrokenLogKind } from "../faults/broken-log-fault.ts"
 import type { World } from "../simulator/world.ts"
 
 /**
  * Checks that the replicas detected a broken log. Returns a message for each replica that should have halted
  * but kept running, or halted for the wrong reason.
  */
-export function unnoticed(world: World): ReadonlyArray<string> {
+export function checkBrokenLogDetected(world: World): ReadonlyArray<string> {
   const { brokenLog } = world.scenario
   if (brokenLog === undefined) return []
   const { kind } = brokenLog
-  return mustHalt(world, brokenLog).flatMap(({ replica, halts }) => {
+  return replicasThatMustHalt(world, brokenLog).flatMap(({ replica, halts }) => {
     const [halt] = halts
     if (halt === undefined) return [`${replica} kept running although the log is broken (${kind})`]
-    return REASONS[kind].includes(halt.reason)
+    return EXPECTED_HALT_REASONS[kind].includes(halt.reason)
       ? []
       : [`${replica} halted with reason ${halt.reason}, which does not match the log fault ${kind}`]
   })
@@ -23,7 +23,7 @@ export function unnoticed(world: World): ReadonlyArray<string> {
  * Acceptable halt reasons for each log fault. After a lost tail, a replica may first notice that its peers'
  * chains differ.
  */
-const REASONS: Readonly<Record<BrokenLog, ReadonlyArray<HaltReport["reason"]>>> = {
+const EXPECTED_HALT_REASONS: Readonly<Record<BrokenLogKind, ReadonlyArray<HaltReport["reason"]>>> = {
   "lost-tail": ["log-lost-tail", "log-rewritten", "log-forked"],
   "lost-middle": ["log-gap"],
   rewritten: ["log-forked", "state-diverged"],
@@ -32,7 +32,10 @@ const REASONS: Readonly<Record<BrokenLog, ReadonlyArray<HaltReport["reason"]>>> 
 }
 
 /** Returns the replicas that read an entry which the others did not read, or which is gone from the log. */
-function mustHalt(world: World, broken: { readonly kind: BrokenLog; readonly target: number }) {
+function replicasThatMustHalt(
+  world: World,
+  broken: { readonly kind: BrokenLogKind; readonly target: number },
+) {
   const { replicas, log, breakage, scenario, mode } = world
   const target = replicas[broken.target]
   if (target === undefined || breakage === undefined) return []

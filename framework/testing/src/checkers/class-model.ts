@@ -1,4 +1,4 @@
-import { type ActorDefinition, revive, stateOf } from "@lockstep/actor"
+import { type ActorDefinition, actorFromState, encodedStateOf } from "@lockstep/actor"
 import { ActorError, decode, encode, encodeState, Unsupported } from "@lockstep/core"
 import { callAtomically } from "./atomically.ts"
 import type { SequentialModel } from "./linearizability.ts"
@@ -22,16 +22,16 @@ import type { SequentialModel } from "./linearizability.ts"
  */
 export function classModel(definition: ActorDefinition): SequentialModel<string> {
   return {
-    initial: () => textOf(new definition.actorClass()),
+    initial: () => stateTextOf(new definition.actorClass()),
     step(state, input, output) {
       const [name, ...args] = input as readonly [string, ...ReadonlyArray<unknown>] // the simulator's input format
       const member = definition.members.get(name)
       if (member === undefined) return undefined
-      const actor = revive(definition, Buffer.from(state, "latin1"))
-      const given = decode(encode(args)) as Array<unknown> // a deep copy: the actor may retain it
-      const real = outputOf(() => decode(encode(callAtomically(definition, member, actor, given))))
-      if (output !== undefined && !encode(real).equals(encode(output))) return undefined
-      const after = stateOf(actor)
+      const actor = actorFromState(definition, Buffer.from(state, "latin1"))
+      const argsCopy = decode(encode(args)) as Array<unknown> // a deep copy: the actor may retain it
+      const actual = outputOf(() => decode(encode(callAtomically(definition, member, actor, argsCopy))))
+      if (output !== undefined && !encode(actual).equals(encode(output))) return undefined
+      const after = encodedStateOf(actor)
       return after instanceof Unsupported ? state : after.toString("latin1") // replicas undo such a command
     },
     identify: (state) => state,
@@ -47,6 +47,6 @@ function outputOf(run: () => unknown): unknown {
   }
 }
 
-function textOf(actor: object): string {
+function stateTextOf(actor: object): string {
   return encodeState(actor).toString("latin1")
 }

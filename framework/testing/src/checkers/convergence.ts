@@ -1,5 +1,5 @@
 /** The state of a correct replica at the end of a run, after all messages have arrived. */
-export interface FinalState {
+export interface ReplicaFinalState {
   readonly replica: string
   readonly applied: number
   readonly chain: string
@@ -20,7 +20,7 @@ export interface FinalState {
  * ```
  */
 export function checkConvergence(
-  replicas: ReadonlyArray<FinalState>,
+  replicas: ReadonlyArray<ReplicaFinalState>,
   log: { readonly lastSeq: number },
 ): ReadonlyArray<string> {
   const behind = replicas.filter(({ applied }) => applied !== log.lastSeq)

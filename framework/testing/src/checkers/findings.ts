@@ -1,19 +1,19 @@
 import type { CallRecord } from "../cluster/caller.ts"
 import type { Operation } from "./history.ts"
-import type { Failure } from "./judgement.ts"
-import type { Verdict } from "./linearizability.ts"
-import { CALLS_AFTER_HEALING, type FinalCalls } from "./tail.ts"
+import type { RuleFailure } from "./check-report.ts"
+import type { LinearizabilityVerdict } from "./linearizability.ts"
+import { CALLS_AFTER_HEALING, type CallsAfterHealing } from "./tail.ts"
 import type { World } from "../simulator/world.ts"
 
 /** Step budget per key for the linearizability checker. Far more than a simulated history needs. */
 const STEPS_MAX = 2_000_000
 
 /** Maximum number of failures recorded per `report` call. */
-const TOLD_MAX = 3
+const FAILURES_PER_RULE_MAX = 3
 
 /** Collects the rule violations that the checkers find in one run. */
 export class Findings {
-  readonly failures: Array<Failure> = []
+  readonly failures: Array<RuleFailure> = []
   /** Number of would-be violations that each documented limit of the mode explains. */
   readonly excused: Record<string, number> = {}
 
@@ -25,8 +25,8 @@ export class Findings {
     this.excused[limit] = (this.excused[limit] ?? 0) + count
   }
 
-  found(rule: string, details: ReadonlyArray<string>): void {
-    for (const detail of details.slice(0, TOLD_MAX)) this.failures.push({ rule, detail })
+  report(rule: string, details: ReadonlyArray<string>): void {
+    for (const detail of details.slice(0, FAILURES_PER_RULE_MAX)) this.failures.push({ rule, detail })
   }
 }
 
@@ -34,7 +34,7 @@ export class Findings {
  * Checks the run's history for linearizability and reports a violation to `findings`. Returns undefined if
  * the workload has no model for this history.
  */
-export function judgeHistory(world: World, findings: Findings): Verdict | undefined {
+export function checkRunHistory(world: World, findings: Findings): LinearizabilityVerdict | undefined {
   // the model does not cover idempotency keys or their expiry
   if (
     world.records.some(
@@ -44,8 +44,8 @@ export function judgeHistory(world: World, findings: Findings): Verdict | undefi
     return undefined
   const verdict = world.workload.checkHistory?.(operationsOf(world), { stepsMax: STEPS_MAX })
   if (verdict?._tag === "NotLinearizable")
-    findings.found("histories are linearizable", [
-      `key ${verdict.key}: no valid order exists for the operations ${JSON.stringify(verdict.stuck, bigints)}`,
+    findings.report("histories are linearizable", [
+      `key ${verdict.key}: no valid order exists for the operations ${JSON.stringify(verdict.stuck, bigintReplacer)}`,
     ])
   return verdict
 }
@@ -87,7 +87,7 @@ export function operationsOf(world: World): ReadonlyArray<Operation> {
  * Counts each caller's completed calls after the last fault. Returns an empty list if there are more clients
  * than session slots: such clients evict each other forever, so progress is not guaranteed.
  */
-export function finalCalls(world: World): ReadonlyArray<FinalCalls> {
+export function countCallsAfterHealing(world: World): ReadonlyArray<CallsAfterHealing> {
   if (world.scenario.sessionLimits.sessionsMax < world.scenario.clients) return []
   return world.callers.map(({ name }) => ({
     caller: name,
@@ -103,7 +103,7 @@ export function finalCalls(world: World): ReadonlyArray<FinalCalls> {
  * Returns a message for each command that replicas refused because the class broke a rule, such as being
  * nondeterministic or using values that are not plain data.
  */
-export function refused(records: ReadonlyArray<CallRecord>): ReadonlyArray<string> {
+export function refusedCommands(records: ReadonlyArray<CallRecord>): ReadonlyArray<string> {
   return records.flatMap(({ call, output }) =>
     output !== undefined && "threw" in output && output.threw.startsWith("refused: ")
       ? [`${call.member}: ${output.threw.slice("refused: ".length)}`]
@@ -111,6 +111,6 @@ export function refused(records: ReadonlyArray<CallRecord>): ReadonlyArray<strin
   )
 }
 
-function bigints(_: string, value: unknown): unknown {
+function bigintReplacer(_: string, value: unknown): unknown {
   return typeof value === "bigint" ? `${value}n` : value
 }

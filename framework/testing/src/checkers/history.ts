@@ -58,14 +58,16 @@ export function writeHistory(operations: ReadonlyArray<Operation>): string {
  * ```
  */
 export function readHistory(text: string): ReadonlyArray<Operation> {
-  return text.split("\n").flatMap((json, index) => (json.trim() === "" ? [] : [operationOf(json, index + 1)]))
+  return text
+    .split("\n")
+    .flatMap((json, index) => (json.trim() === "" ? [] : [parseOperation(json, index + 1)]))
 }
 
 /**
  * Returns a value's JSON in the history file format. Object keys are sorted, so equal values give equal
  * strings. Throws TypeError like {@link writeHistory}.
  */
-export function valueText(value: unknown): string {
+export function canonicalJsonOf(value: unknown): string {
   return JSON.stringify(toJson(value))
 }
 
@@ -91,7 +93,7 @@ type Json = null | boolean | number | string | ReadonlyArray<Json> | { readonly 
 function line(operation: Operation, index: number): string {
   const { client, key, call, input, output } = operation
   try {
-    requireOperation(operation)
+    assertOperation(operation)
     const fields = { client, key, call, return: operation.return ?? null }
     return JSON.stringify({ ...fields, input: toJson(input), output: toJson(output) })
   } catch (cause) {
@@ -99,7 +101,7 @@ function line(operation: Operation, index: number): string {
   }
 }
 
-function operationOf(json: string, lineNumber: number): Operation {
+function parseOperation(json: string, lineNumber: number): Operation {
   try {
     const fields: unknown = JSON.parse(json)
     if (!isObject(fields)) throw new TypeError("an operation must be a JSON object")
@@ -115,7 +117,7 @@ function operationOf(json: string, lineNumber: number): Operation {
       input: fromJson(fields["input"]),
       output: fromJson(fields["output"]),
     }
-    requireOperation(operation)
+    assertOperation(operation)
     return operation
   } catch (cause) {
     throw new MalformedHistory(lineNumber, messageOf(cause), { cause })
@@ -126,7 +128,7 @@ function operationOf(json: string, lineNumber: number): Operation {
  * Throws TypeError unless `fields` form a valid operation. Does not validate the values of `input` and
  * `output`.
  */
-export function requireOperation(fields: {
+export function assertOperation(fields: {
   readonly [Field in keyof Operation]: unknown
 }): asserts fields is Operation {
   const { client, key, call, return: returned, output } = fields
@@ -203,10 +205,10 @@ function fromJson(json: unknown, depth = 0): unknown {
       keys.map((key) => [key.startsWith("$") ? key.slice(1) : key, fromJson(json[key], depth + 1)]),
     )
   if (keys.length > 1) throw new TypeError(`the type tag ${tag} must be the only key of its object`)
-  return tagged(tag, json[tag], depth + 1)
+  return fromTaggedJson(tag, json[tag], depth + 1)
 }
 
-function tagged(tag: string, content: unknown, depth: number): unknown {
+function fromTaggedJson(tag: string, content: unknown, depth: number): unknown {
   const malformed = new TypeError(`invalid value ${JSON.stringify(content)} for the type tag ${tag}`)
   switch (tag) {
     case "$undefined":

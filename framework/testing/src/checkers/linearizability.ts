@@ -1,5 +1,5 @@
-import { Calls, NONE } from "./calls.ts"
-import { type Operation, requireOperation } from "./history.ts"
+import { UnplacedCalls, NO_INDEX } from "./unplaced-calls.ts"
+import { type Operation, assertOperation } from "./history.ts"
 
 /**
  * The sequential specification of an object: its behaviour when one client calls it at a time. States must be
@@ -19,14 +19,14 @@ export interface SequentialModel<State, Input = unknown, Output = unknown> {
    * Optional optimisation for histories with many indeterminate operations. Given the inputs of all calls on
    * a key, returns hints that let the search skip dead ends.
    */
-  foresight?(inputs: ReadonlyArray<Input>): Foresight<State, Input, Output>
+  foresight?(inputs: ReadonlyArray<Input>): PruningHints<State, Input, Output>
 }
 
 /**
  * Lets the linearizability search skip states from which a result is unreachable. For example, a counter that
  * only grows can never return a smaller sum.
  */
-export interface Foresight<State, Input = unknown, Output = unknown> {
+export interface PruningHints<State, Input = unknown, Output = unknown> {
   /**
    * Must return true only if no sequence of calls leads from `state` to a state in which `input` returns
    * `output`.
@@ -38,7 +38,7 @@ export interface Foresight<State, Input = unknown, Output = unknown> {
  * The result of a linearizability check. A history is linearizable if each key's operations can be ordered so
  * that each takes effect atomically between its call and its return.
  */
-export type Verdict =
+export type LinearizabilityVerdict =
   | {
       readonly _tag: "Linearizable"
       /** Number of operations checked. */
@@ -97,9 +97,9 @@ export function checkLinearizability<State, Input, Output>(
   operations: ReadonlyArray<Operation<Input, Output>>,
   model: SequentialModel<State, Input, Output>,
   options: { readonly stepsMax?: number } = {},
-): Verdict {
+): LinearizabilityVerdict {
   let steps = 0
-  let unfinished: Verdict | undefined
+  let unfinished: LinearizabilityVerdict | undefined
   for (const [key, ofKey] of partition(operations)) {
     const search = new Search(key, ofKey, model)
     const verdict = search.run(options.stepsMax ?? STEPS_MAX)
@@ -115,15 +115,15 @@ const STEPS_MAX = 1_000_000
  * Limits on consecutive indeterminate operations for the bounded passes that precede the unbounded one. Each
  * bounded pass gets `BOUNDED_PASS_STEP_SHARE` of the step budget.
  */
-const FEW_IN_A_ROW = [1, 2]
-const SHARE_OF_FEW = 1 / 4
+const INDETERMINATE_RUN_BOUNDS = [1, 2]
+const BOUNDED_PASS_STEP_SHARE = 1 / 4
 /** Number of upcoming calls to test against the model's pruning hints. */
-const LOOKED_AT = 12
+const LOOKAHEAD_CALLS = 12
 
 function partition<Input, Output>(
   operations: ReadonlyArray<Operation<Input, Output>>,
 ): ReadonlyArray<[string, ReadonlyArray<Operation<Input, Output>>]> {
-  for (const operation of operations) requireOperation(operation)
+  for (const operation of operations) assertOperation(operation)
   const partitions = Map.groupBy(operations, ({ key }) => key)
   return [...partitions].toSorted(([a], [b]) => (a < b ? -1 : 1))
 }
@@ -156,12 +156,12 @@ class Search<State, Input, Output> {
   steps = 0
   readonly #key: string
   readonly #model: SequentialModel<State, Input, Output>
-  readonly #calls: Calls<Input, Output>
-  readonly #foresight: Foresight<State, Input, Output> | undefined
+  readonly #calls: UnplacedCalls<Input, Output>
+  readonly #foresight: PruningHints<State, Input, Output> | undefined
   /** Memoised nodes. Maps the placed ranks and the state to the `spent` sets with which they were reached. */
   readonly #visited = new Map<string, Array<bigint>>()
   #runMax = 0
-  #isCut = false
+  #hitRunBound = false
 
   constructor(
     key: string,
@@ -170,7 +170,7 @@ class Search<State, Input, Output> {
   ) {
     this.#key = key
     this.#model = model
-    this.#calls = new Calls(operations)
+    this.#calls = new UnplacedCalls(operations)
     this.#foresight = model.foresight?.(operations.map(({ input }) => input))
   }
 
@@ -178,39 +178,39 @@ class Search<State, Input, Output> {
    * Searches first with a bound on consecutive indeterminate operations, because most linearizations need
    * few. Only a pass that is not cut short by its bound can prove that no linearization exists.
    */
-  run(stepsMax: number): Verdict {
-    for (const runMax of FEW_IN_A_ROW) {
-      const verdict = this.#pass(runMax, this.steps + stepsMax * SHARE_OF_FEW)
-      if (verdict._tag === "Linearizable" || (verdict._tag === "NotLinearizable" && !this.#isCut))
+  run(stepsMax: number): LinearizabilityVerdict {
+    for (const runMax of INDETERMINATE_RUN_BOUNDS) {
+      const verdict = this.#pass(runMax, this.steps + stepsMax * BOUNDED_PASS_STEP_SHARE)
+      if (verdict._tag === "Linearizable" || (verdict._tag === "NotLinearizable" && !this.#hitRunBound))
         return verdict
     }
     return this.#pass(Infinity, stepsMax)
   }
 
-  #pass(runMax: number, stepsMax: number): Verdict {
+  #pass(runMax: number, stepsMax: number): LinearizabilityVerdict {
     const calls = this.#calls
     this.#visited.clear()
-    calls.clear()
+    calls.reset()
     this.#runMax = runMax
-    this.#isCut = false
+    this.#hitRunBound = false
     const initial = this.#initial()
     const path = [this.#successors(initial)]
-    let here = initial
+    let current = initial
     let longest = initial
-    while (here.first < calls.returned) {
+    while (current.first < calls.returned) {
       if (this.steps >= stepsMax) return { _tag: "OutOfSteps", key: this.#key, steps: this.steps }
       const next = path.at(-1)?.next()
       if (next === undefined) return this.#notLinearizable(longest)
       if (next.done === true) {
         path.pop()
-        if (here.before === undefined) continue
-        calls.restore(here.placed)
-        here = here.before
+        if (current.before === undefined) continue
+        calls.restore(current.placed)
+        current = current.before
       } else {
-        here = next.value
-        if (returnedIn(here) > returnedIn(longest)) longest = here
-        calls.remove(here.placed)
-        path.push(this.#successors(here))
+        current = next.value
+        if (placedCountOf(current) > placedCountOf(longest)) longest = current
+        calls.remove(current.placed)
+        path.push(this.#successors(current))
       }
     }
     return { _tag: "Linearizable", operations: calls.count, steps: this.steps }
@@ -219,54 +219,59 @@ class Search<State, Input, Output> {
   #initial(): Configuration<State> {
     const state = this.#model.initial(this.#key)
     const text = this.#model.identify(state)
-    return { before: undefined, placed: NONE, state, text, first: 0, ahead: [], spent: 0n, run: 0 }
+    return { before: undefined, placed: NO_INDEX, state, text, first: 0, ahead: [], spent: 0n, run: 0 }
   }
 
   /**
    * Generates the child nodes in this order: operations that leave the state unchanged, operations that
    * change it (earliest return first), then indeterminate operations.
    */
-  *#successors(here: Configuration<State>): Generator<Configuration<State>> {
+  *#successors(current: Configuration<State>): Generator<Configuration<State>> {
     const changes: Array<Configuration<State>> = []
     const calls = this.#calls
-    for (const id of calls.open(here.first)) {
-      const there = this.#place(here, id)
-      if (there === undefined) continue
-      if (there.text !== here.text) changes.push(there)
-      else if (this.#isNew(there)) yield there
+    for (const id of calls.eligible(current.first)) {
+      const successor = this.#place(current, id)
+      if (successor === undefined) continue
+      if (successor.text !== current.text) changes.push(successor)
+      else if (this.#isNew(successor)) yield successor
     }
     changes.sort((a, b) => calls.rank(a.placed) - calls.rank(b.placed))
-    for (const there of changes) if (this.#isNew(there)) yield there
-    for (const id of calls.openIndeterminate(here.first)) {
-      if (here.run >= this.#runMax) {
-        this.#isCut = true
+    for (const successor of changes) if (this.#isNew(successor)) yield successor
+    for (const id of calls.eligibleIndeterminate(current.first)) {
+      if (current.run >= this.#runMax) {
+        this.#hitRunBound = true
         return
       }
-      const there = this.#spend(here, id)
-      if (!this.#isHidden(here, there) && !this.#isHopeless(there.state) && this.#isNew(there)) yield there
+      const successor = this.#placeIndeterminate(current, id)
+      if (
+        !this.#isOverwritten(current, successor) &&
+        !this.#isDeadEnd(successor.state) &&
+        this.#isNew(successor)
+      )
+        yield successor
     }
   }
 
   /** Returns the node after placing a completed operation, or undefined if the model rejects it. */
-  #place(here: Configuration<State>, id: number): Configuration<State> | undefined {
-    const state = this.#step(here.state, id)
+  #place(current: Configuration<State>, id: number): Configuration<State> | undefined {
+    const state = this.#step(current.state, id)
     if (state === undefined) return undefined
-    const { first, ahead } = withRank(here, this.#calls.rank(id))
+    const { first, ahead } = withRank(current, this.#calls.rank(id))
     const text = this.#model.identify(state)
-    return { before: here, placed: id, state, text, first, ahead, spent: here.spent, run: 0 }
+    return { before: current, placed: id, state, text, first, ahead, spent: current.spent, run: 0 }
   }
 
   /** Returns the node after placing an indeterminate operation. */
-  #spend(here: Configuration<State>, id: number): Configuration<State> {
-    const state = this.#step(here.state, id)
+  #placeIndeterminate(current: Configuration<State>, id: number): Configuration<State> {
+    const state = this.#step(current.state, id)
     if (state === undefined)
       throw new TypeError(
         "The model's step() returned undefined for a call with unknown output. It must return the next state when output is undefined.",
       )
-    const { first, ahead, run } = here
-    const spent = here.spent | (1n << BigInt(id - this.#calls.returned))
+    const { first, ahead, run } = current
+    const spent = current.spent | (1n << BigInt(id - this.#calls.returned))
     const text = this.#model.identify(state)
-    return { before: here, placed: id, state, text, first, ahead, spent, run: run + 1 }
+    return { before: current, placed: id, state, text, first, ahead, spent, run: run + 1 }
   }
 
   #step(state: State, id: number): State | undefined {
@@ -280,17 +285,17 @@ class Search<State, Input, Output> {
    * one write overwriting another. If so, the branch is redundant: the search reaches the same state without
    * the earlier call, and can still place that call later.
    */
-  #isHidden(here: Configuration<State>, { placed, text }: Configuration<State>): boolean {
-    if (here.before === undefined || here.run === 0) return false
-    const without = this.#step(here.before.state, placed)
+  #isOverwritten(current: Configuration<State>, { placed, text }: Configuration<State>): boolean {
+    if (current.before === undefined || current.run === 0) return false
+    const without = this.#step(current.before.state, placed)
     return without !== undefined && this.#model.identify(without) === text
   }
 
   /** Returns whether the recorded result of an upcoming call is unreachable from `state`. */
-  #isHopeless(state: State): boolean {
+  #isDeadEnd(state: State): boolean {
     const foresight = this.#foresight
     if (foresight === undefined) return false
-    return this.#calls.first(LOOKED_AT).some((id) => {
+    return this.#calls.first(LOOKAHEAD_CALLS).some((id) => {
       const { input, output } = this.#calls.operation(id)
       return output !== undefined && foresight.isPast(state, input, output)
     })
@@ -309,19 +314,19 @@ class Search<State, Input, Output> {
     return true
   }
 
-  #notLinearizable(longest: Configuration<State>): Verdict {
+  #notLinearizable(longest: Configuration<State>): LinearizabilityVerdict {
     const calls = this.#calls
     const placed: Array<number> = []
     for (let at = longest; at.before !== undefined; at = at.before) placed.push(at.placed)
-    calls.clear()
+    calls.reset()
     for (const id of placed) calls.remove(id)
-    const stuck = calls.open(longest.first).map((id) => calls.operation(id))
+    const stuck = calls.eligible(longest.first).map((id) => calls.operation(id))
     const order = placed.toReversed().map((id) => calls.operation(id))
     return { _tag: "NotLinearizable", key: this.#key, longest: order, stuck }
   }
 }
 
-function returnedIn({ first, ahead }: Configuration<unknown>): number {
+function placedCountOf({ first, ahead }: Configuration<unknown>): number {
   return first + ahead.length
 }
 

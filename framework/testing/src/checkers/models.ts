@@ -1,4 +1,4 @@
-import { valueText } from "./history.ts"
+import { canonicalJsonOf } from "./history.ts"
 import type { SequentialModel } from "./linearizability.ts"
 
 /**
@@ -7,17 +7,20 @@ import type { SequentialModel } from "./linearizability.ts"
 export type MethodOutput = { readonly returned: unknown } | { readonly threw: string }
 
 /** The next state and the output of one method call. */
-export type MethodAnswer<State> = readonly [state: State, output: MethodOutput]
+export type MethodTransition<State> = readonly [state: State, output: MethodOutput]
 
 /**
  * Specifies an object method by method, for {@link modelFromMethods}. A method returns undefined for invalid
  * arguments.
  */
-export interface MethodsOf<State> {
+export interface MethodSpecs<State> {
   readonly name: string
   readonly initial: () => State
   readonly methods: {
-    readonly [member: string]: (state: State, args: ReadonlyArray<unknown>) => MethodAnswer<State> | undefined
+    readonly [member: string]: (
+      state: State,
+      args: ReadonlyArray<unknown>,
+    ) => MethodTransition<State> | undefined
   }
   /** Returns a string that identifies the state. Default: {@link canonicalJsonOf}. */
   readonly identify?: (state: State) => string
@@ -40,25 +43,25 @@ export interface MethodsOf<State> {
  * The model throws TypeError for an unknown method, invalid arguments or a malformed output, because it is
  * then the wrong model for the history.
  */
-export function modelOfMethods<State>(object: MethodsOf<State>): SequentialModel<State> {
-  const { name, initial, identify = valueText, past = {}, isGrowth = () => true } = object
+export function modelFromMethods<State>(object: MethodSpecs<State>): SequentialModel<State> {
+  const { name, initial, identify = canonicalJsonOf, past = {}, isGrowth = () => true } = object
   return {
     initial,
     step(state, input, output) {
-      const [next, expected] = answer(object, state, input)
+      const [next, expected] = applyCall(object, state, input)
       if (output === undefined) return next
       if (!isMethodOutput(output))
         throw new TypeError(
-          `The ${name} model expects the output { returned } or { threw }, but got ${valueText(output)}`,
+          `The ${name} model expects the output { returned } or { threw }, but got ${canonicalJsonOf(output)}`,
         )
       return isSame(expected, output) ? next : undefined
     },
     identify,
     foresight(inputs) {
-      const isGrowing = inputs.every((input) => isGrowth(call(input).args))
+      const isGrowing = inputs.every((input) => isGrowth(parseCall(input).args))
       return {
         isPast(state, input, output) {
-          const { member, args } = call(input)
+          const { member, args } = parseCall(input)
           if (!isGrowing || !Object.hasOwn(past, member)) return false
           if (!isMethodOutput(output) || !("returned" in output)) return false
           return past[member]?.(state, output.returned, args) ?? false
@@ -68,25 +71,25 @@ export function modelOfMethods<State>(object: MethodsOf<State>): SequentialModel
   }
 }
 
-function answer<State>(
-  { name, methods }: MethodsOf<State>,
+function applyCall<State>(
+  { name, methods }: MethodSpecs<State>,
   state: State,
   input: unknown,
-): MethodAnswer<State> {
-  const { member, args } = call(input)
-  const answered = Object.hasOwn(methods, member) ? methods[member]?.(state, args) : undefined
-  if (answered === undefined)
-    throw new TypeError(`The ${name} model has no method that accepts the call ${valueText(input)}`)
-  return answered
+): MethodTransition<State> {
+  const { member, args } = parseCall(input)
+  const transition = Object.hasOwn(methods, member) ? methods[member]?.(state, args) : undefined
+  if (transition === undefined)
+    throw new TypeError(`The ${name} model has no method that accepts the call ${canonicalJsonOf(input)}`)
+  return transition
 }
 
-function call(input: unknown): { readonly member: string; readonly args: ReadonlyArray<unknown> } {
+function parseCall(input: unknown): { readonly member: string; readonly args: ReadonlyArray<unknown> } {
   const [member, ...args]: ReadonlyArray<unknown> = Array.isArray(input) ? input : []
   return { member: typeof member === "string" ? member : "", args }
 }
 
 /** Model of a counter that starts at 0. `add(n)` returns the new sum; `get()` returns the sum. */
-export const counterModel: SequentialModel<number> = modelOfMethods({
+export const counterModel: SequentialModel<number> = modelFromMethods({
   name: "counter",
   initial: () => 0,
   methods: {
@@ -104,7 +107,7 @@ export const counterModel: SequentialModel<number> = modelOfMethods({
  * Model of a register that holds any value and starts at 0. `read()` returns the value; `write(v)` returns
  * null; `compareAndSet(expected, next)` returns whether it replaced `expected` with `next`.
  */
-export const registerModel: SequentialModel<unknown> = modelOfMethods<unknown>({
+export const registerModel: SequentialModel<unknown> = modelFromMethods<unknown>({
   name: "register",
   initial: () => 0,
   methods: {
@@ -120,14 +123,14 @@ export const registerModel: SequentialModel<unknown> = modelOfMethods<unknown>({
 })
 
 /** Balance by owner. Zero balances are omitted. */
-export type Balances = ReadonlyMap<string, bigint>
+export type BankBalances = ReadonlyMap<string, bigint>
 
 /**
  * Model of a bank with bigint balances that start at zero. `deposit(owner, amount)` returns the new balance.
  * `transfer(from, to, amount)` returns the new balance of `from`, or throws `InsufficientFunds` and changes
  * nothing. `total()` returns the sum of all balances.
  */
-export const bankModel: SequentialModel<Balances> = modelOfMethods<Balances>({
+export const bankModel: SequentialModel<BankBalances> = modelFromMethods<BankBalances>({
   name: "bank",
   initial: () => new Map(),
   methods: {
@@ -153,7 +156,7 @@ export const bankModel: SequentialModel<Balances> = modelOfMethods<Balances>({
 /**
  * Model of an initially empty list. `append(x)` returns the new length; `read()` returns the items in order.
  */
-export const listModel: SequentialModel<ListState> = modelOfMethods<ListState>({
+export const listModel: SequentialModel<ListState> = modelFromMethods<ListState>({
   name: "list",
   initial: () => ({ id: 0, length: 0, before: undefined, last: undefined, longer: new Map() }),
   methods: {
@@ -166,7 +169,7 @@ export const listModel: SequentialModel<ListState> = modelOfMethods<ListState>({
   },
   past: {
     append: (list, returned) => isBelow(returned, list.length + 1),
-    read: (list, returned) => Array.isArray(returned) && !isBeginning(list, returned),
+    read: (list, returned) => Array.isArray(returned) && !isPrefix(list, returned),
   },
   identify: ({ id }) => String(id),
 })
@@ -190,7 +193,7 @@ export interface ListState {
 
 function appended(before: ListState, last: unknown): ListState {
   const { longer } = before
-  const name = `${before.id} ${valueText(last)}`
+  const name = `${before.id} ${canonicalJsonOf(last)}`
   const known = longer.get(name)
   if (known !== undefined) return known
   const list = { id: longer.size + 1, length: before.length + 1, before, last, longer }
@@ -204,7 +207,7 @@ function itemsOf(list: ListState): ReadonlyArray<unknown> {
   return items.toReversed()
 }
 
-function isBeginning(list: ListState, of: ReadonlyArray<unknown>): boolean {
+function isPrefix(list: ListState, of: ReadonlyArray<unknown>): boolean {
   if (list.length > of.length) return false
   for (let at = list; at.before !== undefined; at = at.before)
     if (!isEqual(at.last, of[at.length - 1])) return false
@@ -227,7 +230,7 @@ const DELAYED_FROM_MINUTES = 15
  * `depart({ date, delay, distance, origin, destination })` returns the number of departures; `board()`
  * returns a {@link BoardState}.
  */
-export const boardModel: SequentialModel<BoardState> = modelOfMethods<BoardState>({
+export const boardModel: SequentialModel<BoardState> = modelFromMethods<BoardState>({
   name: "departures board",
   initial: () => ({ departures: 0, delayed: 0, delayMinutes: 0 }),
   methods: {
@@ -256,15 +259,15 @@ function isBelow(value: unknown, bound: number | bigint): boolean {
   return typeof value === typeof bound && (value as number | bigint) < bound // checked by typeof
 }
 
-function totalOf(balances: Balances): bigint {
+function totalOf(balances: BankBalances): bigint {
   return [...balances.values()].reduce((sum, balance) => sum + balance, 0n)
 }
 
-function balanceOf(balances: Balances, owner: string): bigint {
+function balanceOf(balances: BankBalances, owner: string): bigint {
   return balances.get(owner) ?? 0n
 }
 
-function credited(balances: Balances, owner: string, amount: bigint): Balances {
+function credited(balances: BankBalances, owner: string, amount: bigint): BankBalances {
   const next = new Map(balances)
   const balance = balanceOf(balances, owner) + amount
   if (balance === 0n) next.delete(owner)
@@ -287,5 +290,5 @@ function isEqual(a: unknown, b: unknown): boolean {
   if (typeof a !== "object" || typeof b !== "object") return false
   if (Array.isArray(a) && Array.isArray(b))
     return a.length === b.length && a.every((item, index) => isEqual(item, b[index]))
-  return valueText(a) === valueText(b)
+  return canonicalJsonOf(a) === canonicalJsonOf(b)
 }

@@ -1,18 +1,18 @@
 import { encode } from "@lockstep/core"
 import type { CallRecord } from "../cluster/caller.ts"
-import type { Output } from "../workloads/workload.ts"
+import type { CallOutput } from "../workloads/workload.ts"
 
 /**
  * A command's position in the log or in a primary's history, and the result that sequential execution gives
  * there.
  */
-export interface Execution {
+export interface ReferenceExecution {
   readonly seq: number
   readonly index: number
   readonly member: string
   readonly key: string
   /** The expected result: `{ returned }` or `{ threw, data }`. */
-  readonly output: Output
+  readonly output: CallOutput
 }
 
 /**
@@ -38,20 +38,20 @@ export interface Execution {
  */
 export function checkLogOrder(
   records: ReadonlyArray<CallRecord>,
-  executions: ReadonlyMap<string, ReadonlyArray<Execution>>,
+  executions: ReadonlyMap<string, ReadonlyArray<ReferenceExecution>>,
 ): ReadonlyArray<string> {
-  return [...checkAnswers(records, executions), ...checkRealTime(records, executions)]
+  return [...checkResultsAgainstLog(records, executions), ...checkRealTime(records, executions)]
 }
 
 /** Like {@link checkLogOrder}, but does not check real-time order. */
-export function checkAnswers(
+export function checkResultsAgainstLog(
   records: ReadonlyArray<CallRecord>,
-  executions: ReadonlyMap<string, ReadonlyArray<Execution>>,
+  executions: ReadonlyMap<string, ReadonlyArray<ReferenceExecution>>,
 ): ReadonlyArray<string> {
-  return records.flatMap((record) => checkAnswer(record, executions.get(record.id) ?? []))
+  return records.flatMap((record) => checkResult(record, executions.get(record.id) ?? []))
 }
 
-function checkAnswer(record: CallRecord, executed: ReadonlyArray<Execution>): ReadonlyArray<string> {
+function checkResult(record: CallRecord, executed: ReadonlyArray<ReferenceExecution>): ReadonlyArray<string> {
   const { id, output, tookEffect } = record
   const [first, second] = executed
   if (second !== undefined)
@@ -79,7 +79,7 @@ function checkAnswer(record: CallRecord, executed: ReadonlyArray<Execution>): Re
  */
 function checkRealTime(
   records: ReadonlyArray<CallRecord>,
-  executions: ReadonlyMap<string, ReadonlyArray<Execution>>,
+  executions: ReadonlyMap<string, ReadonlyArray<ReferenceExecution>>,
 ): ReadonlyArray<string> {
   const placed = records.flatMap((record) => {
     const [execution] = executions.get(record.id) ?? []

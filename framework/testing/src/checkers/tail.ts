@@ -5,7 +5,7 @@ export const CALLS_AFTER_HEALING = 5
  * The number of calls that one caller completed after the last fault (`answered`), and the number required
  * (`wanted`).
  */
-export interface FinalCalls {
+export interface CallsAfterHealing {
   readonly caller: string
   readonly answered: number
   readonly wanted: number
@@ -22,7 +22,7 @@ export interface FinalCalls {
  * console.log(checkTail([{ caller: "c0", answered: 5, wanted: 5 }])) // []
  * ```
  */
-export function checkTail(callers: ReadonlyArray<FinalCalls>): ReadonlyArray<string> {
+export function checkTail(callers: ReadonlyArray<CallsAfterHealing>): ReadonlyArray<string> {
   return callers
     .filter(({ answered, wanted }) => answered < wanted)
     .map(

@@ -1,4 +1,4 @@
-import { type ActorDefinition, define } from "@lockstep/actor"
+import { type ActorDefinition, defineActor } from "@lockstep/actor"
 import {
   Diverged,
   encode,
@@ -7,14 +7,14 @@ import {
   type LockstepError,
   NoQuorum,
   OutcomeUnknown,
-  type Slice,
+  type ByteSlice,
   sliceOf,
 } from "@lockstep/core"
 import type { Reads } from "@lockstep/replication"
-import type { Command, Settlement, SimulatedClient } from "./client.ts"
+import type { SimulatedClientCommand, CommandSettlement, SimulatedClient } from "./client.ts"
 import type { Random } from "../simulator/random.ts"
-import type { Schedule } from "../simulator/schedule.ts"
-import type { Output, Workload, WorkloadCall } from "../workloads/workload.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
+import type { CallOutput, Workload, WorkloadCall } from "../workloads/workload.ts"
 
 /** One simulated call and its outcome as the caller observed it. */
 export interface CallRecord {
@@ -27,7 +27,7 @@ export interface CallRecord {
   readonly reads: Reads | undefined
   readonly calledAtMs: number
   returnedAtMs: number | undefined
-  output: Output | undefined
+  output: CallOutput | undefined
   /** Position at which the call was executed, as reported to the client. */
   seq: number | undefined
   /** All errors that the caller received, including those of retries. */
@@ -38,11 +38,11 @@ export interface CallRecord {
   tookEffect: Effect
 }
 
-export interface CallerOptions {
+export interface SimulatedCallerOptions {
   readonly name: string
   readonly client: SimulatedClient
   readonly workload: Workload
-  readonly schedule: Schedule
+  readonly schedule: EventSchedule
   readonly random: Random
   /** Mean pause between two calls. */
   readonly thinkMs: number
@@ -61,18 +61,18 @@ export interface CallerOptions {
  * One thread of a simulated client. Makes calls sequentially, and usually retries a call whose outcome is
  * unknown.
  */
-export class Caller {
-  readonly #options: CallerOptions
+export class SimulatedCaller {
+  readonly #options: SimulatedCallerOptions
   readonly #definition: ActorDefinition
   #count = 0
-  #hurried = false
-  #left = Number.POSITIVE_INFINITY
+  #isFinishing = false
+  #callsRemaining = Number.POSITIVE_INFINITY
   #stopped = false
   #waiting = false
 
-  constructor(options: CallerOptions) {
+  constructor(options: SimulatedCallerOptions) {
     this.#options = options
-    this.#definition = define(options.workload.actorClass)
+    this.#definition = defineActor(options.workload.actorClass)
   }
 
   get name(): string {
@@ -81,17 +81,17 @@ export class Caller {
 
   /** True once the caller has completed the calls required by `finishAfter`. */
   get isDone(): boolean {
-    return this.#left <= 0
+    return this.#callsRemaining <= 0
   }
 
   start(): void {
-    this.#think(false)
+    this.#scheduleNextCall(false)
   }
 
   /** Stops pausing between calls, and finishes once `calls` more calls have returned. */
-  hurry(calls: number): void {
-    this.#hurried = true
-    this.#left = calls
+  finishAfter(calls: number): void {
+    this.#isFinishing = true
+    this.#callsRemaining = calls
     if (!this.#waiting) this.#call()
   }
 
@@ -100,17 +100,17 @@ export class Caller {
     this.#stopped = true
   }
 
-  #think(refused: boolean): void {
+  #scheduleNextCall(refused: boolean): void {
     const { schedule, random, thinkMs, name } = this.#options
     // call in bursts sometimes, so that batches contend; back off after a failure
     const pauseMs = refused
       ? 1000
-      : this.#hurried || random.chance(0.3)
+      : this.#isFinishing || random.chance(0.3)
         ? 1
         : random.exponential(thinkMs * 1.4)
-    const hurried = this.#hurried
+    const wasFinishing = this.#isFinishing
     schedule.after(pauseMs, `${name} calls`, () => {
-      if (hurried === this.#hurried) this.#call()
+      if (wasFinishing === this.#isFinishing) this.#call()
     })
   }
 
@@ -120,7 +120,7 @@ export class Caller {
     const call = this.#next()
     const id = `${name}/${this.#count++}`
     const reads = this.#isQuery(call) ? this.#options.reads : undefined
-    const command: Command = {
+    const command: SimulatedClientCommand = {
       id,
       type: this.#definition.type,
       ...call,
@@ -144,14 +144,14 @@ export class Caller {
     }
     onRecord(record)
     this.#waiting = true
-    client.invoke(command, (settlement) => this.#settled(record, command, settlement))
+    client.invoke(command, (settlement) => this.#handleSettlement(record, command, settlement))
   }
 
   #next(): WorkloadCall {
     const { workload, random, onlyReads } = this.#options
     let call = workload.next(random)
     if (onlyReads !== true) return call
-    for (let tries = 0; tries < TRIES_MAX && !this.#isQuery(call); tries++) call = workload.next(random)
+    for (let tries = 0; tries < QUERY_TRIES_MAX && !this.#isQuery(call); tries++) call = workload.next(random)
     return call
   }
 
@@ -159,7 +159,11 @@ export class Caller {
     return this.#definition.members.get(member)?.kind === "query"
   }
 
-  #settled(record: CallRecord, command: Command, settlement: Settlement): void {
+  #handleSettlement(
+    record: CallRecord,
+    command: SimulatedClientCommand,
+    settlement: CommandSettlement,
+  ): void {
     const { client, schedule, random, name, isHopeless } = this.#options
     if (settlement._tag === "Failed") {
       const { error } = settlement
@@ -171,8 +175,8 @@ export class Caller {
         const { id } = client
         schedule.after(random.exponential(500), `${name} retries`, () => {
           // the client has restarted, and its new incarnation cannot retry this command
-          if (client.id !== id) this.#settled(record, command, { _tag: "Abandoned" })
-          else client.retry(number, command, (again) => this.#settled(record, command, again))
+          if (client.id !== id) this.#handleSettlement(record, command, { _tag: "Abandoned" })
+          else client.retry(number, command, (retried) => this.#handleSettlement(record, command, retried))
         })
         return
       }
@@ -188,18 +192,18 @@ export class Caller {
           : settlement.outcome._tag === "Threw"
             ? { threw: settlement.outcome.code, data: settlement.outcome.data }
             : { threw: `refused: ${settlement.outcome.reason}: ${settlement.outcome.detail}` }
-      this.#left--
+      this.#callsRemaining--
     }
-    this.#think(settlement._tag === "Failed")
+    this.#scheduleNextCall(settlement._tag === "Failed")
   }
 }
 
-function bytesOfCall({ args, idempotencyKey: key }: WorkloadCall): Slice {
+function bytesOfCall({ args, idempotencyKey: key }: WorkloadCall): ByteSlice {
   return key === undefined ? encodeShared(args) : sliceOf(encode({ args, key }))
 }
 
 /** Limits the attempts to generate a query, for workloads that have few or none. */
-const TRIES_MAX = 50
+const QUERY_TRIES_MAX = 50
 
 function isUndecided(error: LockstepError): error is NoQuorum | OutcomeUnknown | Diverged {
   return error instanceof NoQuorum || error instanceof OutcomeUnknown || error instanceof Diverged

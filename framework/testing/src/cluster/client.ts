@@ -4,7 +4,7 @@ import {
   type Outcome,
   ReplicaId,
   type Roster,
-  type Slice,
+  type ByteSlice,
 } from "@lockstep/core"
 import {
   type ClientInput,
@@ -14,39 +14,39 @@ import {
   type Membership,
   type Reads,
   type ReplicationMode,
-  StatedContracts,
-  type Submission,
+  ReplicaContracts,
+  type SubmittedCall,
 } from "@lockstep/replication"
 import type { SimulatedLog } from "./log.ts"
-import { traceOf } from "./naming.ts"
-import type { Network } from "./network.ts"
+import { traceOfCommandId } from "./command-trace.ts"
+import type { SimulatedNetwork } from "./network.ts"
 import type { Random } from "../simulator/random.ts"
-import type { Schedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
 
 /** Tick interval while the protocol has pending work. Same as in production. */
 const TICK_MS = 20
 
 /** A command that a caller submits to a simulated client. Its id travels in the envelope's trace field. */
-export interface Command {
+export interface SimulatedClientCommand {
   readonly id: string
   readonly type: string
   readonly member: string
   readonly key: string
-  readonly args: Slice
+  readonly args: ByteSlice
   /** Read consistency of a query, in modes that offer a choice. */
   readonly reads?: Reads | undefined
   readonly isLong?: boolean
 }
 
 /** The outcome of a submitted command, as its caller sees it. */
-export type Settlement =
+export type CommandSettlement =
   | { readonly _tag: "Settled"; readonly outcome: Outcome; readonly seq: number | undefined }
   | { readonly _tag: "Failed"; readonly error: LockstepError }
   /** The client process crashed while the command was pending. */
   | { readonly _tag: "Abandoned" }
 
 /** A client's own copy of the classes, if its mode differs from the group's. */
-export interface ClassCopy {
+export interface ClientClassCopy {
   readonly mode: ReplicationMode
   /**
    * Returns the contract that `replica` announces to this client. It arrives just before that replica's first
@@ -58,11 +58,11 @@ export interface ClassCopy {
 export interface SimulatedClientOptions {
   readonly name: string
   readonly mode: ReplicationMode
-  readonly copy?: ClassCopy | undefined
+  readonly copy?: ClientClassCopy | undefined
   readonly membership: Membership
   readonly limits: ClientLimits
-  readonly schedule: Schedule
-  readonly network: Network
+  readonly schedule: EventSchedule
+  readonly network: SimulatedNetwork
   readonly log: SimulatedLog
   readonly random: Random
   readonly toReplica: (from: string, replica: ReplicaId, bytes: Uint8Array) => void
@@ -71,19 +71,19 @@ export interface SimulatedClientOptions {
   readonly copiedRoster: () => Roster
 }
 
-interface Waiting extends Submission {
-  readonly command: Command
-  readonly settle: (settlement: Settlement) => void
+interface PendingCall extends SubmittedCall {
+  readonly command: SimulatedClientCommand
+  readonly settle: (settlement: CommandSettlement) => void
 }
 
 /** A simulated client process. Runs the production client protocol, has its own clock, and can crash. */
 export class SimulatedClient {
   readonly #options: SimulatedClientOptions
-  readonly #waiting = new Set<Waiting>()
-  #protocol: ClientProtocol<Waiting>
-  #contracts: StatedContracts | undefined
+  readonly #pending = new Set<PendingCall>()
+  #protocol: ClientProtocol<PendingCall>
+  #contracts: ReplicaContracts | undefined
   #id: ClientId
-  #life = 0
+  #incarnation = 0
   #flushing = false
   #ticking = false
   #clockRate = 1
@@ -103,9 +103,9 @@ export class SimulatedClient {
     return this.#protocol
   }
 
-  invoke(command: Command, settle: Waiting["settle"]): void {
-    const waiting = this.#wait(command, settle)
-    this.#step({ _tag: "Submit", calls: [waiting], nowMs: this.#nowMs() })
+  invoke(command: SimulatedClientCommand, settle: PendingCall["settle"]): void {
+    const pending = this.#addPending(command, settle)
+    this.#step({ _tag: "Submit", calls: [pending], nowMs: this.#nowMs() })
     if (this.#flushing) return
     this.#flushing = true
     this.#later(0, "flushes", () => {
@@ -115,24 +115,24 @@ export class SimulatedClient {
   }
 
   /** Retries a command whose outcome is unknown, under its original command number. */
-  retry(number: number, command: Command, settle: Waiting["settle"]): void {
-    const waiting = this.#wait(command, settle)
-    this.#step({ _tag: "Retry", number, call: waiting, nowMs: this.#nowMs() })
+  retry(number: number, command: SimulatedClientCommand, settle: PendingCall["settle"]): void {
+    const pending = this.#addPending(command, settle)
+    this.#step({ _tag: "Retry", number, call: pending, nowMs: this.#nowMs() })
   }
 
-  #wait(command: Command, settle: Waiting["settle"]): Waiting {
+  #addPending(command: SimulatedClientCommand, settle: PendingCall["settle"]): PendingCall {
     const { id, type, member, key, args, reads, isLong = false } = command
     // the sampling flag only matters in modes where all replicas execute and vote
-    const trace = this.#options.mode.traits.executes === "all" ? traceOf(id) : id
-    const waiting = { command, settle, type, member, key, args, trace, reads, isLong }
-    this.#waiting.add(waiting)
-    return waiting
+    const trace = this.#options.mode.traits.executes === "all" ? traceOfCommandId(id) : id
+    const pending = { command, settle, type, member, key, args, trace, reads, isLong }
+    this.#pending.add(pending)
+    return pending
   }
 
-  vote(from: string, bytes: Uint8Array): void {
+  handleReply(from: string, bytes: Uint8Array): void {
     const { copy } = this.#options
     if (copy !== undefined) this.#contracts?.state(ReplicaId(from), copy.statedBy(ReplicaId(from)))
-    this.#step({ _tag: "Vote", from, bytes, nowMs: this.#nowMs() })
+    this.#step({ _tag: "Reply", from, bytes, nowMs: this.#nowMs() })
   }
 
   /** Notifies the protocol that the connection was lost and restored. */
@@ -142,17 +142,17 @@ export class SimulatedClient {
 
   /** Kills and restarts the process. All pending commands settle as `Abandoned`. */
   crash(): void {
-    const waiting = [...this.#waiting]
-    this.#waiting.clear()
-    this.#life++
+    const pending = [...this.#pending]
+    this.#pending.clear()
+    this.#incarnation++
     this.#flushing = this.#ticking = false
     this.#id = this.#newId()
     this.#protocol = this.#newProtocol()
-    for (const { settle } of waiting) settle({ _tag: "Abandoned" })
+    for (const { settle } of pending) settle({ _tag: "Abandoned" })
   }
 
-  #step(input: ClientInput<Waiting>): void {
-    for (const output of this.#protocol.step(input)) this.#carryOut(output)
+  #step(input: ClientInput<PendingCall>): void {
+    for (const output of this.#protocol.step(input)) this.#handleOutput(output)
     if (this.#ticking || !this.#protocol.busy) return
     this.#ticking = true
     this.#later(TICK_MS, "ticks", () => {
@@ -161,12 +161,12 @@ export class SimulatedClient {
     })
   }
 
-  #carryOut(output: ClientOutput<Waiting>): void {
+  #handleOutput(output: ClientOutput<PendingCall>): void {
     switch (output._tag) {
       case "Append":
         return this.#append(output.token, output.bytes)
-      case "Ask":
-        return this.#ask(output)
+      case "SendToReplica":
+        return this.#sendRequest(output)
       case "Settle":
         for (const [i, call] of output.calls.entries()) {
           const outcome = output.outcomes[i]
@@ -177,7 +177,7 @@ export class SimulatedClient {
       case "Fail":
         return this.#settle(output.call, { _tag: "Failed", error: output.error })
       case "Refresh":
-        return this.#refresh()
+        return this.#refreshRoster()
       case "Dissent":
       case "Late":
         return undefined
@@ -188,53 +188,57 @@ export class SimulatedClient {
    * Sends a request to a replica. If the replica is down, the server usually reports "no responders", and the
    * request is then never delivered.
    */
-  #ask({ replica, bytes, token }: ClientOutput<Waiting> & { readonly _tag: "Ask" }): void {
+  #sendRequest({
+    replica,
+    bytes,
+    token,
+  }: ClientOutput<PendingCall> & { readonly _tag: "SendToReplica" }): void {
     const { name, random, network, isListening, toReplica } = this.#options
     if (token === undefined || isListening(replica) || random.chance(0.3))
       return toReplica(name, replica, bytes)
-    const life = this.#life
+    const incarnation = this.#incarnation
     network.send("log", name, "nobody listens", "datagram", () => {
-      if (life === this.#life) this.#step({ _tag: "Unheard", token, nowMs: this.#nowMs() })
+      if (incarnation === this.#incarnation) this.#step({ _tag: "NoResponders", token, nowMs: this.#nowMs() })
     })
   }
 
-  #refresh(): void {
+  #refreshRoster(): void {
     const { name, network, log, copiedRoster } = this.#options
-    const life = this.#life
+    const incarnation = this.#incarnation
     network.send(name, "log", "asks who votes", "datagram", () => {
-      if (log.isAway) return
+      if (log.isUnavailable) return
       const roster = copiedRoster()
       network.send("log", name, "who votes", "datagram", () => {
-        if (life === this.#life) this.#step({ _tag: "Roster", roster, nowMs: this.#nowMs() })
+        if (incarnation === this.#incarnation) this.#step({ _tag: "Roster", roster, nowMs: this.#nowMs() })
       })
     })
   }
 
   #append(token: number, bytes: Uint8Array): void {
     const { name, network, log } = this.#options
-    const life = this.#life
+    const incarnation = this.#incarnation
     const source = `client.${this.#id}`
     // a publish is written once to one TCP connection, so it can be lost but not duplicated
     network.send(name, "log", "append", "connection", () => {
       const answer = log.append(name, source, bytes)
       if (answer === undefined) return
       network.send("log", name, "ack", "datagram", () => {
-        if (life !== this.#life) return
+        if (incarnation !== this.#incarnation) return
         if (answer._tag === "Appended") this.#step({ ...answer, token })
         else this.#step({ ...answer, token, nowMs: this.#nowMs() })
       })
     })
   }
 
-  #settle(waiting: Waiting, settlement: Settlement): void {
-    if (!this.#waiting.delete(waiting)) throw new Error(`${waiting.command.id} was settled twice`)
-    waiting.settle(settlement)
+  #settle(pending: PendingCall, settlement: CommandSettlement): void {
+    if (!this.#pending.delete(pending)) throw new Error(`${pending.command.id} was settled twice`)
+    pending.settle(settlement)
   }
 
-  #later(delayMs: number, what: string, happen: () => void): void {
-    const life = this.#life
-    this.#options.schedule.after(delayMs, `${this.#options.name} ${what}`, () => {
-      if (life === this.#life) happen()
+  #later(delayMs: number, label: string, action: () => void): void {
+    const incarnation = this.#incarnation
+    this.#options.schedule.after(delayMs, `${this.#options.name} ${label}`, () => {
+      if (incarnation === this.#incarnation) action()
     })
   }
 
@@ -243,16 +247,16 @@ export class SimulatedClient {
   }
 
   #newId(): ClientId {
-    return ClientId(`${this.#options.name}-${this.#life}`)
+    return ClientId(`${this.#options.name}-${this.#incarnation}`)
   }
 
-  #newProtocol(): ClientProtocol<Waiting> {
+  #newProtocol(): ClientProtocol<PendingCall> {
     const { mode, copy, membership, limits, random } = this.#options
     this.#clockRate = random.pick([0.8, 1, 1, 1.25])
     const roster = this.#options.copiedRoster()
     const options = { ...membership, roster, client: this.#id, limits }
-    if (copy === undefined) return mode.client<Waiting>(options)
-    this.#contracts = new StatedContracts(mode.replicas)
-    return copy.mode.client<Waiting>({ ...options, contracts: this.#contracts })
+    if (copy === undefined) return mode.client<PendingCall>(options)
+    this.#contracts = new ReplicaContracts(mode.replicas)
+    return copy.mode.client<PendingCall>({ ...options, contracts: this.#contracts })
   }
 }

@@ -1,6 +1,6 @@
 import type { ReplicaInput } from "@lockstep/replication"
 import type { Random } from "../simulator/random.ts"
-import type { Schedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
 
 /** A journal write, which replaces all records from position `from` on. */
 export interface JournalWrite {
@@ -11,7 +11,7 @@ export interface JournalWrite {
 }
 
 export interface DiskJournalOptions {
-  readonly schedule: Schedule
+  readonly schedule: EventSchedule
   readonly random: Random
   readonly name: string
   /** Returns true while the disk is full and writes fail. */
@@ -38,8 +38,8 @@ export class DiskJournal {
   #unsynced: Array<JournalWrite & { readonly done: (write: number) => void }> = []
   #isSyncing = false
   /** Incremented whenever unsynced writes are discarded, to cancel their scheduled sync. */
-  #life = 0
-  #copy: { readonly first: number; readonly records: ReadonlyArray<Uint8Array> } = { first: 1, records: [] }
+  #generation = 0
+  #backup: { readonly first: number; readonly records: ReadonlyArray<Uint8Array> } = { first: 1, records: [] }
 
   constructor(options: DiskJournalOptions) {
     this.#options = options
@@ -88,7 +88,7 @@ export class DiskJournal {
   }
 
   /** Discards all records, synced or not. */
-  empty(): void {
+  clear(): void {
     this.#forgetUnsynced()
     this.#first = 1
     this.#records = []
@@ -98,39 +98,39 @@ export class DiskJournal {
    * Simulates a bit flip in a random record. Recovery cannot distinguish that from a torn write, so the
    * journal is truncated there.
    */
-  rot(): void {
+  corrupt(): void {
     if (this.#records.length > 0)
       this.#records.length = this.#options.random.integer(0, this.#records.length - 1)
   }
 
   backUp(): void {
-    this.#copy = { first: this.#first, records: [...this.#records] }
+    this.#backup = { first: this.#first, records: [...this.#records] }
   }
 
   rollBack(): void {
     this.#forgetUnsynced()
-    this.#first = this.#copy.first
-    this.#records = [...this.#copy.records]
+    this.#first = this.#backup.first
+    this.#records = [...this.#backup.records]
   }
 
   #sync(): void {
     if (this.#isSyncing || this.#unsynced.length === 0) return
     this.#isSyncing = true
     const { schedule, random, name, isFull, slowMs } = this.#options
-    const life = this.#life
+    const generation = this.#generation
     if (isFull())
       return schedule.after(RETRY_MS, `${name} journals again`, () => {
-        if (life !== this.#life) return
+        if (generation !== this.#generation) return
         this.#setFailing(true)
-        this.#again()
+        this.#syncNext()
       })
     const count = this.#unsynced.length
     schedule.after(0.2 + random.exponential(2) + slowMs(), `${name} journals`, () => {
-      if (life !== this.#life) return
+      if (generation !== this.#generation) return
       const written = this.#unsynced.splice(0, count)
       for (const write of written) this.#put(write)
       const last = written.at(-1)
-      this.#again()
+      this.#syncNext()
       this.#setFailing(false)
       last?.done(last.write)
     })
@@ -142,7 +142,7 @@ export class DiskJournal {
     this.onHealth?.(isFailing ? { _tag: "JournalFailed", error: "ENOSPC" } : { _tag: "JournalResumed" })
   }
 
-  #again(): void {
+  #syncNext(): void {
     this.#isSyncing = false
     this.#sync()
   }
@@ -163,7 +163,7 @@ export class DiskJournal {
     this.#unsynced = []
     this.#isSyncing = false
     this.#isFailing = false
-    this.#life++
+    this.#generation++
     return unsynced
   }
 }

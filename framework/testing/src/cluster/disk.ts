@@ -1,21 +1,21 @@
-import { bucketDigest, BUCKETS, type Digest } from "@lockstep/core"
+import { bucketDigest, BUCKET_COUNT, type Digest } from "@lockstep/core"
 import {
   type Checkpoint,
   type CheckpointChanges,
   type DiskState,
-  type Library,
+  type TransferSource,
   type Probation,
-  placeOf,
-  type Shelf,
-  Stage,
+  bucketOfRow,
+  type CheckpointReader,
+  InMemoryStaging,
   type StagedCheckpoint,
-  together,
+  mergeCheckpointDeltas,
 } from "@lockstep/replication"
 import { DiskJournal } from "./disk-journal.ts"
 import type { Random } from "../simulator/random.ts"
-import type { Schedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
 
-interface Kept {
+interface StoredCheckpoint {
   readonly seq: number
   readonly header: Uint8Array
   readonly rows: Map<string, Uint8Array>
@@ -26,17 +26,17 @@ interface Kept {
  * One replica's simulated disk. Checkpoint writes are atomic, and a crash may keep or lose each unsynced
  * write. Faults can also corrupt the disk or restore an old backup.
  */
-export class SimulatedDisk implements Shelf, Library {
-  readonly #schedule: Schedule
+export class SimulatedDisk implements CheckpointReader, TransferSource {
+  readonly #schedule: EventSchedule
   readonly #random: Random
   readonly #name: string
   /** Retained checkpoints, from the oldest that a peer may request to the newest. */
-  #kept: ReadonlyArray<Kept> = []
+  #checkpoints: ReadonlyArray<StoredCheckpoint> = []
   #pending: Array<CheckpointChanges> = []
   /** Changes that could not be written because the disk was full. */
-  #overdue: CheckpointChanges | undefined
-  #copy: ReadonlyArray<Kept> = []
-  #stage = new Stage()
+  #unwritten: CheckpointChanges | undefined
+  #backup: ReadonlyArray<StoredCheckpoint> = []
+  #stage = new InMemoryStaging()
   #syncedAtMs = 0
   #floor = 0
   /** Time of the last read by a peer, by checkpoint position. */
@@ -47,7 +47,7 @@ export class SimulatedDisk implements Shelf, Library {
    * looks intact.
    */
   state: DiskState = "first-start"
-  #copiedState: DiskState = "lost"
+  #backupState: DiskState = "lost"
   isFull = false
   /** Extra latency of each sync. */
   slowMs = 0
@@ -55,7 +55,7 @@ export class SimulatedDisk implements Shelf, Library {
   probation: Probation | undefined
 
   constructor(options: {
-    readonly schedule: Schedule
+    readonly schedule: EventSchedule
     readonly random: Random
     readonly name: string
     /** A separate generator, so that the journal does not shift the random numbers of modes without one. */
@@ -89,13 +89,13 @@ export class SimulatedDisk implements Shelf, Library {
 
   /** Position of the oldest checkpoint that a peer has read within `RECENT_READ_MS`. */
   get fetched(): number | undefined {
-    const lately = [...this.#readAtMs].filter(([, atMs]) => this.#schedule.nowMs - atMs < LATELY_MS)
-    return lately.length === 0 ? undefined : Math.min(...lately.map(([seq]) => seq))
+    const recent = [...this.#readAtMs].filter(([, atMs]) => this.#schedule.nowMs - atMs < RECENT_READ_MS)
+    return recent.length === 0 ? undefined : Math.min(...recent.map(([seq]) => seq))
   }
 
-  manifest(seq: number): ReturnType<Library["manifest"]> {
+  manifest(seq: number): ReturnType<TransferSource["manifest"]> {
     this.#readAtMs.set(seq, this.#schedule.nowMs)
-    const kept = this.#kept.find((checkpoint) => checkpoint.seq === seq)
+    const kept = this.#checkpoints.find((checkpoint) => checkpoint.seq === seq)
     if (kept === undefined) return undefined
     const buckets = [...EMPTY_BUCKETS]
     for (const [index, digest] of kept.buckets) buckets[index] = digest
@@ -104,13 +104,13 @@ export class SimulatedDisk implements Shelf, Library {
 
   bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array> {
     this.#readAtMs.set(seq, this.#schedule.nowMs)
-    const kept = this.#kept.find((checkpoint) => checkpoint.seq === seq)
-    return new Map([...(kept?.rows ?? [])].filter(([id]) => placeOf(id) === index))
+    const kept = this.#checkpoints.find((checkpoint) => checkpoint.seq === seq)
+    return new Map([...(kept?.rows ?? [])].filter(([id]) => bucketOfRow(id) === index))
   }
 
   write(next: CheckpointChanges, done: () => void): void {
-    const changes = together(this.#overdue, next)
-    this.#overdue = this.isFull ? changes : undefined
+    const changes = mergeCheckpointDeltas(this.#unwritten, next)
+    this.#unwritten = this.isFull ? changes : undefined
     if (this.isFull) return
     this.#pending.push(changes)
     // writes reach the disk in order
@@ -130,7 +130,7 @@ export class SimulatedDisk implements Shelf, Library {
   }
 
   /** Staging area for the buckets fetched from a peer's checkpoint. */
-  get stage(): Stage {
+  get stage(): InMemoryStaging {
     return this.#stage
   }
 
@@ -152,18 +152,18 @@ export class SimulatedDisk implements Shelf, Library {
    */
   install(checkpoint: StagedCheckpoint): void {
     const { seq, header, buckets } = checkpoint
-    this.journal.empty() // its records do not continue this checkpoint
+    this.journal.clear() // its records do not continue this checkpoint
     const held = this.#held()
     if ([...buckets.values()].some((digest) => !held.has(digest))) return
     const own = this.#newest
     const staying = [...(own?.rows ?? [])].filter(([id]) => {
-      const index = placeOf(id)
+      const index = bucketOfRow(id)
       return own?.buckets.get(index) === buckets.get(index)
     })
     const rows = new Map([...staying, ...this.#stage.take(checkpoint)])
-    this.#kept = [{ seq, header, buckets, rows }]
+    this.#checkpoints = [{ seq, header, buckets, rows }]
     this.#pending = []
-    this.#overdue = undefined
+    this.#unwritten = undefined
   }
 
   /** Simulates a process crash: only a random prefix of the unsynced writes survives. */
@@ -173,29 +173,29 @@ export class SimulatedDisk implements Shelf, Library {
       this.#apply(changes)
     }
     this.#pending = []
-    this.#overdue = undefined
+    this.#unwritten = undefined
     this.journal.crash()
   }
 
   /** Erases the checkpoints and the journal. */
   wipe(): void {
     this.forgetCheckpoints()
-    this.journal.empty()
+    this.journal.clear()
   }
 
   /** Erases the checkpoints and the probation marker, and marks the disk as lost. */
   forgetCheckpoints(): void {
     this.state = "lost"
-    this.#kept = []
+    this.#checkpoints = []
     this.probation = undefined
     this.#pending = []
-    this.#overdue = undefined
-    this.#stage = new Stage()
+    this.#unwritten = undefined
+    this.#stage = new InMemoryStaging()
   }
 
   /** Corrupts one journal record, and flips one bit in a row of the newest checkpoint. */
-  rot(): void {
-    this.journal.rot()
+  corrupt(): void {
+    this.journal.corrupt()
     const rows = [...(this.#newest?.rows ?? [])]
     if (rows.length === 0) return
     const [id, bytes] = this.#random.pick(rows)
@@ -207,15 +207,15 @@ export class SimulatedDisk implements Shelf, Library {
 
   /** Takes a backup of the disk, for `rollBack`. */
   backUp(): void {
-    this.#copy = this.#kept.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
-    this.#copiedState = this.state
+    this.#backup = this.#checkpoints.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
+    this.#backupState = this.state
     this.journal.backUp()
   }
 
   /** Restores the backup. The replica must be down. */
   rollBack(): void {
-    this.#kept = this.#copy.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
-    this.state = this.#copiedState
+    this.#checkpoints = this.#backup.map((kept) => ({ ...kept, rows: new Map(kept.rows) }))
+    this.state = this.#backupState
     this.journal.rollBack()
   }
 
@@ -224,26 +224,26 @@ export class SimulatedDisk implements Shelf, Library {
     return Math.max(this.#newest?.seq ?? 0, this.journal.last)
   }
 
-  get #newest(): Kept | undefined {
-    return this.#kept.at(-1)
+  get #newest(): StoredCheckpoint | undefined {
+    return this.#checkpoints.at(-1)
   }
 
   #apply({ seq, header, rows, buckets }: CheckpointChanges): void {
-    const before = this.#kept.filter((checkpoint) => checkpoint.seq < seq)
-    const base = this.#kept.findLast((checkpoint) => checkpoint.seq <= seq)
+    const before = this.#checkpoints.filter((checkpoint) => checkpoint.seq < seq)
+    const base = this.#checkpoints.findLast((checkpoint) => checkpoint.seq <= seq)
     const kept = new Map(base?.rows)
     for (const [id, bytes] of rows) {
       if (bytes === undefined) kept.delete(id)
       else kept.set(id, bytes)
     }
     const digests = new Map([...(base?.buckets ?? []), ...buckets])
-    const after = this.#kept.filter((checkpoint) => checkpoint.seq > seq)
+    const after = this.#checkpoints.filter((checkpoint) => checkpoint.seq > seq)
     const all = [...before, { seq, header, rows: kept, buckets: digests }, ...after]
     const oldest = all.findLastIndex((checkpoint) => checkpoint.seq <= this.#floor)
-    this.#kept = all.slice(Math.max(0, oldest))
+    this.#checkpoints = all.slice(Math.max(0, oldest))
   }
 }
 
-const LATELY_MS = 1000
+const RECENT_READ_MS = 1000
 const EMPTY_BUCKET = bucketDigest(new Map())
-const EMPTY_BUCKETS: ReadonlyArray<Digest> = Array.from({ length: BUCKETS }, () => EMPTY_BUCKET)
+const EMPTY_BUCKETS: ReadonlyArray<Digest> = Array.from({ length: BUCKET_COUNT }, () => EMPTY_BUCKET)

@@ -1,28 +1,28 @@
 import {
   type ActorDefinition,
-  type ConvergingState,
-  type Executed,
-  type Execution,
+  type CrdtAdapter,
+  type ExecutionResult,
+  type ExecutionRequest,
   Executor,
 } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 import { Random } from "../simulator/random.ts"
-import type { Schedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
 
 /** Mean duration of a slow execution. */
-const LINGERING_MS = 800
+const SLOW_EXECUTION_MEAN_MS = 800
 
-export interface ExecutorOptions {
-  readonly schedule: Schedule
+export interface SimulatedExecutorOptions {
+  readonly schedule: EventSchedule
   readonly replica: ReplicaId
   readonly random: Random
   /** Speed of the clock that commands see, relative to virtual time. */
   readonly timeRate: number
   /** Fraction of executions that are slow. */
   readonly lingering: number
-  readonly onLinger?: (delayMs: number) => void
+  readonly onSlowExecution?: (delayMs: number) => void
   /** The mode's actor state representation, for CRDT modes. */
-  readonly state?: ConvergingState | undefined
+  readonly state?: CrdtAdapter | undefined
 }
 
 /**
@@ -32,15 +32,15 @@ export interface ExecutorOptions {
 export class SimulatedExecutor {
   /** Random id of the replica's current incarnation. */
   incarnation = ""
-  readonly #options: ExecutorOptions
+  readonly #options: SimulatedExecutorOptions
   #executor: Executor | undefined
 
-  constructor(options: ExecutorOptions) {
+  constructor(options: SimulatedExecutorOptions) {
     this.#options = options
   }
 
   /** Creates a fresh executor and incarnation id when the replica starts. */
-  begin(definitions: ReadonlyMap<string, ActorDefinition>): void {
+  startIncarnation(definitions: ReadonlyMap<string, ActorDefinition>): void {
     const { random, schedule, timeRate, state } = this.#options
     this.incarnation = `${random.bits().toString(36)}${random.bits().toString(36)}`
     // each replica and incarnation gets its own clock skew and random numbers
@@ -58,12 +58,12 @@ export class SimulatedExecutor {
   }
 
   /** Executes the commands, and calls `done` after a random simulated duration. */
-  run(execution: Execution, done: (executed: Executed) => void): void {
+  run(execution: ExecutionRequest, done: (executed: ExecutionResult) => void): void {
     const { schedule, random, replica, lingering } = this.#options
     this.#executor?.run(execution, (executed) => {
-      const lingers = random.chance(lingering)
-      const delayMs = random.exponential(lingers ? LINGERING_MS : 0.3)
-      if (lingers) this.#options.onLinger?.(delayMs)
+      const isSlow = random.chance(lingering)
+      const delayMs = random.exponential(isSlow ? SLOW_EXECUTION_MEAN_MS : 0.3)
+      if (isSlow) this.#options.onSlowExecution?.(delayMs)
       schedule.after(delayMs, `${replica} has executed`, () => done(executed))
     })
   }

@@ -1,17 +1,17 @@
 import type { Entry } from "@lockstep/core"
-import type { Network } from "./network.ts"
+import type { SimulatedNetwork } from "./network.ts"
 import type { Random } from "../simulator/random.ts"
-import type { Schedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
 
 /** The simulated log's reply to an append. Undefined means no reply, as when the log's leader dies. */
-export type LogAnswer =
+export type SimulatedAppendResult =
   | { readonly _tag: "Appended"; readonly seq: number }
   | { readonly _tag: "AppendRefused"; readonly detail: string }
   | { readonly _tag: "AppendUnknown" }
   | undefined
 
 /** The log's id and bounds, as reported to a reader that attaches. */
-export interface LogState {
+export interface SimulatedLogState {
   readonly logId: string
   readonly firstSeq: number
   readonly lastSeq: number
@@ -31,9 +31,9 @@ const START_NS = 1_700_000_000_000_000_000n
  * it also violates its guarantees by losing, rewriting or forking entries.
  */
 export class SimulatedLog {
-  readonly #schedule: Schedule
+  readonly #schedule: EventSchedule
   readonly #random: Random
-  readonly #network: Network
+  readonly #network: SimulatedNetwork
   readonly #timeRate: number
   readonly #branches: Array<Branch> = [{ logId: "log", entries: [] }]
   /** Index of the branch that each node reads and writes. Default: the first branch. */
@@ -43,19 +43,19 @@ export class SimulatedLog {
   readonly #tampered = new Map<string, Map<number, Entry | "missing">>()
   /** Entries below this position are truncated. Readers cannot read them, but checkers can. */
   #firstSeq = 1
-  #awayUntilMs = 0
+  #unavailableUntilMs = 0
   #fullUntilMs = 0
   #skewNs = 0n
   #sealed = false
-  #awayOnceReadMs = 0
+  #outageAfterAttachMs = 0
   /** Probability that an accepted entry gets no reply, or an `AppendUnknown` reply. */
-  silence = 0
+  ackLossRate = 0
 
   /**
    * `timeRate` is the speed of the clock that commands see, relative to the virtual time of messages and
    * faults.
    */
-  constructor(schedule: Schedule, random: Random, network: Network, timeRate = 1) {
+  constructor(schedule: EventSchedule, random: Random, network: SimulatedNetwork, timeRate = 1) {
     this.#schedule = schedule
     this.#timeRate = timeRate
     this.#random = random
@@ -71,8 +71,8 @@ export class SimulatedLog {
     return this.#branches.length > 1
   }
 
-  append(node: string, source: string, payload: Uint8Array): LogAnswer {
-    if (this.isAway) return this.#random.chance(0.5) ? undefined : { _tag: "AppendUnknown" }
+  append(node: string, source: string, payload: Uint8Array): SimulatedAppendResult {
+    if (this.isUnavailable) return this.#random.chance(0.5) ? undefined : { _tag: "AppendUnknown" }
     if (this.#sealed || this.#schedule.nowMs < this.#fullUntilMs)
       return { _tag: "AppendRefused", detail: "full: the log is full" }
     const branch = this.#branch(node)
@@ -80,12 +80,12 @@ export class SimulatedLog {
     const timeNs = START_NS + BigInt(Math.round(this.#schedule.nowMs * this.#timeRate * 1e6)) + this.#skewNs
     branch.entries.push({ seq, timeNs, source, payload })
     for (const reader of this.#readers) if (this.#branch(reader.node) === branch) reader.pump()
-    if (!this.#random.chance(this.silence)) return { _tag: "Appended", seq }
+    if (!this.#random.chance(this.ackLossRate)) return { _tag: "Appended", seq }
     return this.#random.chance(0.5) ? undefined : { _tag: "AppendUnknown" }
   }
 
-  get isAway(): boolean {
-    return this.#schedule.nowMs < this.#awayUntilMs
+  get isUnavailable(): boolean {
+    return this.#schedule.nowMs < this.#unavailableUntilMs
   }
 
   /** Makes the entries below this position unavailable to readers. */
@@ -94,7 +94,7 @@ export class SimulatedLog {
   }
 
   /** Returns the log's id and bounds. If `mayBeStale` is set, `lastSeq` is sometimes out of date. */
-  state(node: string, mayBeStale: boolean): LogState {
+  state(node: string, mayBeStale: boolean): SimulatedLogState {
     const { logId, entries } = this.#branch(node)
     const stale = mayBeStale && this.#random.chance(0.2) ? this.#random.integer(0, 5) : 0
     return { logId, firstSeq: this.#firstSeq, lastSeq: Math.max(0, entries.length - stale) }
@@ -108,7 +108,7 @@ export class SimulatedLog {
     node: string,
     from: number,
     onEntries: (entries: ReadonlyArray<Entry>) => void,
-  ): { readonly close: () => void; readonly heardAtMs: () => number } {
+  ): { readonly close: () => void; readonly lastContactAtMs: () => number } {
     const reader = new Reader({
       node,
       from: Math.max(from, this.#firstSeq), // a reader silently skips truncated entries
@@ -117,12 +117,12 @@ export class SimulatedLog {
       random: this.#random,
       network: this.#network,
       entry: (seq) => this.#entryFor(node, seq),
-      isAway: () => this.isAway,
+      isUnavailable: () => this.isUnavailable,
     })
     this.#readers.add(reader)
-    if (this.#awayOnceReadMs > 0) {
-      this.changeLeader(this.#awayOnceReadMs, 0)
-      this.#awayOnceReadMs = 0
+    if (this.#outageAfterAttachMs > 0) {
+      this.changeLeader(this.#outageAfterAttachMs, 0)
+      this.#outageAfterAttachMs = 0
     }
     reader.pump()
     return {
@@ -130,7 +130,7 @@ export class SimulatedLog {
         reader.close()
         this.#readers.delete(reader)
       },
-      heardAtMs: () => (this.isAway || reader.isDead ? 0 : this.#schedule.nowMs),
+      lastContactAtMs: () => (this.isUnavailable || reader.isDead ? 0 : this.#schedule.nowMs),
     }
   }
 
@@ -138,14 +138,14 @@ export class SimulatedLog {
    * Simulates a leader election: the log is unavailable for `outageMs`, and the new leader's clock is off by
    * `skewMs`.
    */
-  changeLeader(awayMs: number, skewMs: number): void {
-    this.#awayUntilMs = Math.max(this.#awayUntilMs, this.#schedule.nowMs + awayMs)
+  changeLeader(outageMs: number, skewMs: number): void {
+    this.#unavailableUntilMs = Math.max(this.#unavailableUntilMs, this.#schedule.nowMs + outageMs)
     this.#skewNs = BigInt(Math.round(skewMs * 1e6))
   }
 
   /** Starts an outage of `forMs` right after the next reader attaches, before it has read anything. */
-  goAwayOnceRead(forMs: number): void {
-    this.#awayOnceReadMs = forMs
+  failAfterNextAttach(forMs: number): void {
+    this.#outageAfterAttachMs = forMs
   }
 
   fill(forMs: number): void {
@@ -163,8 +163,8 @@ export class SimulatedLog {
   }
 
   heal(): void {
-    this.#awayUntilMs = this.#fullUntilMs = this.#awayOnceReadMs = 0
-    this.silence = 0
+    this.#unavailableUntilMs = this.#fullUntilMs = this.#outageAfterAttachMs = 0
+    this.ackLossRate = 0
   }
 
   /** Drops up to `count` acknowledged entries from the end of the log. Returns the number dropped. */
@@ -203,7 +203,7 @@ export class SimulatedLog {
    * Moves a reader to another server. With probability 1/2, that server shows the intact log; otherwise it
    * shows the same faults.
    */
-  moveOn(node: string): void {
+  switchServer(node: string): void {
     if (this.#random.chance(0.5)) return
     this.#tampered.delete(node)
     this.#branchOf.delete(node)
@@ -253,7 +253,7 @@ class Reader {
     this.#scheduled = false
     const { network, node, random, onEntries, entry } = this.#options
     if (this.isDead || this.#closed) return
-    if (network.isCut("log", node) || this.#options.isAway()) {
+    if (network.isCut("log", node) || this.#options.isUnavailable()) {
       this.isDead = true
       return
     }
@@ -273,9 +273,9 @@ interface ReaderOptions {
   readonly node: string
   readonly from: number
   readonly onEntries: (entries: ReadonlyArray<Entry>) => void
-  readonly schedule: Schedule
+  readonly schedule: EventSchedule
   readonly random: Random
-  readonly network: Network
+  readonly network: SimulatedNetwork
   readonly entry: (seq: number) => Entry | "missing" | undefined
-  readonly isAway: () => boolean
+  readonly isUnavailable: () => boolean
 }

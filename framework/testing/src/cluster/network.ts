@@ -1,5 +1,5 @@
 import type { Random } from "../simulator/random.ts"
-import type { Schedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
 
 /** Delay and fault rates of the simulated network. Generated for each seed. */
 export interface NetworkRates {
@@ -13,7 +13,7 @@ export interface NetworkRates {
   readonly straggling: number
 }
 
-export function drawRates(random: Random): NetworkRates {
+export function generateNetworkRates(random: Random): NetworkRates {
   return {
     delayMeanMs: random.pick([0.2, 1, 5, 20]),
     loss: random.pick([0, 0, 0.01, 0.1]),
@@ -26,18 +26,18 @@ export function drawRates(random: Random): NetworkRates {
  * Like {@link generateNetworkRates}, but sometimes adds so much latency that a round trip exceeds the
  * protocols' short timeouts.
  */
-export function drawWideAreaRates(random: Random): NetworkRates {
-  return { ...drawRates(random), latencyMs: random.pick([0, 0, 0, 40, 150]) }
+export function generateWideAreaRates(random: Random): NetworkRates {
+  return { ...generateNetworkRates(random), latencyMs: random.pick([0, 0, 0, 40, 150]) }
 }
 
 /**
  * Delivery guarantee of a message: `"connection"` delivers at most once, `"datagram"` may also deliver twice.
  */
-export type Transport = "connection" | "datagram"
+export type DeliveryMode = "connection" | "datagram"
 
 /** A simulated network that delays, reorders, duplicates and drops messages. */
-export class Network {
-  readonly #schedule: Schedule
+export class SimulatedNetwork {
+  readonly #schedule: EventSchedule
   readonly #random: Random
   readonly #rates: NetworkRates
   /** Number of active cuts on each directed link. */
@@ -45,29 +45,29 @@ export class Network {
   /** Message counts: randomly lost, duplicated, dropped by a cut link, and delivered. */
   readonly counts = { lost: 0, doubled: 0, cut: 0, delivered: 0 }
   /** Called for each message that is randomly lost (`delayMs` is 0) or unusually delayed. */
-  onMishap: ((from: string, to: string, delayMs: number) => void) | undefined
+  onLossOrDelay: ((from: string, to: string, delayMs: number) => void) | undefined
   #healed = false
 
-  constructor(schedule: Schedule, random: Random, rates: NetworkRates) {
+  constructor(schedule: EventSchedule, random: Random, rates: NetworkRates) {
     this.#schedule = schedule
     this.#random = random
     this.#rates = rates
   }
 
-  send(from: string, to: string, what: string, transport: Transport, deliver: () => void): void {
+  send(from: string, to: string, label: string, transport: DeliveryMode, deliver: () => void): void {
     if (this.isCut(from, to)) {
       this.counts.cut++
       return
     }
     if (!this.#healed && this.#random.chance(this.#rates.loss)) {
       this.counts.lost++
-      this.onMishap?.(from, to, 0)
+      this.onLossOrDelay?.(from, to, 0)
       return
     }
-    this.#carry(from, to, what, deliver)
+    this.#scheduleDelivery(from, to, label, deliver)
     if (transport === "datagram" && !this.#healed && this.#random.chance(this.#rates.duplication)) {
       this.counts.doubled++
-      this.#carry(from, to, what, deliver)
+      this.#scheduleDelivery(from, to, label, deliver)
     }
   }
 
@@ -83,7 +83,7 @@ export class Network {
     this.#cuts.set(pair, (this.#cuts.get(pair) ?? 0) + 1)
   }
 
-  mend(from: string, to: string): void {
+  restore(from: string, to: string): void {
     const pair = `${from}>${to}`
     const left = (this.#cuts.get(pair) ?? 0) - 1
     if (left > 0) this.#cuts.set(pair, left)
@@ -100,11 +100,11 @@ export class Network {
     this.#cuts.clear()
   }
 
-  #carry(from: string, to: string, what: string, deliver: () => void): void {
+  #scheduleDelivery(from: string, to: string, label: string, deliver: () => void): void {
     const delayMs = this.delayMs()
     const { latencyMs = 0, delayMeanMs } = this.#rates
-    if (delayMs > latencyMs + 10 * delayMeanMs) this.onMishap?.(from, to, delayMs)
-    this.#schedule.after(delayMs, `${from}>${to} ${what}`, () => {
+    if (delayMs > latencyMs + 10 * delayMeanMs) this.onLossOrDelay?.(from, to, delayMs)
+    this.#schedule.after(delayMs, `${from}>${to} ${label}`, () => {
       if (this.isCut(from, to)) this.counts.cut++
       else {
         this.counts.delivered++

@@ -3,27 +3,27 @@ import {
   encodeReconfiguration,
   Epoch,
   Malformed,
-  objectionTo,
+  rosterRejectionReason,
   OPERATOR,
   ReplicaId,
   type Roster,
 } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { SimulatedLog } from "./log.ts"
-import type { Network } from "./network.ts"
+import type { SimulatedNetwork } from "./network.ts"
 import type { Random } from "../simulator/random.ts"
 import type { SimulatedReplica } from "./replica.ts"
 import type { MembershipChange } from "../simulator/scenario.ts"
-import type { Schedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
 
 /**
  * A replica that lags by this many entries cannot become a voter, because it may need some time to catch up.
  */
 const BEHIND_ENTRIES_MAX = 20
 
-export interface OperatorOptions {
-  readonly schedule: Schedule
-  readonly network: Network
+export interface SimulatedOperatorOptions {
+  readonly schedule: EventSchedule
+  readonly network: SimulatedNetwork
   readonly log: SimulatedLog
   readonly random: Random
   readonly mode: ReplicationMode
@@ -47,14 +47,14 @@ export class SimulatedOperator {
   /** Number of roster changes that took effect. */
   changes = 0
   /** All rosters sent to the log, including those still in flight. */
-  readonly said: Array<Roster> = []
-  readonly #options: OperatorOptions
-  #read = 0
+  readonly proposed: Array<Roster> = []
+  readonly #options: SimulatedOperatorOptions
+  #entriesRead = 0
   #current: Roster
   #since: number | undefined
   #healed = false
 
-  constructor(options: OperatorOptions) {
+  constructor(options: SimulatedOperatorOptions) {
     this.#options = options
     this.copy = this.#current = options.genesis
   }
@@ -65,46 +65,46 @@ export class SimulatedOperator {
    */
   change(change: MembershipChange): void {
     const { random } = this.#options
-    const current = this.#follow()
-    this.#copy()
-    const wanted = [this.#wanted(change, current)]
-    if (change.isContested) wanted.push(this.#wanted({ ...change, target: undefined }, current))
-    for (const roster of random.shuffle(wanted)) if (roster !== undefined) this.#state(roster, change)
+    const current = this.#readLog()
+    this.#publishCopy()
+    const wanted = [this.#nextRoster(change, current)]
+    if (change.isContested) wanted.push(this.#nextRoster({ ...change, target: undefined }, current))
+    for (const roster of random.shuffle(wanted)) if (roster !== undefined) this.#propose(roster, change)
   }
 
   /** The current roster according to the log. */
   get stated(): Roster {
-    return this.#follow()
+    return this.#readLog()
   }
 
   /** Brings the roster copy up to date, and stops delaying its updates. */
   heal(): void {
     this.#healed = true
-    this.#copy()
+    this.#publishCopy()
   }
 
   /**
    * Returns an entry with a bogus roster for the next epoch, to be appended by a sender that is not an
    * operator.
    */
-  usurpation(): Buffer {
-    const { epoch, voters } = this.#follow()
-    const strangers = voters.map((voter) => ReplicaId(`not-${voter}`))
-    return encodeReconfiguration({ epoch: Epoch(epoch + 1), voters: strangers, standbys: [] })
+  forgeRosterEntry(): Buffer {
+    const { epoch, voters } = this.#readLog()
+    const unknownVoters = voters.map((voter) => ReplicaId(`not-${voter}`))
+    return encodeReconfiguration({ epoch: Epoch(epoch + 1), voters: unknownVoters, standbys: [] })
   }
 
-  #copy(): void {
-    this.copy = this.#follow()
+  #publishCopy(): void {
+    this.copy = this.#readLog()
     this.copySince = this.#since
   }
 
-  #state(roster: Roster, { copiedAfterMs }: MembershipChange): void {
+  #propose(roster: Roster, { copiedAfterMs }: MembershipChange): void {
     const { network, log, schedule } = this.#options
     const entry = encodeReconfiguration(roster)
-    this.said.push(roster)
+    this.proposed.push(roster)
     network.send(OPERATOR, "log", "roster", "connection", () => {
       log.append(OPERATOR, OPERATOR, entry)
-      schedule.after(this.#healed ? 0 : copiedAfterMs, "the roster is copied", () => this.#copy())
+      schedule.after(this.#healed ? 0 : copiedAfterMs, "the roster is copied", () => this.#publishCopy())
     })
   }
 
@@ -112,14 +112,14 @@ export class SimulatedOperator {
    * Returns the roster after the change, or undefined if the change is impossible or would leave too few
    * healthy voters.
    */
-  #wanted({ kind, target }: MembershipChange, current: Roster): Roster | undefined {
+  #nextRoster({ kind, target }: MembershipChange, current: Roster): Roster | undefined {
     const { random, mode, replicas } = this.#options
     const all = replicas()
     const voters = new Set(current.voters)
     const standbys = new Set(current.standbys)
     const leaving = target === undefined ? random.pick(current.voters) : all[target]?.replica
     const candidates = all.filter(
-      ({ replica }, i) => !voters.has(replica) && this.#options.mayVote(i) && this.#isFit(replica),
+      ({ replica }, i) => !voters.has(replica) && this.#options.mayVote(i) && this.#isHealthy(replica),
     )
     if (kind !== "remove") {
       if (candidates.length === 0) return undefined
@@ -131,12 +131,12 @@ export class SimulatedOperator {
       if (random.chance(0.5)) standbys.add(leaving)
       if (!this.#options.mayLeave(all.findIndex(({ replica }) => replica === leaving))) return undefined
     }
-    const margin = [...voters].filter((voter) => this.#isFit(voter)).length - mode.quorum
+    const margin = [...voters].filter((voter) => this.#isHealthy(voter)).length - mode.quorum
     if (margin < 0) return undefined
     return { epoch: Epoch(current.epoch + 1), voters: [...voters], standbys: [...standbys] }
   }
 
-  #isFit(name: ReplicaId): boolean {
+  #isHealthy(name: ReplicaId): boolean {
     const { replicas, log } = this.#options
     const replica = replicas().find((other) => other.replica === name)
     const status = replica?.isUp === true ? replica.protocol?.status : undefined
@@ -151,15 +151,15 @@ export class SimulatedOperator {
   }
 
   /** Reads the new log entries and returns the current roster. */
-  #follow(): Roster {
+  #readLog(): Roster {
     const { log, mode } = this.#options
     const entries = log.entries()
-    for (; this.#read < entries.length; this.#read++) {
-      const entry = entries[this.#read]
+    for (; this.#entriesRead < entries.length; this.#entriesRead++) {
+      const entry = entries[this.#entriesRead]
       const next = entry && rosterIn(entry.payload)
       if (entry === undefined || next === undefined) continue
       const stated = { source: entry.source, current: this.#current, quorum: mode.quorum }
-      if (objectionTo(next, stated) !== undefined) continue
+      if (rosterRejectionReason(next, stated) !== undefined) continue
       this.#current = next
       this.#since = entry.seq
       this.changes++

@@ -1,14 +1,14 @@
-import type { Schedule } from "../simulator/schedule.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
 
 /** Delay of `defer`. Long enough for a few log entries to arrive in between. */
-const SOON_MS = 10
+const DEFER_MS = 10
 
 /** A simulated OS process that can crash, pause or run slowly. Its inputs are then lost or queued. */
 export class SimulatedProcess {
-  readonly #schedule: Schedule
+  readonly #schedule: EventSchedule
   readonly #name: string
   /** Incremented on each start and crash, so that inputs for an earlier incarnation are dropped. */
-  #life = 0
+  #incarnation = 0
   #paused = false
   /** Inputs that arrived while the process was paused. */
   #inbox: Array<() => void> = []
@@ -16,13 +16,13 @@ export class SimulatedProcess {
   /** Time of the last delayed input. Keeps inputs in order when a slowdown ends. */
   #busyUntilMs = 0
 
-  constructor(schedule: Schedule, name: string) {
+  constructor(schedule: EventSchedule, name: string) {
     this.#schedule = schedule
     this.#name = name
   }
 
-  get life(): number {
-    return this.#life
+  get incarnation(): number {
+    return this.#incarnation
   }
 
   get isPaused(): boolean {
@@ -30,14 +30,14 @@ export class SimulatedProcess {
   }
 
   start(): void {
-    this.#life++
+    this.#incarnation++
   }
 
   /** Simulates SIGKILL: queued inputs are lost. */
   crash(): void {
     this.#paused = false
     this.#inbox = []
-    this.#life++
+    this.#incarnation++
   }
 
   /** Simulates SIGSTOP: inputs are queued until `resume`. */
@@ -50,7 +50,7 @@ export class SimulatedProcess {
     this.#paused = false
     const inbox = this.#inbox
     this.#inbox = []
-    for (const happen of inbox) happen()
+    for (const action of inbox) action()
   }
 
   /** Delays every input by `ms`. */
@@ -59,24 +59,24 @@ export class SimulatedProcess {
   }
 
   /** Runs `action` after a short delay, so that other inputs can run first. */
-  soon(what: string, happen: () => void): void {
-    this.#schedule.after(SOON_MS, `${this.#name} goes on`, () => this.receive(what, happen))
+  defer(label: string, action: () => void): void {
+    this.#schedule.after(DEFER_MS, `${this.#name} goes on`, () => this.receive(label, action))
   }
 
   /**
    * Runs `action` now, or as soon as the process is neither paused nor busy. Drops it if the process crashes
    * first.
    */
-  receive(what: string, happen: () => void): void {
-    const life = this.#life
+  receive(label: string, action: () => void): void {
+    const incarnation = this.#incarnation
     const alive = (): void => {
-      if (life !== this.#life) return
+      if (incarnation !== this.#incarnation) return
       if (this.#paused) this.#inbox.push(alive)
-      else happen()
+      else action()
     }
     const atMs = Math.max(this.#schedule.nowMs + this.#slowMs, this.#busyUntilMs)
     if (atMs <= this.#schedule.nowMs) return alive()
     this.#busyUntilMs = atMs
-    this.#schedule.after(atMs - this.#schedule.nowMs, `${this.#name} gets to ${what}`, alive)
+    this.#schedule.after(atMs - this.#schedule.nowMs, `${this.#name} gets to ${label}`, alive)
   }
 }

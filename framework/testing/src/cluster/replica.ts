@@ -1,26 +1,26 @@
 import { type Entry, invariant, Malformed, type ReplicaId } from "@lockstep/core"
 import {
-  answersTo,
+  transferRepliesTo,
   type CheckpointChanges,
   type HaltReport,
-  type Now,
+  type ClockReading,
   type ReplicaEvent,
   type ReplicaInput,
   type ReplicaOptions,
   type ReplicaOutput,
   type ReplicaProtocol,
-  type TransferAnswer,
+  type TransferReply,
   type TransferRequest,
 } from "@lockstep/replication"
 import type { SimulatedLog } from "./log.ts"
 import { SimulatedProcess } from "./process.ts"
-import type { SimulatedReplicaOptions } from "./surroundings.ts"
+import type { SimulatedReplicaOptions } from "./replica-environment.ts"
 
 /** The replica reattaches after its log consumer has been silent for this long. Same as in production. */
 const SILENCE_MS_MAX = 1250
-const ATTACH_AGAIN_MS = 100
+const ATTACH_RETRY_MS = 100
 /** Time after which a request to the log is retried, which caps the simulated delay of an attach. */
-const ANSWER_MS_MAX = 2000
+const LOG_REQUEST_TIMEOUT_MS = 2000
 
 /**
  * A simulated replica process. Runs the production replica protocol, has its own clock, and can crash, pause
@@ -47,7 +47,7 @@ export class SimulatedReplica {
   #clockRate = 1
   #attempt = 0
   #consumer: ReturnType<SimulatedLog["read"]> | undefined
-  #heardAtMs = 0
+  #lastContactAtMs = 0
 
   constructor(options: SimulatedReplicaOptions) {
     this.#options = options
@@ -68,29 +68,31 @@ export class SimulatedReplica {
 
   start(): void {
     if (this.#protocol !== undefined || this.isRetired) return
-    const { random, drawClockRate } = this.#options
-    this.#protocol = this.#restored()
+    const { random, generateClockRate } = this.#options
+    this.#protocol = this.#restoreProtocol()
     this.#process.start()
-    this.#clockRate = drawClockRate(random)
+    this.#clockRate = generateClockRate(random)
     this.#reattach()
-    this.#tick(this.#process.life)
+    this.#tick(this.#process.incarnation)
   }
 
   /**
    * Creates the protocol from the checkpoint on disk, or from an empty state if that checkpoint is corrupt.
    */
-  #restored(takesOverAt?: number): ReplicaProtocol {
+  #restoreProtocol(takesOverAt?: number): ReplicaProtocol {
     const { mode, settings, disk } = this.#options
     const kept = settings.checkpointEveryBatches === undefined ? undefined : disk.load()
     const isWhole = mode.storage === "copies" // a shard alone cannot restore the state
     try {
       const takesOver = takesOverAt === undefined ? {} : { takesOverAt }
-      return this.#begin(kept && (isWhole ? { restore: kept, ...takesOver } : { shardOf: kept.header }))
+      return this.#createProtocol(
+        kept && (isWhole ? { restore: kept, ...takesOver } : { shardOf: kept.header }),
+      )
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
     }
     disk.forgetCheckpoints()
-    return this.#begin(undefined)
+    return this.#createProtocol(undefined)
   }
 
   /** Discards all state and reattaches through another server, as in production. */
@@ -102,17 +104,19 @@ export class SimulatedReplica {
     const { disk } = this.#options
     disk.wipe()
     disk.probation = "open"
-    this.#protocol = this.#begin(undefined)
+    this.#protocol = this.#createProtocol(undefined)
     this.#attachElsewhere()
   }
 
   #attachElsewhere(): void {
-    this.#options.log.moveOn(this.replica)
+    this.#options.log.switchServer(this.replica)
     this.#reattach()
   }
 
-  #begin(from: Pick<ReplicaOptions, "restore" | "shardOf" | "takesOverAt"> | undefined): ReplicaProtocol {
-    const { mode, membership, settings, disk, replica, attendant } = this.#options
+  #createProtocol(
+    from: Pick<ReplicaOptions, "restore" | "shardOf" | "takesOverAt"> | undefined,
+  ): ReplicaProtocol {
+    const { mode, membership, settings, disk, replica, hooks } = this.#options
     const { state } = disk
     if (state === "first-start") disk.state = "intact"
     return mode.replica({
@@ -122,7 +126,7 @@ export class SimulatedReplica {
       callers: "unrestricted",
       shelf: disk,
       disk: state,
-      ...attendant.begin(from?.restore?.header),
+      ...hooks.onStart(from?.restore?.header),
       staged: mode.storage === "copies" ? disk.held : disk.stage.digests(),
       ...from,
       ...(disk.probation !== undefined && { probation: disk.probation }),
@@ -157,12 +161,12 @@ export class SimulatedReplica {
     this.#process.slowDown(ms)
   }
 
-  message(bytes: Uint8Array): void {
+  handleClientMessage(bytes: Uint8Array): void {
     this.#receive("message", () => this.#step({ _tag: "Message", bytes }))
   }
 
   /** Delivers a message from a peer. `from` may be forged. */
-  peer(from: string, bytes: Uint8Array): void {
+  handlePeerMessage(from: string, bytes: Uint8Array): void {
     this.#receive("peer", () => this.#step({ _tag: "Peer", from, bytes }))
   }
 
@@ -171,19 +175,19 @@ export class SimulatedReplica {
     this.#receive("a request", () => this.#step(input))
   }
 
-  readonly #receive = (what: string, happen: () => void): void => this.#process.receive(what, happen)
+  readonly #receive = (label: string, action: () => void): void => this.#process.receive(label, action)
 
   #step(input: ReplicaInput): void {
     if (this.#protocol === undefined || this.failure !== undefined) return
-    const { attendant } = this.#options
+    const { hooks } = this.#options
     try {
-      const outputs = attendant.step(this.#protocol, input, this.#now())
+      const outputs = hooks.step(this.#protocol, input, this.#now())
       const end = outputs.findIndex(({ _tag }) => _tag === "Halt" || _tag === "Rejoin" || _tag === "Install")
       const isLast = end < 0 || outputs.slice(end + 1).every(({ _tag }) => _tag === "Report")
       invariant(isLast, "only Report outputs may follow a Halt, Rejoin or Install output")
       for (const output of outputs) {
-        attendant.says?.(output)
-        this.say(output)
+        hooks.onOutput?.(output)
+        this.emit(output)
       }
     } catch (cause) {
       this.failure = cause instanceof Error ? cause : new Error(String(cause))
@@ -191,11 +195,11 @@ export class SimulatedReplica {
   }
 
   /** Performs an output of the protocol, or one that the simulation injects on its behalf. */
-  say(output: ReplicaOutput): void {
+  emit(output: ReplicaOutput): void {
     switch (output._tag) {
       case "Send":
         return this.#options.toClient(this.replica, output.to, output.bytes)
-      case "Tell":
+      case "SendToPeer":
         return this.#options.toPeers(this.replica, output.bytes, output.to)
       case "Journal":
         return this.#journal(output)
@@ -207,13 +211,13 @@ export class SimulatedReplica {
         return this.#options.disk.release(output.below)
       case "Execute": {
         const protocol = this.#protocol
-        return this.#options.attendant.execute?.(output.execution, (executed) => {
+        return this.#options.hooks.execute?.(output.execution, (executed) => {
           if (protocol === this.#protocol)
             this.#receive("an outcome", () => this.#step({ _tag: "Executed", executed }))
         })
       }
       case "Continue":
-        return this.#process.soon("the rest", () => this.#step({ _tag: "Continue" }))
+        return this.#process.defer("the rest", () => this.#step({ _tag: "Continue" }))
       case "Persist":
         return this.#persist(output.changes)
       case "Attest":
@@ -267,57 +271,57 @@ export class SimulatedReplica {
 
   #persist(changes: CheckpointChanges): void {
     const { disk } = this.#options
-    const { life } = this.#process
+    const { incarnation } = this.#process
     disk.write(changes, () => {
-      if (life !== this.#process.life) return
+      if (incarnation !== this.#process.incarnation) return
       const { seq } = changes
       this.#receive("synced", () => this.#step({ _tag: "Persisted", seq, fetched: disk.fetched }))
     })
   }
 
-  #append(what: string, source: string, bytes: Uint8Array): void {
+  #append(label: string, source: string, bytes: Uint8Array): void {
     const { network, log } = this.#options
-    network.send(this.replica, "log", what, "connection", () => log.append(this.replica, source, bytes))
+    network.send(this.replica, "log", label, "connection", () => log.append(this.replica, source, bytes))
   }
 
   #journal(output: ReplicaOutput & { readonly _tag: "Journal" }): void {
     const { disk } = this.#options
-    const { life } = this.#process
+    const { incarnation } = this.#process
     disk.journal.write(output, (write) => {
-      if (life === this.#process.life)
+      if (incarnation === this.#process.incarnation)
         this.#receive("the journal", () => this.#step({ _tag: "Journaled", write }))
     })
   }
 
-  #now(): Now {
+  #now(): ClockReading {
     const nowMs = this.#options.schedule.nowMs * this.#clockRate
     return { monotonicMs: nowMs, wallMs: nowMs }
   }
 
-  #tick(life: number): void {
+  #tick(incarnation: number): void {
     const { schedule, network, mode } = this.#options
     schedule.after(mode.tickMs, `${this.replica} tick`, () => {
-      if (life !== this.#process.life) return
+      if (incarnation !== this.#process.incarnation) return
       if (!this.#process.isPaused) {
         if (this.#consumer !== undefined && !network.isCut("log", this.replica))
-          this.#heardAtMs = Math.max(this.#heardAtMs, this.#consumer.heardAtMs())
+          this.#lastContactAtMs = Math.max(this.#lastContactAtMs, this.#consumer.lastContactAtMs())
         this.#step({ _tag: "Tick" })
-        if (this.#consumer !== undefined && schedule.nowMs - this.#heardAtMs > SILENCE_MS_MAX)
+        if (this.#consumer !== undefined && schedule.nowMs - this.#lastContactAtMs > SILENCE_MS_MAX)
           this.#reattach()
       }
-      this.#tick(life)
+      this.#tick(incarnation)
     })
   }
 
   /** Serves a peer's request for a checkpoint on this replica's disk. */
-  serve(request: TransferRequest): ReadonlyArray<TransferAnswer> {
+  serve(request: TransferRequest): ReadonlyArray<TransferReply> {
     if (!this.isUp) return []
-    const { disk, attendant } = this.#options
-    return attendant.serve?.(disk, request) ?? [...answersTo(disk, request)]
+    const { disk, hooks } = this.#options
+    return hooks.serve?.(disk, request) ?? [...transferRepliesTo(disk, request)]
   }
 
   /** Delivers a peer's reply to a checkpoint request. */
-  answer(from: ReplicaId, answer: TransferAnswer): void {
+  answer(from: ReplicaId, answer: TransferReply): void {
     this.#receive("answer", () => this.#step({ _tag: "Answer", from, answer }))
   }
 
@@ -333,7 +337,9 @@ export class SimulatedReplica {
       const rows = isWhole ? undefined : disk.stage.take(checkpoint)
       // a full copy reuses local rows, which may be corrupt
       this.#protocol =
-        rows === undefined ? this.#restored(takesOverAt) : this.#begin({ restore: { header, rows } })
+        rows === undefined
+          ? this.#restoreProtocol(takesOverAt)
+          : this.#createProtocol({ restore: { header, rows } })
     } catch (cause) {
       // each fetched bucket was verified, so an error here is a bug
       this.failure = cause instanceof Error ? cause : new Error(String(cause))
@@ -351,22 +357,22 @@ export class SimulatedReplica {
     this.#detach()
     if (!this.#options.mode.uses.includes("log")) return
     const attempt = this.#attempt
-    const current = (happen: () => void) => (): void => {
-      if (attempt === this.#attempt) this.#receive("attach", happen)
+    const current = (action: () => void) => (): void => {
+      if (attempt === this.#attempt) this.#receive("attach", action)
     }
-    const again = current(() => this.#reattach())
-    if (log.isAway || network.isCut(replica, "log") || network.isCut("log", replica)) {
-      schedule.after(ATTACH_AGAIN_MS, `${replica} attaches again`, again)
+    const retry = current(() => this.#reattach())
+    if (log.isUnavailable || network.isCut(replica, "log") || network.isCut("log", replica)) {
+      schedule.after(ATTACH_RETRY_MS, `${replica} attaches again`, retry)
       return
     }
     schedule.after(
-      Math.min(2 * network.delayMs(), ANSWER_MS_MAX),
+      Math.min(2 * network.delayMs(), LOG_REQUEST_TIMEOUT_MS),
       `${replica} attaches`,
       current(() => {
-        const copied = this.#options.copied()
+        const copied = this.#options.rosterCopy()
         this.#step({ _tag: "Attached", ...log.state(replica, true), ...copied })
         if (attempt !== this.#attempt) return
-        this.#heardAtMs = schedule.nowMs
+        this.#lastContactAtMs = schedule.nowMs
         // the log may grow or be truncated before reading starts
         const read = current(() => this.#read(attempt))
         schedule.after(2 * network.delayMs(), `${replica} reads`, read)
@@ -377,15 +383,15 @@ export class SimulatedReplica {
   #read(attempt: number): void {
     const { schedule, log, replica } = this.#options
     if (this.#protocol === undefined) return
-    this.#heardAtMs = schedule.nowMs
+    this.#lastContactAtMs = schedule.nowMs
     this.#consumer = log.read(replica, this.#protocol.status.from, (entries) => {
-      if (attempt === this.#attempt) this.#receive("entries", () => this.#follow(attempt, entries))
+      if (attempt === this.#attempt) this.#receive("entries", () => this.#handleEntries(attempt, entries))
     })
   }
 
-  #follow(attempt: number, entries: ReadonlyArray<Entry>): void {
+  #handleEntries(attempt: number, entries: ReadonlyArray<Entry>): void {
     if (attempt !== this.#attempt) return
-    this.#heardAtMs = this.#options.schedule.nowMs
+    this.#lastContactAtMs = this.#options.schedule.nowMs
     // deliver sometimes as one batch, as in production, and sometimes singly, so that each position can be
     // compared
     const pieces = this.#options.random.chance(0.3) ? [entries] : entries.map((entry) => [entry])
@@ -394,7 +400,7 @@ export class SimulatedReplica {
       const status = this.#protocol?.status
       if (status === undefined || status.halted !== undefined || attempt !== this.#attempt) return
       this.activeAtMs = this.#options.schedule.nowMs
-      this.#options.attendant.reads?.(status)
+      this.#options.hooks.onEntriesRead?.(status)
     }
   }
 }

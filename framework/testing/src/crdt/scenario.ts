@@ -1,14 +1,14 @@
 import type { Conflicts } from "@lockstep/replication"
-import { REPLICA_FAULTS, SERVER_FAULTS } from "../faults/faults.ts"
+import { REPLICA_FAULTS, SERVING_REPLICA_FAULTS } from "../faults/faults.ts"
 import type { Scenario } from "../simulator/scenario.ts"
 
 /** A scenario for a CRDT mode: multi-master, or the base of a leaderless scenario. */
-export interface MultiMasterScenario extends Scenario {
-  readonly setting: Setting
+export interface CrdtScenario extends Scenario {
+  readonly setting: CrdtSetting
 }
 
 /** The mode options and simulation parameters specific to a CRDT scenario. */
-export interface Setting {
+export interface CrdtSetting {
   readonly conflicts: Conflicts
   readonly replicas: number
   /** Fraction of executions that are slow, like commands that wait for external I/O. */
@@ -22,10 +22,10 @@ export interface Setting {
  * Faults specific to CRDT modes: a network partition, a power failure of all replicas at once, and a
  * temporary clock error far beyond the allowed bound.
  */
-export const OWN_FAULTS = ["split", "power-failure", "clock"] as const
+export const SITE_FAULTS = ["split", "power-failure", "clock"] as const
 
-export const MULTI_MASTER_FAULTS = [
+export const CRDT_FAULTS = [
   ...REPLICA_FAULTS.filter((kind) => kind !== "consumer-lost"), // these modes read no log
-  ...SERVER_FAULTS,
-  ...OWN_FAULTS,
+  ...SERVING_REPLICA_FAULTS,
+  ...SITE_FAULTS,
 ] as const

@@ -13,7 +13,15 @@ import {
 } from "@lockstep/replication"
 import type { Random } from "../simulator/random.ts"
 import type { Workload } from "../workloads/workload.ts"
-import { type Account, byName, FIELDS, latestModel, mergedModel, type Model, type View } from "./deeds.ts"
+import {
+  type CommandReport,
+  compareByName,
+  LWW_FIELDS,
+  lastWriteWinsModel,
+  crdtFieldsModel,
+  type CrdtModel,
+  type QueryReport,
+} from "./write-ops.ts"
 
 type OnError = "keep" | "rollback"
 
@@ -21,7 +29,7 @@ type OnError = "keep" | "rollback"
  * A command with this amount throws after making its changes. It returns no report, so any surviving change
  * contradicts the model.
  */
-const FAILING = 1000
+const FAILING_AMOUNT = 1000
 
 /** Returns a class with one field of each CRDT type. */
 function mergedClass(onError: OnError): ActorClass {
@@ -36,24 +44,24 @@ function mergedClass(onError: OnError): ActorClass {
     flag = new EWFlag()
 
     @Command()
-    act(name: string, act: string, of: string, amount: number, context: ActorContext): Account {
+    act(name: string, act: string, of: string, amount: number, context: ActorContext): CommandReport {
       const saw = [...this.deeds]
-      const deed = nameOf(name, context)
+      const deed = newOpId(name, context)
       this.deeds.add(deed)
       change(this, { act, of, amount })
-      if (amount === FAILING) throw new RangeError("the command fails after its changes")
+      if (amount === FAILING_AMOUNT) throw new RangeError("the command fails after its changes")
       return { deed, name, key: context.key, act, of, amount, saw }
     }
 
     @Query()
-    look(): View {
+    look(): QueryReport {
       const { count, things, tallies, title, latest, flag } = this
       return {
         saw: [...this.deeds],
         value: {
           count: count.value,
           things: things.values.toSorted(),
-          tallies: [...tallies].map(([name, { value }]) => [name, value] as const).toSorted(byName),
+          tallies: [...tallies].map(([name, { value }]) => [name, value] as const).toSorted(compareByName),
           title: title.values.toSorted(),
           latest: latest.value ?? null,
           flag: flag.value,
@@ -73,7 +81,10 @@ interface MergedFields {
   readonly flag: EWFlag
 }
 
-function change(actor: MergedFields, { act, of, amount }: Pick<Account, "act" | "of" | "amount">): void {
+function change(
+  actor: MergedFields,
+  { act, of, amount }: Pick<CommandReport, "act" | "of" | "amount">,
+): void {
   switch (act) {
     case "count":
       actor.count.add(amount)
@@ -121,28 +132,28 @@ function latestClass(onError: OnError): ActorClass {
     blue: string | null = null
 
     @Command()
-    act(name: string, act: string, of: string, amount: number, context: ActorContext): Account {
-      const saw = deedsOf(this)
-      const deed = nameOf(name, context)
+    act(name: string, act: string, of: string, amount: number, context: ActorContext): CommandReport {
+      const saw = opIdsOf(this)
+      const deed = newOpId(name, context)
       Object.assign(this, { [deed]: true, [act]: of })
-      if (amount === FAILING) throw new RangeError("the command fails after its changes")
+      if (amount === FAILING_AMOUNT) throw new RangeError("the command fails after its changes")
       return { deed, name, key: context.key, act, of, amount, saw }
     }
 
     @Query()
-    look(): View {
-      return { saw: deedsOf(this), value: FIELDS.map((field) => this[field]) }
+    look(): QueryReport {
+      return { saw: opIdsOf(this), value: LWW_FIELDS.map((field) => this[field]) }
     }
   }
   return Latest
 }
 
-function deedsOf(actor: object): ReadonlyArray<string> {
+function opIdsOf(actor: object): ReadonlyArray<string> {
   return Object.keys(actor).filter((name) => name.includes("."))
 }
 
 /** Returns an operation id that is unique to this execution, even if the same call executes twice. */
-function nameOf(name: string, context: ActorContext): string {
+function newOpId(name: string, context: ActorContext): string {
   return `${name}.${Math.floor(context.random() * 1e9).toString(36)}`
 }
 
@@ -168,15 +179,15 @@ const ACTS = [
 ]
 
 /** Defines a CRDT workload: its class, the actions to call on it, and its reference model. */
-export interface Variant {
+export interface CrdtWorkloadSpec {
   readonly name: string
   readonly kind: Conflicts["kind"]
   readonly classOf: (onError: OnError) => ActorClass
   readonly acts: ReadonlyArray<string>
-  readonly model: Model
+  readonly model: CrdtModel
 }
 
-function workload(of: Variant, onError: OnError): Workload & Variant {
+function workload(of: CrdtWorkloadSpec, onError: OnError): Workload & CrdtWorkloadSpec {
   return {
     ...of,
     name: onError === "keep" ? of.name : `${of.name}-rollback`,
@@ -190,24 +201,30 @@ function workload(of: Variant, onError: OnError): Workload & Variant {
       if (random.chance(0.25)) return { member: "look", key, args: [] }
       const act = random.pick(of.acts)
       const name = random.bits().toString(36)
-      const amount = onError === "rollback" && random.chance(0.2) ? FAILING : random.integer(1, 9)
+      const amount = onError === "rollback" && random.chance(0.2) ? FAILING_AMOUNT : random.integer(1, 9)
       const args = [name, act, ON_THINGS.has(act) ? random.pick(THINGS) : name, amount]
       return { member: "act", key, args }
     },
   }
 }
 
-const MERGED: Variant = { name: "merged", kind: "crdt", classOf: mergedClass, acts: ACTS, model: mergedModel }
-const LATEST: Variant = {
+const MERGED: CrdtWorkloadSpec = {
+  name: "merged",
+  kind: "crdt",
+  classOf: mergedClass,
+  acts: ACTS,
+  model: crdtFieldsModel,
+}
+const LATEST: CrdtWorkloadSpec = {
   name: "latest",
   kind: "last-write-wins",
   classOf: latestClass,
-  acts: FIELDS,
-  model: latestModel,
+  acts: LWW_FIELDS,
+  model: lastWriteWinsModel,
 }
 
 /** The built-in CRDT workloads: one per conflict strategy, each with and without rollback. */
-export const MULTI_MASTER_WORKLOADS = {
+export const CRDT_WORKLOADS = {
   crdt: workload(MERGED, "keep"),
   "last-write-wins": workload(LATEST, "keep"),
   "crdt-rollback": workload(MERGED, "rollback"),

@@ -29,12 +29,12 @@ export const REPLICA_FAULTS = [
  * Extra faults for modes whose replicas serve clients directly: slow syncs that delay replies (`disk-slow`),
  * a replica that only clients can reach (`aside`), and a graceful stop (`stop`).
  */
-export const SERVER_FAULTS = ["disk-slow", "aside", "stop"] as const
+export const SERVING_REPLICA_FAULTS = ["disk-slow", "aside", "stop"] as const
 
 /** Faults that destroy data on a disk. */
-export const ROBS: ReadonlySet<string> = new Set(["disk-lost", "disk-rotten", "disk-rolled-back"])
+export const DISK_LOSS_FAULTS: ReadonlySet<string> = new Set(["disk-lost", "disk-rotten", "disk-rolled-back"])
 
-export const OTHER_FAULTS = [
+export const LOG_AND_CLIENT_FAULTS = [
   "log-away",
   "log-flaps",
   "log-full",
@@ -46,11 +46,13 @@ export const OTHER_FAULTS = [
 ] as const
 
 /** Generates a random schedule of log and client faults. */
-export function drawOtherFaults(
+export function generateLogAndClientFaults(
   random: Random,
   options: { readonly clients: number; readonly durationMs: number },
 ): ReadonlyArray<Fault> {
-  const kinds = random.shuffle(OTHER_FAULTS).slice(0, random.integer(0, OTHER_FAULTS.length))
+  const kinds = random
+    .shuffle(LOG_AND_CLIENT_FAULTS)
+    .slice(0, random.integer(0, LOG_AND_CLIENT_FAULTS.length))
   const faults: Array<Fault> = []
   if (kinds.length === 0) return faults
   const meanMs = random.pick([1000, 5000])

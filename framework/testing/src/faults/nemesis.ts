@@ -1,19 +1,19 @@
-import { depart } from "../cluster/departure.ts"
+import { stopGracefully } from "../cluster/graceful-stop.ts"
 import type { SimulatedDisk } from "../cluster/disk.ts"
-import { type Fault, OTHER_FAULTS } from "./faults.ts"
-import type { Happen, ModeRun } from "../simulator/mode.ts"
+import { type Fault, LOG_AND_CLIENT_FAULTS } from "./faults.ts"
+import type { ApplyFault, ModeRun } from "../simulator/mode.ts"
 import type { Random } from "../simulator/random.ts"
 import type { SimulatedReplica } from "../cluster/replica.ts"
-import type { Broken, World } from "../simulator/world.ts"
+import type { BrokenLogSnapshot, World } from "../simulator/world.ts"
 
 /** A directed network link. */
-type Way = readonly [from: string, to: string]
+type Link = readonly [from: string, to: string]
 /** Registers `undo` to run when the fault ends. */
-type End = (undo: () => void) => void
+type OnFaultEnd = (undo: () => void) => void
 
 /** Injects the scenario's faults at their scheduled times, and heals the world at the end. */
 export class Nemesis {
-  breakage: Broken | undefined
+  breakage: BrokenLogSnapshot | undefined
   readonly #world: World
   readonly #mode: ModeRun
   readonly #random: Random
@@ -33,7 +33,7 @@ export class Nemesis {
     }
     for (const fault of scenario.events)
       schedule.after(fault.atMs, `${fault.kind} ${fault.target}`, () =>
-        this.#mode.strike(fault, this.#happen),
+        this.#mode.inject(fault, this.#applyFault),
       )
     for (const change of scenario.changes)
       schedule.after(change.atMs, `an operator: ${change.kind}`, () => operator.change(change))
@@ -57,28 +57,29 @@ export class Nemesis {
     }
   }
 
-  readonly #happen: Happen = (fault, how) => {
+  readonly #applyFault: ApplyFault = (fault, how) => {
     this.#world.count(fault.kind)
-    const end: End = (undo) =>
+    const end: OnFaultEnd = (undo) =>
       this.#world.schedule.after(fault.durationMs, `${fault.kind} ${fault.target} ends`, undo)
     if (how === undefined) this.#begin(fault, end)
     else how(end)
   }
 
-  #begin(fault: Fault, end: End): void {
+  #begin(fault: Fault, end: OnFaultEnd): void {
     const { replicas, disks } = this.#world
-    if (OTHER_FAULTS.some((kind) => kind === fault.kind)) return this.#strikeOther(fault, end)
+    if (LOG_AND_CLIENT_FAULTS.some((kind) => kind === fault.kind))
+      return this.#injectLogOrClientFault(fault, end)
     const [replica, disk] = [replicas[fault.target], disks[fault.target]]
-    if (replica !== undefined && disk !== undefined) this.#strikeReplica(fault, { replica, disk }, end)
+    if (replica !== undefined && disk !== undefined) this.#injectReplicaFault(fault, { replica, disk }, end)
   }
 
-  #strikeReplica(
+  #injectReplicaFault(
     fault: Fault,
     { replica, disk }: { readonly replica: SimulatedReplica; readonly disk: SimulatedDisk },
-    end: End,
+    end: OnFaultEnd,
   ): void {
     const { schedule, log } = this.#world
-    const [into, outOf] = [this.#into(replica.replica), this.#outOf(replica.replica)]
+    const [into, outOf] = [this.#linksInto(replica.replica), this.#linksOutOf(replica.replica)]
     switch (fault.kind) {
       case "crash":
         replica.crash()
@@ -101,12 +102,12 @@ export class Nemesis {
         return end(() => replica.start())
       case "disk-rotten":
         replica.crash()
-        disk.rot()
+        disk.corrupt()
         return end(() => replica.start())
       case "disk-rolled-back":
         disk.backUp()
         return end(() => {
-          if (this.#isHealed || !this.#mode.admits(fault.kind, fault.target)) return
+          if (this.#isHealed || !this.#mode.allowsFault(fault.kind, fault.target)) return
           replica.crash()
           disk.rollBack()
           replica.start()
@@ -120,10 +121,10 @@ export class Nemesis {
       case "aside":
         return this.#cut([...into, ...outOf].filter(isAmongServers), end)
       case "stop":
-        return depart(replica, {
+        return stopGracefully(replica, {
           schedule,
-          patienceMs: fault.amount < 0.3 ? fault.amount * 1000 : Number.POSITIVE_INFINITY,
-          ended: () => end(() => replica.start()),
+          killAfterMs: fault.amount < 0.3 ? fault.amount * 1000 : Number.POSITIVE_INFINITY,
+          onStopped: () => end(() => replica.start()),
         })
       case "consumer-lost":
         return log.loseConsumer(replica.replica)
@@ -132,7 +133,7 @@ export class Nemesis {
     }
   }
 
-  #strikeOther(fault: Fault, end: End): void {
+  #injectLogOrClientFault(fault: Fault, end: OnFaultEnd): void {
     const { log, clients, scenario, operator } = this.#world
     const client = clients[fault.target]
     const name = `c${fault.target}`
@@ -141,30 +142,30 @@ export class Nemesis {
         return log.changeLeader(fault.durationMs, (fault.amount - 0.5) * this.#mode.logSkewMs)
       case "log-flaps":
         log.changeLeader(fault.durationMs / 4, (fault.amount - 0.5) * this.#mode.logSkewMs)
-        return log.goAwayOnceRead(fault.durationMs * 4)
+        return log.failAfterNextAttach(fault.durationMs * 4)
       case "log-full":
         return log.fill(fault.durationMs)
       case "log-silent":
-        log.silence = fault.amount
-        return end(() => (log.silence = 0))
+        log.ackLossRate = fault.amount
+        return end(() => (log.ackLossRate = 0))
       case "client-crash":
         return client?.crash()
       case "client-isolated":
-        return this.#cut([...this.#into(name), ...this.#outOf(name)], end)
+        return this.#cut([...this.#linksInto(name), ...this.#linksOutOf(name)], end)
       case "reconnect":
         return client?.reconnected()
       case "garbage-entry":
         log.append("mallory", "client.mallory", Buffer.from(this.#random.bits().toString(36)))
-        if (scenario.spares > 0) log.append("mallory", "client.mallory", operator.usurpation())
+        if (scenario.spares > 0) log.append("mallory", "client.mallory", operator.forgeRosterEntry())
     }
   }
 
   /** Cuts these links until the fault ends. */
-  #cut(ways: ReadonlyArray<Way>, end: End): void {
+  #cut(links: ReadonlyArray<Link>, end: OnFaultEnd): void {
     const { network } = this.#world
-    for (const [from, to] of ways) network.cut(from, to)
+    for (const [from, to] of links) network.cut(from, to)
     end(() => {
-      if (!this.#isHealed) for (const [from, to] of ways) network.mend(from, to)
+      if (!this.#isHealed) for (const [from, to] of links) network.restore(from, to)
     })
   }
 
@@ -173,11 +174,11 @@ export class Nemesis {
     return schedule.nowMs >= scenario.durationMs
   }
 
-  #into(name: string): ReadonlyArray<Way> {
-    return this.#outOf(name).map(([, other]) => [other, name])
+  #linksInto(name: string): ReadonlyArray<Link> {
+    return this.#linksOutOf(name).map(([, other]) => [other, name])
   }
 
-  #outOf(name: string): ReadonlyArray<Way> {
+  #linksOutOf(name: string): ReadonlyArray<Link> {
     const { clients, replicas } = this.#world
     const all = ["log", ...clients.map((_, i) => `c${i}`), ...replicas.map(({ replica }) => replica)]
     return all.filter((other) => other !== name).map((other) => [name, other])
@@ -212,6 +213,6 @@ export class Nemesis {
   }
 }
 
-function isAmongServers(way: Way): boolean {
-  return !way.some((name) => name.startsWith("c"))
+function isAmongServers(link: Link): boolean {
+  return !link.some((name) => name.startsWith("c"))
 }

@@ -2,7 +2,7 @@ import { leaderlessMode } from "./leaderless/mode.ts"
 import type { SimulatedMode } from "../simulator/mode.ts"
 import { multiMasterMode } from "./multi-master/mode.ts"
 import { primaryBackupMode } from "./primary-backup/mode.ts"
-import type { Scenario, ScenarioLimits } from "../simulator/scenario.ts"
+import type { Scenario, ScenarioConstraints } from "../simulator/scenario.ts"
 import { stateMachineMode } from "./state-machine/mode.ts"
 
 /** The replication modes that the simulator supports. */
@@ -13,7 +13,7 @@ export const SIMULATED_MODES = [
   leaderlessMode,
 ] as const satisfies ReadonlyArray<SimulatedMode>
 
-export function simulatedMode(kind: string): SimulatedMode {
+export function simulatedModeOf(kind: string): SimulatedMode {
   const found = SIMULATED_MODES.find((mode) => mode.kind === kind)
   if (found !== undefined) return found
   throw new RangeError(
@@ -25,6 +25,6 @@ export function simulatedMode(kind: string): SimulatedMode {
  * Generates a scenario from a seed. Rates and fault kinds vary by seed, so that each kind occurs both alone
  * and in combination with others.
  */
-export function drawScenario(seed: number, limits: ScenarioLimits = {}): Scenario {
-  return simulatedMode(limits.mode ?? SIMULATED_MODES[0].kind).draw(seed, limits)
+export function generateScenario(seed: number, limits: ScenarioConstraints = {}): Scenario {
+  return simulatedModeOf(limits.mode ?? SIMULATED_MODES[0].kind).generate(seed, limits)
 }

@@ -6,43 +6,43 @@ import { MEMBERSHIP_CHANGES, type Scenario } from "./scenario.ts"
  * Adds spare replicas and roster changes to about a third of the `"survive"` scenarios. `prepare` lets the
  * mode adapt such a scenario, using the same random generator.
  */
-export function drawMembership<Of extends Scenario>(
+export function withMembershipChanges<Of extends Scenario>(
   world: Of,
   replicas: number,
-  prepared: (random: Random) => Of = () => world,
+  prepare: (random: Random) => Of = () => world,
 ): Of {
   // a separate generator, so that this step does not shift the scenario's other random choices
   const random = new Random(`membership ${world.seed}`)
   if (world.purpose !== "survive" || !random.chance(0.35)) return world
   const spares = random.integer(1, 2)
   const { durationMs } = world
-  const drawn = Array.from({ length: random.integer(1, 4) }, () => ({
+  const generated = Array.from({ length: random.integer(1, 4) }, () => ({
     kind: random.pick(MEMBERSHIP_CHANGES),
     atMs: random.integer(durationMs / 10, (durationMs * 9) / 10),
     target: undefined,
     copiedAfterMs: random.pick([0, 50, random.exponential(1000), random.exponential(5000)]),
     isContested: random.chance(0.3),
   })).toSorted((a, b) => a.atMs - b.atMs)
-  const ready = prepared(random)
+  const ready = prepare(random)
   return {
     ...ready,
     spares,
     // a late spare may find the start of the log truncated
     sparesFromMs: random.pick([0, random.real() * durationMs]),
-    changes: [...ready.changes, ...drawn].toSorted((a, b) => a.atMs - b.atMs),
+    changes: [...ready.changes, ...generated].toSorted((a, b) => a.atMs - b.atMs),
     // move some faults to spares; the number of simultaneously faulty replicas does not grow
     events: ready.events.map((event) =>
-      isOfReplica(event) && random.chance(0.3)
-        ? elsewhere(event, replicas + random.integer(0, spares - 1))
+      isReplicaFault(event) && random.chance(0.3)
+        ? retarget(event, replicas + random.integer(0, spares - 1))
         : event,
     ),
   }
 }
 
-function elsewhere(fault: Fault, target: number): Fault {
+function retarget(fault: Fault, target: number): Fault {
   return { ...fault, target }
 }
 
-export function isOfReplica({ kind }: Fault): boolean {
+export function isReplicaFault({ kind }: Fault): boolean {
   return REPLICA_FAULTS.some((known) => known === kind)
 }

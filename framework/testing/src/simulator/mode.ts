@@ -1,12 +1,12 @@
 import type { ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
-import type { CallerOptions } from "../cluster/caller.ts"
-import type { ClassCopy } from "../cluster/client.ts"
+import type { SimulatedCallerOptions } from "../cluster/caller.ts"
+import type { ClientClassCopy } from "../cluster/client.ts"
 import type { Fault } from "../faults/faults.ts"
-import type { Judgement } from "../checkers/judgement.ts"
+import type { CheckReport } from "../checkers/check-report.ts"
 import type { Random } from "./random.ts"
-import type { MembershipChange, Scenario, ScenarioLimits } from "./scenario.ts"
-import type { Attendant } from "../cluster/surroundings.ts"
+import type { MembershipChange, Scenario, ScenarioConstraints } from "./scenario.ts"
+import type { SimulatedReplicaHooks } from "../cluster/replica-environment.ts"
 import type { Workload } from "../workloads/workload.ts"
 import type { World } from "./world.ts"
 
@@ -19,19 +19,19 @@ export interface SimulatedMode<Of extends Scenario = Scenario, Part extends Mode
   readonly kind: string
   /** Workloads that only this mode runs. */
   readonly workloads?: ReadonlyArray<Workload>
-  draw(seed: number, limits: ScenarioLimits): Of
+  generate(seed: number, limits: ScenarioConstraints): Of
   /** Returns variants of the scenario with simpler mode-specific settings, for shrinking. */
-  smaller(scenario: Of): Iterable<Of>
+  shrinkCandidates(scenario: Of): Iterable<Of>
   /** Returns the production mode, configured for this scenario. */
   replication(scenario: Of): ReplicationMode
   /**
    * Creates the mode's part of a run. Called before the world has replicas. `random` is the world's
    * generator; fork it before use.
    */
-  join(world: World<Of>, random: Random): Part
-  judge(run: Part): Judgement
+  createRun(world: World<Of>, random: Random): Part
+  check(run: Part): CheckReport
   /** Returns lines that tell the author of a class what led to a failure. */
-  story(run: Part): ReadonlyArray<string>
+  explainFailure(run: Part): ReadonlyArray<string>
 }
 
 /** The mode-specific behaviour and state of one simulated run. */
@@ -47,32 +47,32 @@ export interface ModeRun {
   /** Changes the roster and supplies it to clients, in modes where roster changes bypass the log. */
   readonly operator?: { change(change: MembershipChange): void; readonly copy: Roster }
   /** Generates the clock speed of a replica's next incarnation, relative to virtual time. */
-  drawClockRate(random: Random): number
+  generateClockRate(random: Random): number
   /** Creates the mode-specific hooks for one replica. */
-  attend(replica: ReplicaId, index: number): Attendant
+  hooksFor(replica: ReplicaId, index: number): SimulatedReplicaHooks
   /**
    * Returns options for one caller of a client. By default a caller makes all kinds of calls, and its queries
    * are linearizable.
    */
-  habits?(
+  callerOptions?(
     client: number,
     caller: number,
-  ): Pick<CallerOptions, "isHopeless" | "isLong" | "onlyReads" | "reads">
+  ): Pick<SimulatedCallerOptions, "isHopeless" | "isLong" | "onlyReads" | "reads">
   /** Returns this client's own copy of the classes. Default: the client uses the group's classes. */
-  copyOf?(client: string): ClassCopy | undefined
+  classCopyOf?(client: string): ClientClassCopy | undefined
   /** Called when a client sends a request to a replica. The request may still be lost. */
-  asks?(replica: ReplicaId, bytes: Uint8Array): void
+  onRequest?(replica: ReplicaId, bytes: Uint8Array): void
   /** Called after the scenario's faults are scheduled, to schedule events that are not a {@link Fault}. */
   schedule?(): void
   /**
    * Called when a fault is due. Applies it with `applyFault`, unless it would exceed the mode's fault budget.
    */
-  strike(fault: Fault, happen: Happen): void
+  inject(fault: Fault, applyFault: ApplyFault): void
   /**
    * Returns whether the delayed effect of an earlier fault, such as a disk rollback, may hit this replica
    * now.
    */
-  admits(kind: string, replica: number): boolean
+  allowsFault(kind: string, replica: number): boolean
   /** Returns whether an operator may make this replica a voter. Default: true. */
   mayVote?(replica: number): boolean
   /** Returns whether the group can continue without this replica and its data. Default: true. */
@@ -85,4 +85,4 @@ export interface ModeRun {
  * Applies a fault and counts it. Uses the standard implementation of the fault's kind, unless `how` supplies
  * a custom one. `how` calls `end` to register the function that undoes the fault.
  */
-export type Happen = (fault: Fault, how?: (end: (undo: () => void) => void) => void) => void
+export type ApplyFault = (fault: Fault, how?: (end: (undo: () => void) => void) => void) => void

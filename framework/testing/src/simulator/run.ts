@@ -1,17 +1,17 @@
 import { operationsOf } from "../checkers/findings.ts"
-import type { Failure, Judgement } from "../checkers/judgement.ts"
+import type { RuleFailure, CheckReport } from "../checkers/check-report.ts"
 import type { Operation } from "../checkers/history.ts"
-import { drawScenario, SIMULATED_MODES, simulatedMode } from "../modes/index.ts"
-import type { Scenario, ScenarioLimits } from "./scenario.ts"
+import { generateScenario, SIMULATED_MODES, simulatedModeOf } from "../modes/index.ts"
+import type { Scenario, ScenarioConstraints } from "./scenario.ts"
 import { Simulation } from "./simulation.ts"
 import type { Workload } from "../workloads/workload.ts"
 import { WORKLOADS } from "../workloads/workloads.ts"
 
 /** The result of running and checking one scenario. */
-export interface Run {
+export interface SimulationResult {
   readonly scenario: Scenario
-  readonly judgement: Judgement
-  readonly failures: ReadonlyArray<Failure>
+  readonly judgement: CheckReport
+  readonly failures: ReadonlyArray<RuleFailure>
   /** Hash of all simulated events. The simulator is deterministic, so equal scenarios give equal hashes. */
   readonly traceHash: string
   readonly virtualMs: number
@@ -24,11 +24,14 @@ export interface Run {
 }
 
 /** Runs and checks one scenario. The same scenario always gives the same result. */
-export function runScenario(scenario: Scenario, workload: Workload = workloadNamed(scenario.workload)): Run {
-  const mode = simulatedMode(scenario.mode)
+export function runScenario(
+  scenario: Scenario,
+  workload: Workload = workloadNamed(scenario.workload),
+): SimulationResult {
+  const mode = simulatedModeOf(scenario.mode)
   const simulation = new Simulation(scenario, workload, mode)
   simulation.run()
-  const judgement = mode.judge(simulation.part)
+  const judgement = mode.check(simulation.modeRun)
   const { schedule, log } = simulation
   return {
     scenario,
@@ -37,15 +40,15 @@ export function runScenario(scenario: Scenario, workload: Workload = workloadNam
     traceHash: schedule.traceHash,
     virtualMs: schedule.nowMs,
     entries: log.entries().length,
-    faults: faultsOf(simulation),
+    faults: faultCountsOf(simulation),
     operations: () => operationsOf(simulation),
-    story: () => mode.story(simulation.part),
+    story: () => mode.explainFailure(simulation.modeRun),
   }
 }
 
 /** Generates a scenario from a seed and runs it. */
-export function runSeed(seed: number, limits?: ScenarioLimits): Run {
-  return runScenario(drawScenario(seed, limits))
+export function runSeed(seed: number, limits?: ScenarioConstraints): SimulationResult {
+  return runScenario(generateScenario(seed, limits))
 }
 
 export function workloadNamed(name: string): Workload {
@@ -60,7 +63,12 @@ export function workloadNamed(name: string): Workload {
   )
 }
 
-function faultsOf({ scenario, faults, network, operator }: Simulation): Readonly<Record<string, number>> {
+function faultCountsOf({
+  scenario,
+  faults,
+  network,
+  operator,
+}: Simulation): Readonly<Record<string, number>> {
   const { changes, brokenLog } = scenario
   const counts: Record<string, number> = { ...faults }
   const count = (kind: string, times = 1): void => {

@@ -1,11 +1,11 @@
 import type { SessionLimits } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
-import type { Breakage } from "../faults/breakage.ts"
+import type { BrokenLogFault } from "../faults/broken-log-fault.ts"
 import type { Fault } from "../faults/faults.ts"
 import type { NetworkRates } from "../cluster/network.ts"
 
 /** The class of faults that a scenario injects, which determines the guarantees to check. */
-export type Purpose =
+export type ScenarioPurpose =
   /**
    * At most f replicas are faulty at a time. Every result must be correct and every caller must be served.
    */
@@ -23,7 +23,7 @@ export interface Scenario {
   readonly seed: number
   /** The `kind` of the simulated mode. */
   readonly mode: string
-  readonly purpose: Purpose
+  readonly purpose: ScenarioPurpose
   /** Maximum number of replicas that may be faulty at the same time. */
   readonly faults: number
   readonly workload: string
@@ -34,7 +34,7 @@ export interface Scenario {
   readonly durationMs: number
   readonly network: NetworkRates
   readonly events: ReadonlyArray<Fault>
-  readonly brokenLog: Breakage | undefined
+  readonly brokenLog: BrokenLogFault | undefined
   readonly deadlineMs: number
   readonly windowMax: number
   readonly sessionLimits: SessionLimits
@@ -73,11 +73,11 @@ export interface MembershipChange {
 export const MEMBERSHIP_CHANGES = ["replace", "add", "remove"] as const
 
 /** Scenario properties to fix instead of generating them from the seed. */
-export interface ScenarioLimits {
+export interface ScenarioConstraints {
   /** The `kind` of the mode to simulate. Default: the first of `SIMULATED_MODES`. */
   readonly mode?: string
   readonly workload?: string
-  readonly purpose?: Purpose
+  readonly purpose?: ScenarioPurpose
   readonly operations?: number
   /** Disables code upgrades during the run, so that a model of one build can check all results. */
   readonly oneBuild?: boolean

@@ -2,11 +2,11 @@
  * The simulation's event queue and virtual clock. Events run in order of time, then of insertion. Nothing
  * else advances the clock, so a seed reproduces a run exactly.
  */
-export class Schedule {
+export class EventSchedule {
   /** Virtual time since the start of the run. */
   nowMs = 0
   /** Number of events run so far. */
-  happened = 0
+  eventCount = 0
   readonly #heap: Array<Event> = []
   readonly #trace = new Trace()
   #ordinal = 0
@@ -15,13 +15,13 @@ export class Schedule {
    * Schedules `action` to run after `delayMs`. With a delay of 0, it runs after all events that are already
    * due. `label` is hashed into the trace.
    */
-  after(delayMs: number, label: string, happen: () => void): void {
-    push(this.#heap, { atMs: this.nowMs + Math.max(0, delayMs), ordinal: this.#ordinal++, label, happen })
+  after(delayMs: number, label: string, action: () => void): void {
+    push(this.#heap, { atMs: this.nowMs + Math.max(0, delayMs), ordinal: this.#ordinal++, label, action })
   }
 
   /** Runs the events up to `untilMs`, stopping early once `isDone` returns true. */
-  run(untilMs: number, enough: () => boolean = () => false): void {
-    while (!enough()) {
+  run(untilMs: number, isDone: () => boolean = () => false): void {
+    while (!isDone()) {
       const next = this.#heap[0]
       if (next === undefined || next.atMs > untilMs) {
         this.nowMs = Math.max(this.nowMs, untilMs)
@@ -29,9 +29,9 @@ export class Schedule {
       }
       pop(this.#heap)
       this.nowMs = next.atMs
-      this.happened++
+      this.eventCount++
       this.#trace.add(next.label, next.atMs)
-      next.happen()
+      next.action()
     }
   }
 
@@ -50,7 +50,7 @@ interface Event {
   readonly atMs: number
   readonly ordinal: number
   readonly label: string
-  readonly happen: () => void
+  readonly action: () => void
 }
 
 /** Running hash of a trace: two 32-bit FNV-1a hashes, cheap enough to include every event. */
@@ -59,17 +59,17 @@ class Trace {
   #b = 0x01000193
 
   add(label: string, atMs: number): void {
-    for (let i = 0; i < label.length; i++) this.#fold(label.charCodeAt(i))
+    for (let i = 0; i < label.length; i++) this.#mix(label.charCodeAt(i))
     const micros = Math.round(atMs * 1000)
-    this.#fold(micros >>> 0)
-    this.#fold(Math.floor(micros / 0x1_0000_0000))
+    this.#mix(micros >>> 0)
+    this.#mix(Math.floor(micros / 0x1_0000_0000))
   }
 
   get hash(): string {
     return [this.#a, this.#b].map((half) => (half >>> 0).toString(16).padStart(8, "0")).join("")
   }
 
-  #fold(word: number): void {
+  #mix(word: number): void {
     this.#a = Math.imul(this.#a ^ word, 0x01000193)
     this.#b = Math.imul(this.#b ^ word ^ (this.#a >>> 15), 0x85ebca6b)
   }

@@ -8,7 +8,7 @@ import { Random } from "./random.ts"
  * bytes of unsettled results per client that commands are postponed. Uses a separate generator, so that it
  * does not shift the scenario's other random choices.
  */
-export function drawSessionLimits(seed: number, sessionsMax = SESSION_LIMITS.sessionsMax): SessionLimits {
+export function generateSessionLimits(seed: number, sessionsMax = SESSION_LIMITS.sessionsMax): SessionLimits {
   const random = new Random(`answers ${seed}`)
   const limits = { ...SESSION_LIMITS, sessionsMax }
   if (random.chance(0.1)) return { ...limits, answerBytesTotalMax: random.integer(400, 4000) }
@@ -19,7 +19,7 @@ export function drawSessionLimits(seed: number, sessionsMax = SESSION_LIMITS.ses
  * Returns whether these limits are so tight that a batch's outcome may become unknowable, because the
  * replicas or the client drop it to free space.
  */
-export function forgets(limits: SessionLimits): boolean {
+export function mayForgetBatches(limits: SessionLimits): boolean {
   const { sessionsMax, answerBytesMax, answerBytesTotalMax } = SESSION_LIMITS
   return (
     limits.sessionsMax < sessionsMax ||

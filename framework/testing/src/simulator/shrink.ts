@@ -1,7 +1,7 @@
-import { simulatedMode } from "../modes/index.ts"
-import { type Run, runScenario } from "./run.ts"
+import { simulatedModeOf } from "../modes/index.ts"
+import { type SimulationResult, runScenario } from "./run.ts"
 import type { Scenario } from "./scenario.ts"
-import { without } from "./without.ts"
+import { withChunksRemoved } from "./remove-chunks.ts"
 import type { Workload } from "../workloads/workload.ts"
 
 /**
@@ -11,17 +11,17 @@ import type { Workload } from "../workloads/workload.ts"
  * Removes faults first, then clients, then operations, trying the largest reductions first. Stops when no
  * reduction still fails, or after `runsMax` runs (default: 300).
  */
-export function shrink(
-  failing: Run,
+export function shrinkScenario(
+  failing: SimulationResult,
   options: { readonly workload?: Workload; readonly runsMax?: number } = {},
-): Run {
+): SimulationResult {
   const { runsMax = 300 } = options
   const rules = new Set(failing.failures.map(({ rule }) => rule))
   let smallest = failing
   let runs = 0
   for (let found = true; found && runs < runsMax;) {
     found = false
-    for (const scenario of smaller(smallest.scenario)) {
+    for (const scenario of shrinkCandidates(smallest.scenario)) {
       if (runs++ >= runsMax) break
       const run = runScenario(scenario, options.workload)
       if (!run.failures.some(({ rule }) => rules.has(rule))) continue
@@ -34,10 +34,10 @@ export function shrink(
 }
 
 /** Generates smaller variants of a scenario, largest reduction first. */
-function* smaller(scenario: Scenario): Generator<Scenario> {
-  yield* without(scenario.events, (events) => ({ ...scenario, events }))
-  yield* without(scenario.changes, (changes) => ({ ...scenario, changes }))
-  yield* simulatedMode(scenario.mode).smaller(scenario)
+function* shrinkCandidates(scenario: Scenario): Generator<Scenario> {
+  yield* withChunksRemoved(scenario.events, (events) => ({ ...scenario, events }))
+  yield* withChunksRemoved(scenario.changes, (changes) => ({ ...scenario, changes }))
+  yield* simulatedModeOf(scenario.mode).shrinkCandidates(scenario)
   const { network } = scenario
   for (const rate of ["loss", "duplication", "straggling"] as const)
     if (network[rate] > 0) yield { ...scenario, network: { ...network, [rate]: 0 } }

@@ -5,22 +5,22 @@ import {
   type ReplicationMode,
   type TransferRequest,
 } from "@lockstep/replication"
-import { Caller, type CallRecord } from "../cluster/caller.ts"
+import { SimulatedCaller, type CallRecord } from "../cluster/caller.ts"
 import { SimulatedClient } from "../cluster/client.ts"
 import { SimulatedDisk } from "../cluster/disk.ts"
 import { SimulatedLog } from "../cluster/log.ts"
 import type { ModeRun, SimulatedMode } from "./mode.ts"
-import { naming } from "../cluster/naming.ts"
+import { spanNamingObserver } from "../cluster/command-trace.ts"
 import { Nemesis } from "../faults/nemesis.ts"
-import { Network } from "../cluster/network.ts"
+import { SimulatedNetwork } from "../cluster/network.ts"
 import { SimulatedOperator } from "../cluster/operator.ts"
-import { NEVER, Random } from "./random.ts"
+import { UNREACHABLE_LIMIT, Random } from "./random.ts"
 import { SimulatedReplica } from "../cluster/replica.ts"
 import type { Scenario } from "./scenario.ts"
-import { Schedule } from "./schedule.ts"
+import { EventSchedule } from "./schedule.ts"
 import { CALLS_AFTER_HEALING } from "../checkers/tail.ts"
 import type { Workload } from "../workloads/workload.ts"
-import type { Broken, World } from "./world.ts"
+import type { BrokenLogSnapshot, World } from "./world.ts"
 
 /** Virtual time that callers get to complete their calls after the last fault. */
 const HEALING_MS = 60_000
@@ -36,32 +36,32 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
   readonly workload: Workload
   readonly mode: ReplicationMode
   readonly genesis: Roster
-  readonly schedule = new Schedule()
-  readonly network: Network
+  readonly schedule = new EventSchedule()
+  readonly network: SimulatedNetwork
   readonly log: SimulatedLog
   readonly operator: SimulatedOperator
   readonly replicas: ReadonlyArray<SimulatedReplica>
   readonly clients: ReadonlyArray<SimulatedClient>
-  readonly callers: ReadonlyArray<Caller>
+  readonly callers: ReadonlyArray<SimulatedCaller>
   readonly disks: Array<SimulatedDisk> = []
   readonly records: Array<CallRecord> = []
   readonly faults: Record<string, number> = {}
   healedAtMs = 0
   isOver = false
   /** The mode-specific part of this run. */
-  readonly part: Part
+  readonly modeRun: Part
   readonly #nemesis: Nemesis
 
   constructor(scenario: Scenario, workload: Workload, simulated: SimulatedMode<Scenario, Part>) {
     this.scenario = scenario
     this.workload = workload
     const random = new Random(`simulation ${scenario.seed}`)
-    this.network = new Network(this.schedule, random.fork("network"), scenario.network)
+    this.network = new SimulatedNetwork(this.schedule, random.fork("network"), scenario.network)
     this.log = new SimulatedLog(this.schedule, random.fork("log"), this.network, scenario.timeRate)
     const mode = (this.mode = simulated.replication(scenario))
     const names = Array.from({ length: mode.replicas + scenario.spares }, (_, i) => ReplicaId(`r${i}`))
     this.genesis = genesisRoster(names.slice(0, mode.replicas))
-    const part = (this.part = simulated.join(this, random))
+    const modeRun = (this.modeRun = simulated.createRun(this, random))
     this.operator = new SimulatedOperator({
       schedule: this.schedule,
       network: this.network,
@@ -70,15 +70,15 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
       mode,
       genesis: this.genesis,
       replicas: () => this.replicas,
-      mayVote: (index) => part.mayVote?.(index) !== false,
-      mayLeave: (index) => part.mayLeave?.(index) !== false,
+      mayVote: (index) => modeRun.mayVote?.(index) !== false,
+      mayLeave: (index) => modeRun.mayLeave?.(index) !== false,
     })
     this.replicas = names.map((name, index) => this.#replica(name, index, random))
     this.clients = Array.from({ length: scenario.clients }, (_, i) => this.#client(`c${i}`, random))
     this.callers = this.clients.flatMap((client, i) =>
       Array.from({ length: scenario.callersPerClient }, (_, j) => this.#caller(client, [i, j], random)),
     )
-    this.#nemesis = new Nemesis(this, part, random.fork("nemesis"))
+    this.#nemesis = new Nemesis(this, modeRun, random.fork("nemesis"))
   }
 
   /** Runs three phases: calls under faults, calls after healing, and a quiet period. */
@@ -89,27 +89,27 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
     schedule.run(scenario.durationMs)
     this.#nemesis.heal()
     this.healedAtMs = schedule.nowMs
-    for (const caller of callers) caller.hurry(CALLS_AFTER_HEALING)
+    for (const caller of callers) caller.finishAfter(CALLS_AFTER_HEALING)
     const isDone = (): boolean => callers.every((caller) => caller.isDone)
     schedule.run(this.healedAtMs + HEALING_MS, isDone)
-    schedule.run(schedule.nowMs + (this.part.graceMs ?? 0), isDone)
+    schedule.run(schedule.nowMs + (this.modeRun.graceMs ?? 0), isDone)
     for (const caller of callers) caller.stop()
     this.isOver = true
-    schedule.run(schedule.nowMs + (this.part.quietMs ?? QUIET_MS))
+    schedule.run(schedule.nowMs + (this.modeRun.quietMs ?? QUIET_MS))
   }
 
   count(kind: string): void {
     this.faults[kind] = (this.faults[kind] ?? 0) + 1
   }
 
-  get breakage(): Broken | undefined {
+  get breakage(): BrokenLogSnapshot | undefined {
     return this.#nemesis.breakage
   }
 
   #replica(replica: ReplicaId, index: number, random: Random): SimulatedReplica {
-    const { schedule, network, log, mode, scenario, workload, part, operator } = this
+    const { schedule, network, log, mode, scenario, workload, modeRun, operator } = this
     const { seed, sessionLimits, actorBytesMax, checkpointEveryBatches } = scenario
-    const attendant = part.attend(replica, index)
+    const hooks = modeRun.hooksFor(replica, index)
     const disk = (this.disks[index] = new SimulatedDisk({
       schedule,
       random: random.fork(`disk ${index}`),
@@ -123,26 +123,30 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
       replica,
       mode,
       membership: this.#membership,
-      attendant,
+      hooks,
       settings: {
         determinism: workload.determinism,
-        observer: naming(replica),
+        observer: spanNamingObserver(replica),
         sessionLimits,
         actorBytesMax,
         ...(checkpointEveryBatches > 0 && {
           checkpointEveryBatches,
-          checkpointEveryBytes: new Random(`bytes ${seed}`).pick([2000, NEVER, NEVER]),
-          checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, NEVER]),
+          checkpointEveryBytes: new Random(`bytes ${seed}`).pick([
+            2000,
+            UNREACHABLE_LIMIT,
+            UNREACHABLE_LIMIT,
+          ]),
+          checkpointRows: new Random(`rows ${seed}/${index}`).pick([1, 3, UNREACHABLE_LIMIT]),
         }),
       },
       disk,
       random: random.fork(replica),
-      drawClockRate: (own) => part.drawClockRate(own),
+      generateClockRate: (own) => modeRun.generateClockRate(own),
       toClient: (from, to, bytes) => this.#toClient(from, to, bytes),
       toPeer: (from, to, request) => this.#toPeer(from, to, request),
       onTruncatable: (below) => log.truncate(below - scenario.truncationMargin),
       toPeers: (from, bytes, to) => this.#toPeers(from, bytes, to),
-      copied: () => ({ roster: operator.copy, rosterSince: operator.copySince }),
+      rosterCopy: () => ({ roster: operator.copy, rosterSince: operator.copySince }),
     })
   }
 
@@ -152,7 +156,7 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
     return new SimulatedClient({
       name,
       mode,
-      copy: this.part.copyOf?.(name),
+      copy: this.modeRun.classCopyOf?.(name),
       membership: this.#membership,
       limits: { ...CLIENT_LIMITS, deadlineMs, windowMax },
       schedule,
@@ -161,7 +165,7 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
       random: random.fork(name),
       toReplica: (from, replica, bytes) => this.#toReplica(from, replica, bytes),
       isListening: (asked) => this.replicas.some(({ replica, protocol }) => replica === asked && protocol),
-      copiedRoster: () => (this.part.operator ?? this.operator).copy,
+      copiedRoster: () => (this.modeRun.operator ?? this.operator).copy,
     })
   }
 
@@ -169,17 +173,17 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
     client: SimulatedClient,
     [i, j]: readonly [client: number, caller: number],
     random: Random,
-  ): Caller {
-    const { schedule, workload, scenario, part } = this
+  ): SimulatedCaller {
+    const { schedule, workload, scenario, modeRun } = this
     const { durationMs, operations, clients, callersPerClient } = scenario
-    return new Caller({
+    return new SimulatedCaller({
       name: `c${i}.${j}`,
       client,
       workload,
       schedule,
       random: random.fork(`caller ${i}.${j}`),
       thinkMs: (durationMs * (clients * callersPerClient)) / operations,
-      ...part.habits?.(i, j),
+      ...modeRun.callerOptions?.(i, j),
       onRecord: (record) => this.records.push(record),
     })
   }
@@ -198,20 +202,21 @@ export class Simulation<Part extends ModeRun = ModeRun> implements World {
     if (client === undefined) return
     const name = to.split("-")[0] ?? to
     this.network.send(from, name, "vote", "datagram", () => {
-      if (client.id === to) client.vote(from, bytes)
+      if (client.id === to) client.handleReply(from, bytes)
     })
   }
 
   #toReplica(from: string, to: ReplicaId, bytes: Uint8Array): void {
-    this.part.asks?.(to, bytes)
+    this.modeRun.onRequest?.(to, bytes)
     const replica = this.replicas.find(({ replica: name }) => name === to)
-    if (replica !== undefined) this.network.send(from, to, "ask", "datagram", () => replica.message(bytes))
+    if (replica !== undefined)
+      this.network.send(from, to, "ask", "datagram", () => replica.handleClientMessage(bytes))
   }
 
   #toPeers(from: ReplicaId, bytes: Uint8Array, to?: ReplicaId): void {
     for (const peer of this.replicas)
       if (peer.replica !== from && (to === undefined || peer.replica === to))
-        this.network.send(from, peer.replica, "tell", "datagram", () => peer.peer(from, bytes))
+        this.network.send(from, peer.replica, "tell", "datagram", () => peer.handlePeerMessage(from, bytes))
   }
 
   #toPeer(from: ReplicaId, to: ReplicaId, request: TransferRequest): void {

@@ -1,4 +1,4 @@
-import type { Run } from "./run.ts"
+import type { SimulationResult } from "./run.ts"
 
 /** Statistics summed over many simulated runs: calls made, faults injected and checks performed. */
 export class Totals {
@@ -19,7 +19,7 @@ export class Totals {
   /** Statistics on primary changes. Empty for modes without a primary. */
   readonly primaries: Record<string, number> = {}
 
-  add(run: Run): void {
+  add(run: SimulationResult): void {
     const { judgement, scenario } = run
     this.seeds++
     this.virtualMs += run.virtualMs

@@ -1,14 +1,14 @@
 import type { Roster } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
-import type { Caller, CallRecord } from "../cluster/caller.ts"
+import type { SimulatedCaller, CallRecord } from "../cluster/caller.ts"
 import type { SimulatedClient } from "../cluster/client.ts"
 import type { SimulatedDisk } from "../cluster/disk.ts"
 import type { SimulatedLog } from "../cluster/log.ts"
-import type { Network } from "../cluster/network.ts"
+import type { SimulatedNetwork } from "../cluster/network.ts"
 import type { SimulatedOperator } from "../cluster/operator.ts"
 import type { SimulatedReplica } from "../cluster/replica.ts"
 import type { Scenario } from "./scenario.ts"
-import type { Schedule } from "./schedule.ts"
+import type { EventSchedule } from "./schedule.ts"
 import type { Workload } from "../workloads/workload.ts"
 
 /** The mode-independent contents of a simulated run, as the nemesis and the checkers see them. */
@@ -18,15 +18,15 @@ export interface World<Of extends Scenario = Scenario> {
   readonly mode: ReplicationMode
   /** The initial roster. */
   readonly genesis: Roster
-  readonly schedule: Schedule
-  readonly network: Network
+  readonly schedule: EventSchedule
+  readonly network: SimulatedNetwork
   readonly log: SimulatedLog
   readonly operator: SimulatedOperator
   readonly replicas: ReadonlyArray<SimulatedReplica>
   /** The replicas' disks, in the order of `replicas`. */
   readonly disks: ReadonlyArray<SimulatedDisk>
   readonly clients: ReadonlyArray<SimulatedClient>
-  readonly callers: ReadonlyArray<Caller>
+  readonly callers: ReadonlyArray<SimulatedCaller>
   readonly records: ReadonlyArray<CallRecord>
   /** Number of injected faults by kind. */
   readonly faults: Readonly<Record<string, number>>
@@ -37,10 +37,10 @@ export interface World<Of extends Scenario = Scenario> {
   /** True once the callers have stopped. */
   readonly isOver: boolean
   /** The state of the log and the replicas when the log was broken. Undefined if it was not. */
-  readonly breakage: Broken | undefined
+  readonly breakage: BrokenLogSnapshot | undefined
 }
 
-export interface Broken {
+export interface BrokenLogSnapshot {
   readonly lastSeq: number
   readonly applied: ReadonlyArray<number>
   readonly transfers: ReadonlyArray<number>

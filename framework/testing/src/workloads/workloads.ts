@@ -3,7 +3,7 @@ import { ActorError } from "@lockstep/core"
 import { stateMachine } from "@lockstep/replication"
 import { bankModel, boardModel, counterModel, listModel, registerModel } from "../checkers/models.ts"
 import type { Random } from "../simulator/random.ts"
-import { checkerFor, type Workload, type WorkloadCall } from "./workload.ts"
+import { linearizabilityCheckerFor, type Workload, type WorkloadCall } from "./workload.ts"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
@@ -197,7 +197,7 @@ export const WORKLOADS: ReadonlyArray<Workload> = [
   workload({
     name: "counter",
     actorClass: Counter,
-    checkHistory: checkerFor(counterModel),
+    checkHistory: linearizabilityCheckerFor(counterModel),
     nextClass: NextCounter,
     unmodelled: ["look", "large", "edition"],
     next(random) {
@@ -212,7 +212,7 @@ export const WORKLOADS: ReadonlyArray<Workload> = [
   workload({
     name: "register",
     actorClass: Register,
-    checkHistory: checkerFor(registerModel),
+    checkHistory: linearizabilityCheckerFor(registerModel),
     next(random) {
       const key = random.pick(KEYS)
       const dice = random.real()
@@ -224,7 +224,7 @@ export const WORKLOADS: ReadonlyArray<Workload> = [
   workload({
     name: "bank",
     actorClass: Bank,
-    checkHistory: checkerFor(bankModel),
+    checkHistory: linearizabilityCheckerFor(bankModel),
     next(random) {
       const key = random.pick(KEYS)
       const dice = random.real()
@@ -237,7 +237,7 @@ export const WORKLOADS: ReadonlyArray<Workload> = [
   workload({
     name: "list-append",
     actorClass: List,
-    checkHistory: checkerFor(listModel),
+    checkHistory: linearizabilityCheckerFor(listModel),
     next(random) {
       const key = random.pick(KEYS)
       return random.chance(0.6) ? call("append", key, random.bits()) : call("read", key)
@@ -246,7 +246,7 @@ export const WORKLOADS: ReadonlyArray<Workload> = [
   workload({
     name: "departures",
     actorClass: Board,
-    checkHistory: checkerFor(boardModel),
+    checkHistory: linearizabilityCheckerFor(boardModel),
     unmodelled: ["divert"],
     next(random) {
       const origin = random.pick(AIRPORTS)

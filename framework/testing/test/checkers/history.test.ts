@@ -6,7 +6,7 @@ import {
   MalformedHistory,
   type Operation,
   readHistory,
-  valueText,
+  canonicalJsonOf,
   writeHistory,
 } from "@lockstep/testing"
 import fc from "fast-check"
@@ -151,13 +151,13 @@ describe("a value in a history file", () => {
     ["an object with an escaped key", { $$x: 1, y: 2 }, `{"$$$x":1,"y":2}`],
     ["half a surrogate pair", "\ud800", String.raw`"\ud800"`],
   ])("is, of %s, as documented", (_, of, text) => {
-    expect(valueText(of)).toBe(text)
+    expect(canonicalJsonOf(of)).toBe(text)
     expect(readHistory(addLine.replace(`["add",1]`, text.replaceAll("$", "$$$$")))[0]?.input).toEqual(of)
   })
 
   it("does not depend on the order in which an object got its keys", () => {
-    expect(valueText({ b: 1, a: 2 })).toBe(valueText({ a: 2, b: 1 }))
-    expect(valueText(new Map([["b", 1]]))).not.toBe(valueText({ b: 1 }))
+    expect(canonicalJsonOf({ b: 1, a: 2 })).toBe(canonicalJsonOf({ a: 2, b: 1 }))
+    expect(canonicalJsonOf(new Map([["b", 1]]))).not.toBe(canonicalJsonOf({ b: 1 }))
   })
 
   it.each([

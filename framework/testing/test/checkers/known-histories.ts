@@ -3,7 +3,7 @@ import {
   boardModel,
   counterModel,
   listModel,
-  modelOfMethods,
+  modelFromMethods,
   type Operation,
   registerModel,
   type SequentialModel,
@@ -19,7 +19,7 @@ export interface KnownHistory {
 }
 
 /** First in, first out. `enq(x)` returns null; `deq()` the oldest item, or null if there is none. */
-const queueModel = modelOfMethods<ReadonlyArray<unknown>>({
+const queueModel = modelFromMethods<ReadonlyArray<unknown>>({
   name: "queue",
   initial: () => [],
   methods: {

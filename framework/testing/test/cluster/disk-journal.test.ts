@@ -1,10 +1,10 @@
 import { describe, expect, it } from "vitest"
 import { DiskJournal } from "../../src/cluster/disk-journal.ts"
 import { Random } from "../../src/simulator/random.ts"
-import { Schedule } from "../../src/simulator/schedule.ts"
+import { EventSchedule } from "../../src/simulator/schedule.ts"
 
 function journalOf(seed = 0) {
-  const schedule = new Schedule()
+  const schedule = new EventSchedule()
   const disk = { isFull: false }
   const journal = new DiskJournal({
     schedule,
@@ -104,7 +104,7 @@ describe("the journal of a simulated disk", () => {
     const { schedule, journal, write, texts } = journalOf(3)
     write(1, "a", "b", "c")
     schedule.run(1000)
-    journal.rot()
+    journal.corrupt()
     const left = texts()
     expect(left.length).toBeLessThan(3)
     expect(["a", "b", "c"].slice(0, left.length)).toEqual(left)

@@ -1,6 +1,6 @@
 import { Command, Query, Replicated } from "@lockstep/actor"
 import { lastWriteWins, leaderless } from "@lockstep/replication"
-import { drawScenario, simulate, type SimulateOptions } from "@lockstep/testing"
+import { generateScenario, simulate, type SimulateOptions } from "@lockstep/testing"
 import { describe, expect, it } from "vitest"
 
 const mode = leaderless({ n: 4, r: 2, w: 3, conflicts: lastWriteWins() })
@@ -29,7 +29,7 @@ describe("a leaderless class", { timeout: 60_000 }, () => {
   it("is simulated with its own numbers", () => {
     const invariants = { "somebody is logged in": ({ user }: Session) => user !== "" }
     expect(simulate(Session, { commands, invariants, seeds: 3 }).answered).toBeGreaterThan(75)
-    expect(drawScenario(0, { mode: mode.kind, rules: mode.rules })).toMatchObject({
+    expect(generateScenario(0, { mode: mode.kind, rules: mode.rules })).toMatchObject({
       setting: { n: 4, r: 2, w: 3, sloppy: false, conflicts: { kind: "last-write-wins" } },
     })
   })

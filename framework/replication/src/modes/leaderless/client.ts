@@ -9,7 +9,7 @@ import {
   SessionId,
   type Vote,
 } from "@lockstep/core"
-import { Answers } from "../../client/answers.ts"
+import { ReplyCounts } from "../../client/reply-counts.ts"
 import { ClientSession } from "../../client/client-session.ts"
 import type {
   ClientCounts,
@@ -17,17 +17,17 @@ import type {
   ClientOptions,
   ClientOutput,
   ClientProtocol,
-  Submission,
+  SubmittedCall,
 } from "../../protocol/mode.ts"
-import { RosterNews } from "../../client/roster-news.ts"
-import { actorId } from "../../storage/row.ts"
+import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
+import { actorRowId } from "../../storage/row.ts"
 import { decode, encode } from "../../wire/codec.ts"
-import { Presence } from "./presence.ts"
-import { Question, Reply } from "./request.ts"
-import { Ring, type Route } from "./ring.ts"
-import type { Rules } from "./rules.ts"
-import { type Attempt, outcomesOf, Sent } from "./sent.ts"
-import { statedRules } from "./stated-rules.ts"
+import { ReplicaPresence } from "./replica-presence.ts"
+import { LeaderlessRequest, LeaderlessReply } from "./request.ts"
+import { PlacementRing, type RangeRoute } from "./placement-ring.ts"
+import type { QuorumRules } from "./rules.ts"
+import { type ClientAttempt, reassembleOutcomes, InFlightBatch } from "./in-flight-batch.ts"
+import { effectiveQuorumRules } from "./effective-rules.ts"
 
 /**
  * Interval at which all replicas are probed while calls are pending. A probe is also sent after `PROBE_BYTES`
@@ -36,8 +36,8 @@ import { statedRules } from "./stated-rules.ts"
 const PROBE_MS = 250
 const PROBE_BYTES = 4 * 1024 * 1024
 /** Initial retry backoff; doubles up to `RETRY_MS_MAX`. */
-const AGAIN_MS = 250
-const AGAIN_MS_MAX = 1000
+const RETRY_MS = 250
+const RETRY_MS_MAX = 1000
 /**
  * If a coordinator has executed a batch but has no quorum after this long, the client suspects that it is cut
  * off from its peers.
@@ -48,38 +48,38 @@ const STUCK_MS = 1500
  * Client protocol of the leaderless mode. Sends each batch to the first reachable owner of its actors. Fails
  * over to the next owner only when the previous attempt cannot take effect.
  */
-export class LeaderlessClient<Call extends Submission> implements ClientProtocol<Call> {
+export class LeaderlessClient<Call extends SubmittedCall> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
   /** Quorum rules from the caller's copy of the class. */
-  readonly #ownRules: Rules
+  readonly #ownRules: QuorumRules
   /** Quorum rules in effect, derived from the group's contracts at `#revision`. */
-  #rules: Rules
+  #rules: QuorumRules
   #revision: number | undefined
-  readonly #session: ClientSession<Call, Sent<Call>>
-  readonly #presence = new Presence()
-  readonly #answers = new Answers()
-  readonly #rosterNews = new RosterNews()
+  readonly #session: ClientSession<Call, InFlightBatch<Call>>
+  readonly #presence = new ReplicaPresence()
+  readonly #answers = new ReplyCounts()
+  readonly #rosterNews = new RosterRefreshBackoff()
   readonly #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
   #roster: Roster
-  #ring: Ring
+  #ring: PlacementRing
   #nowMs = 0
   /** Shared counter that numbers attempts, request copies and probes. */
-  #numbers = 0
+  #lastNumber = 0
   /** Recipients of the latest probe, by request token. */
   #probes = new Map<number, ReplicaId>()
   #probeAtMs = Number.NEGATIVE_INFINITY
-  #answeredBytes = 0
+  #replyBytes = 0
 
-  constructor(options: ClientOptions, rules: Rules) {
+  constructor(options: ClientOptions, rules: QuorumRules) {
     this.#options = options
     this.#rules = this.#ownRules = rules
     this.#roster = options.roster
-    this.#ring = new Ring(options.roster.voters, rules)
+    this.#ring = new PlacementRing(options.roster.voters, rules)
     const routeOf = ({ type, key, r }: Call): string => {
-      const { name } = this.#ring.routeOf(actorId(type, key))
+      const { name } = this.#ring.routeOf(actorRowId(type, key))
       return r === undefined ? name : `${name} ${r}`
     }
-    this.#session = new ClientSession(options, (batch) => new Sent(batch), routeOf)
+    this.#session = new ClientSession(options, (batch) => new InFlightBatch(batch), routeOf)
   }
 
   get busy(): boolean {
@@ -92,22 +92,22 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
 
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
     if (input._tag !== "Appended") this.#nowMs = input.nowMs
-    if (this.#revision !== this.#options.contracts?.revision) this.#followContracts()
+    if (this.#revision !== this.#options.contracts?.revision) this.#adoptContracts()
     switch (input._tag) {
       case "Submit":
         for (const call of input.calls) this.#session.submit(call, input.nowMs, call.reads)
-        return this.#session.take()
-      case "Vote":
-        this.#hear(input.from, input.bytes)
+        return this.#session.takeOutputs()
+      case "Reply":
+        this.#handleReply(input.from, input.bytes)
         break
-      case "Unheard":
-        this.#unheard(input.token)
+      case "NoResponders":
+        this.#handleNoResponders(input.token)
         break
       case "Reconnected":
-        for (const batch of this.#session.inFlight.values()) batch.againAtMs = this.#probeAtMs = input.nowMs
+        for (const batch of this.#session.inFlight.values()) batch.retryAtMs = this.#probeAtMs = input.nowMs
         break
       case "Roster":
-        this.#follow(input.roster)
+        this.#adoptRoster(input.roster)
         break
       case "Retry":
         this.#retry(input.number, input.call)
@@ -122,23 +122,23 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
       default: // this mode does not use the log
     }
     this.#dispatch()
-    return this.#session.take()
+    return this.#session.takeOutputs()
   }
 
-  #followContracts(): void {
+  #adoptContracts(): void {
     const { contracts } = this.#options
     const modes = contracts?.modesOf(this.#roster.voters) ?? []
     this.#revision = contracts?.revision
     if (modes.length === 0) return
-    this.#rules = statedRules(this.#ownRules, modes)
-    this.#ring = new Ring(this.#roster.voters, this.#rules)
+    this.#rules = effectiveQuorumRules(this.#ownRules, modes)
+    this.#ring = new PlacementRing(this.#roster.voters, this.#rules)
   }
 
   /**
    * Returns a batch's read quorum. A per-call `r` was validated only against the caller's copy of the class,
    * so it is clamped to the group's rules.
    */
-  #readQuorumOf({ r = this.#rules.r, reads }: Sent<Call>): number {
+  #readQuorumOf({ r = this.#rules.r, reads }: InFlightBatch<Call>): number {
     return Math.min(this.#rules.n, reads === "linearizable" ? Math.max(r, this.#rules.r) : r)
   }
 
@@ -146,11 +146,11 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
   #dispatch(): void {
     const [session, nowMs] = [this.#session, this.#nowMs]
     if (!this.busy) return
-    if (nowMs >= this.#probeAtMs || this.#answeredBytes >= PROBE_BYTES) this.#probe()
-    for (const batch of session.inFlight.values()) if (nowMs >= batch.againAtMs) this.#send(batch)
+    if (nowMs >= this.#probeAtMs || this.#replyBytes >= PROBE_BYTES) this.#probe()
+    for (const batch of session.inFlight.values()) if (nowMs >= batch.retryAtMs) this.#send(batch)
     for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
       // Replicas deduplicate by attempt, not by command number, so the session opens locally.
-      if (batch.kind === "opening") session.opened(batch, SessionId(1))
+      if (batch.kind === "opening") session.handleOpened(batch, SessionId(1))
       else this.#send(batch)
   }
 
@@ -158,48 +158,48 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     const { inFlight, undecided } = this.#session
     const attempts = [...inFlight.values(), ...undecided.all].flatMap(({ attempt }) => attempt ?? [])
     const open = attempts.map(({ number }) => number)
-    const bytes = encode(Question, {
+    const bytes = encode(LeaderlessRequest, {
       _tag: "Probe",
       client: this.#options.client,
-      probe: ++this.#numbers,
+      probe: ++this.#lastNumber,
       open,
     })
-    this.#probes = new Map(this.#roster.voters.map((replica) => [++this.#numbers, replica]))
+    this.#probes = new Map(this.#roster.voters.map((replica) => [++this.#lastNumber, replica]))
     this.#probeAtMs = this.#nowMs + PROBE_MS
-    this.#answeredBytes = 0
+    this.#replyBytes = 0
     this.#counts.asked += this.#probes.size
     for (const [token, replica] of this.#probes) {
-      this.#presence.asked(replica, this.#nowMs)
-      this.#session.say({ _tag: "Ask", replica, bytes, token })
+      this.#presence.recordProbe(replica, this.#nowMs)
+      this.#session.emit({ _tag: "SendToReplica", replica, bytes, token })
     }
   }
 
-  #send(batch: Sent<Call>): void {
+  #send(batch: InFlightBatch<Call>): void {
     const { client } = this.#options
     if (batch.attempt !== undefined && this.#isInDoubt(batch, batch.attempt)) {
       const { number: attempt, witnesses } = batch.attempt
       for (const [replica, session] of witnesses)
-        this.#session.say({
-          _tag: "Ask",
+        this.#session.emit({
+          _tag: "SendToReplica",
           replica,
-          bytes: encode(Question, { _tag: "Fence", client, session, attempt }),
+          bytes: encode(LeaderlessRequest, { _tag: "Fence", client, session, attempt }),
         })
       if (batch.kind === "query") batch.attempt = undefined
     }
-    const attempt = (batch.attempt ??= this.#begin(batch))
+    const attempt = (batch.attempt ??= this.#beginAttempt(batch))
     if (attempt === undefined) return
     const { number, session, coordinator } = attempt
     const witnesses = attempt.isWaived ? [] : attempt.witnesses
     const { payload: envelope, calls } = batch
     const r = this.#readQuorumOf(batch)
-    const copy = ++this.#numbers
+    const copy = ++this.#lastNumber
     const writesBack = batch.reads === "linearizable"
-    const question = { client, session, attempt: number, copy, r, writesBack, witnesses, envelope }
-    batch.againAtMs = this.#nowMs + Math.min(AGAIN_MS * 2 ** attempt.sends, AGAIN_MS_MAX)
+    const request = { client, session, attempt: number, copy, r, writesBack, witnesses, envelope }
+    batch.retryAtMs = this.#nowMs + Math.min(RETRY_MS * 2 ** attempt.sends, RETRY_MS_MAX)
     if (attempt.sends++ > 0) this.#counts.appendedAgain++
     attempt.copies.add(copy)
-    const bytes = encode(Question, { _tag: "Execute", ...question })
-    this.#session.say({ _tag: "Ask", replica: coordinator, bytes, token: copy, calls })
+    const bytes = encode(LeaderlessRequest, { _tag: "Execute", ...request })
+    this.#session.emit({ _tag: "SendToReplica", replica: coordinator, bytes, token: copy, calls })
   }
 
   /**
@@ -207,8 +207,8 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
    * have external side effects, so silence alone does not take it away from its coordinator.
    */
   #isInDoubt(
-    { isLong, isRetried }: Sent<Call>,
-    { coordinator, session, holders, sinceMs }: Attempt,
+    { isLong, isRetried }: InFlightBatch<Call>,
+    { coordinator, session, holders, sinceMs }: ClientAttempt,
   ): boolean {
     if (this.#presence.sessionAt(coordinator) !== session) return true
     if (holders !== undefined && (!isLong || holders.size > 0) && this.#nowMs >= sinceMs + STUCK_MS)
@@ -222,7 +222,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
    * Chooses the coordinator and witnesses for a new attempt. Returns undefined if no attempt can start yet,
    * for example because too few replicas are reachable.
    */
-  #begin(batch: Sent<Call>): Attempt | undefined {
+  #beginAttempt(batch: InFlightBatch<Call>): ClientAttempt | undefined {
     const [presence, nowMs, { n, w }] = [this.#presence, this.#nowMs, this.#rules]
     const { preferred, name } = this.#routeOf(batch)
     if ([...batch.ranges].some((range) => this.#ring.route(range).name !== name)) {
@@ -231,9 +231,9 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     }
     if (preferred.some((replica) => presence.isAwaited(replica, nowMs))) return undefined
     const present = preferred.filter(this.#isPresent).slice(0, n)
-    const coordinator = presence.coordinator(present, nowMs)
+    const coordinator = presence.chooseCoordinator(present, nowMs)
     if (coordinator === undefined) {
-      if (this.#rosterNews.heard(nowMs)) this.#session.say({ _tag: "Refresh" })
+      if (this.#rosterNews.tryRefresh(nowMs)) this.#session.emit({ _tag: "Refresh" })
       return undefined
     }
     const sessionAt = (replica: ReplicaId): string => presence.sessionAt(replica) ?? ""
@@ -242,7 +242,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
       batch.kind === "command" && w > 1 ? present.filter((replica) => replica !== coordinator) : []
     batch.attempts++
     return {
-      number: ++this.#numbers,
+      number: ++this.#lastNumber,
       coordinator,
       session: sessionAt(coordinator),
       witnesses: others.map((replica) => [replica, sessionAt(replica)]),
@@ -256,53 +256,60 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     }
   }
 
-  #hear(from: string, bytes: Uint8Array): void {
+  #handleReply(from: string, bytes: Uint8Array): void {
     try {
-      const vote = decodeVote(bytes)
-      const reply = decode(Reply, Buffer.from(vote.statement, "latin1"))
-      if (vote.replica !== from) throw new Malformed("a reply names a replica other than its sender")
-      this.#presence.hear(vote.replica, reply, this.#nowMs)
-      if (reply._tag === "Here") return this.#follow(reply.roster)
+      const message = decodeVote(bytes)
+      const reply = decode(LeaderlessReply, Buffer.from(message.statement, "latin1"))
+      if (message.replica !== from) throw new Malformed("a reply names a replica other than its sender")
+      this.#presence.recordReply(message.replica, reply, this.#nowMs)
+      if (reply._tag === "Here") return this.#adoptRoster(reply.roster)
       const batch = this.#session.inFlight.values().find(({ attempt }) => attempt?.number === reply.attempt)
-      if (batch?.attempt !== undefined) this.#take(batch, batch.attempt, reply, vote)
+      if (batch?.attempt !== undefined) this.#handleAttemptReply(batch, batch.attempt, reply, message)
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
       this.#counts.strangers++
     }
   }
 
-  #take(batch: Sent<Call>, attempt: Attempt, reply: Exclude<Reply, Reply<"Here">>, vote: Vote): void {
+  #handleAttemptReply(
+    batch: InFlightBatch<Call>,
+    attempt: ClientAttempt,
+    reply: Exclude<LeaderlessReply, LeaderlessReply<"Here">>,
+    message: Vote,
+  ): void {
     switch (reply._tag) {
       case "Answered": {
-        const bytes = outcomesOf(attempt, vote)
+        const bytes = reassembleOutcomes(attempt, message)
         if (bytes === undefined) return
-        this.#answers.add(vote.replica)
-        this.#answeredBytes += bytes.length
+        this.#answers.add(message.replica)
+        this.#replyBytes += bytes.length
         const outcomes = decodeOutcomes(bytes, batch.calls.length)
         return this.#session.settle(batch, { outcomes }, { isOnlyCopy: false })
       }
       case "Held":
         attempt.holders = new Set([...(attempt.holders ?? []), ...reply.holders])
-        if (attempt.isWaived || vote.replica !== attempt.coordinator || !this.#hasLostWitness(attempt)) return
+        if (attempt.isWaived || message.replica !== attempt.coordinator || !this.#hasLostWitness(attempt))
+          return
         attempt.isWaived = true
-        batch.againAtMs = this.#nowMs
+        batch.retryAtMs = this.#nowMs
         return
       case "Stranger":
         this.#probeAtMs = this.#nowMs
-        return this.#takeBack(batch, reply.copy)
+        return this.#discardCopy(batch, reply.copy)
       case "Declined":
-        if (vote.replica === attempt.coordinator) {
-          batch.declined = { detail: `${vote.replica} ${reply.detail}.`, missing: reply.missing }
-          return this.#leave(batch, attempt)
+        if (message.replica === attempt.coordinator) {
+          batch.declined = { detail: `${message.replica} ${reply.detail}.`, missing: reply.missing }
+          return this.#abandonAttempt(batch, attempt)
         }
-        attempt.fenced.add(vote.replica)
+        attempt.fenced.add(message.replica)
         if (attempt.isWaived || !attempt.witnesses.every(([witness]) => attempt.fenced.has(witness))) return
-        this.#leave(batch, attempt)
-        if (batch.isLong && !batch.isRetried) this.#session.giveUp(batch, this.#unknown(INTERRUPTED))
+        this.#abandonAttempt(batch, attempt)
+        if (batch.isLong && !batch.isRetried)
+          this.#session.giveUp(batch, this.#outcomeUnknown(COORDINATOR_LOST))
     }
   }
 
-  #hasLostWitness({ witnesses, fenced, sinceMs }: Attempt): boolean {
+  #hasLostWitness({ witnesses, fenced, sinceMs }: ClientAttempt): boolean {
     const isLost = ([witness, session]: readonly [ReplicaId, string]): boolean =>
       !fenced.has(witness) && (this.#presence.sessionAt(witness) !== session || !this.#isPresent(witness))
     const areAllGone = witnesses.every(([witness, session]) => this.#presence.sessionAt(witness) !== session)
@@ -313,52 +320,53 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
    * Drops an attempt that can never take effect. Retries immediately for the first n attempts, and with a
    * delay after that.
    */
-  #leave(batch: Sent<Call>, { coordinator }: Attempt): void {
-    this.#presence.declined(coordinator, this.#nowMs)
+  #abandonAttempt(batch: InFlightBatch<Call>, { coordinator }: ClientAttempt): void {
+    this.#presence.recordDecline(coordinator, this.#nowMs)
     batch.attempt = undefined
-    batch.againAtMs = this.#nowMs + (batch.attempts < this.#rules.n ? 0 : AGAIN_MS)
+    batch.retryAtMs = this.#nowMs + (batch.attempts < this.#rules.n ? 0 : RETRY_MS)
   }
 
-  #unheard(token: number): void {
+  #handleNoResponders(token: number): void {
     const batch = this.#session.inFlight.values().find(({ attempt }) => attempt?.copies.has(token) === true)
     const replica = batch?.attempt?.coordinator ?? this.#probes.get(token)
-    if (replica !== undefined) this.#presence.unheard(replica)
-    if (batch !== undefined) this.#takeBack(batch, token)
+    if (replica !== undefined) this.#presence.recordNoResponders(replica)
+    if (batch !== undefined) this.#discardCopy(batch, token)
   }
 
   /**
    * Discards a request copy that no replica will execute. Abandons the attempt if no other copy is
    * outstanding.
    */
-  #takeBack(batch: Sent<Call>, copy: number): void {
+  #discardCopy(batch: InFlightBatch<Call>, copy: number): void {
     const { attempt } = batch
-    if (attempt?.copies.delete(copy) === true && attempt.copies.size === 0) this.#leave(batch, attempt)
+    if (attempt?.copies.delete(copy) === true && attempt.copies.size === 0)
+      this.#abandonAttempt(batch, attempt)
   }
 
-  #follow(roster: Roster): void {
+  #adoptRoster(roster: Roster): void {
     if (roster.epoch <= this.#roster.epoch) return
     this.#roster = roster
-    this.#ring = new Ring(roster.voters, this.#rules)
-    this.#rosterNews.confirmed()
+    this.#ring = new PlacementRing(roster.voters, this.#rules)
+    this.#rosterNews.reset()
     this.#probeAtMs = this.#nowMs
   }
 
   #retry(number: number, call: Call): void {
-    const batch = this.#session.retry(number, call, this.#nowMs, this.#unknown(ASKED_AGAIN))
-    if (batch !== undefined) Object.assign(batch, { isRetried: true, againAtMs: this.#nowMs })
+    const batch = this.#session.retry(number, call, this.#nowMs, this.#outcomeUnknown(SUPERSEDED_BY_RETRY))
+    if (batch !== undefined) Object.assign(batch, { isRetried: true, retryAtMs: this.#nowMs })
   }
 
   #expire(): void {
     for (const batch of this.#session.inFlight.values()) {
       if (this.#nowMs < batch.deadlineMs) continue
       const mayTakeEffect = batch.kind === "command" && (batch.attempt !== undefined || batch.isRetried)
-      if (mayTakeEffect) this.#session.giveUp(batch, this.#unknown(TOO_FEW))
-      else this.#session.abandon(batch, () => this.#unreached(batch))
+      if (mayTakeEffect) this.#session.giveUp(batch, this.#outcomeUnknown(TOO_FEW_CONFIRMED))
+      else this.#session.abandon(batch, () => this.#noQuorum(batch))
     }
-    this.#session.expireWaiting(this.#nowMs, () => this.#unreached())
+    this.#session.expireWaiting(this.#nowMs, () => this.#noQuorum())
   }
 
-  #unknown(detail: string): (batch: Sent<Call>, index: number) => OutcomeUnknown {
+  #outcomeUnknown(detail: string): (batch: InFlightBatch<Call>, index: number) => OutcomeUnknown {
     return (batch, index) => {
       const command = {
         partition: this.#options.partition,
@@ -377,7 +385,7 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
   }
 
   /** Creates the error for a batch that is certain not to take effect. */
-  #unreached(batch?: Sent<Call>): NoQuorum {
+  #noQuorum(batch?: InFlightBatch<Call>): NoQuorum {
     const asked = batch === undefined ? this.#roster.voters : this.#routeOf(batch).owners
     const away = asked.filter((replica) => !this.#isPresent(replica))
     const missing = [...new Set([...away, ...(batch?.declined?.missing ?? [])])].toSorted()
@@ -394,16 +402,16 @@ export class LeaderlessClient<Call extends Submission> implements ClientProtocol
     })
   }
 
-  #routeOf({ ranges: [range = 0] }: Sent<Call>): Route {
+  #routeOf({ ranges: [range = 0] }: InFlightBatch<Call>): RangeRoute {
     return this.#ring.route(range)
   }
 
   readonly #isPresent = (replica: ReplicaId): boolean => this.#presence.isPresent(replica, this.#nowMs)
 }
 
-const TOO_FEW = "Too few replicas confirmed the command in time."
-const INTERRUPTED =
+const TOO_FEW_CONFIRMED = "Too few replicas confirmed the command in time."
+const COORDINATOR_LOST =
   "The command's coordinator is unreachable. The command changed no actor, but may have had external side effects."
-const ASKED_AGAIN = "A later retry of the same command replaced this call."
+const SUPERSEDED_BY_RETRY = "A later retry of the same command replaced this call."
 const ADVICE =
   "The command may or may not take effect. Call retry(error) to resolve it; it is never applied twice."

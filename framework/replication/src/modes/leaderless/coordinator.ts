@@ -1,37 +1,37 @@
-import type { Executed } from "@lockstep/actor"
-import { BATCH_OUTCOME_BYTES, invariant, RecentMap, type ReplicaId } from "@lockstep/core"
-import type { Dot, Writer } from "../../crdt/version.ts"
-import { Turns } from "../../replica/turns.ts"
-import { envelopeOf, isQuery, type Work, workOf } from "../../replica/work.ts"
-import type { Reads } from "./reads.ts"
-import type { ReplicaState } from "./replica-state.ts"
-import type { AttemptId, Question } from "./request.ts"
-import type { Route } from "./ring.ts"
+import type { ExecutionResult } from "@lockstep/actor"
+import { BATCH_OUTCOME_BYTES_MAX, invariant, RecentMap, type ReplicaId } from "@lockstep/core"
+import type { Dot, WriterId } from "../../crdt/version.ts"
+import { ActorLocks } from "../../replica/actor-locks.ts"
+import { clientEnvelopeOf, isQuery, type BatchWork, batchWorkOf } from "../../replica/batch-work.ts"
+import type { ReadRounds } from "./read-rounds.ts"
+import type { LeaderlessReplicaState } from "./replica-state.ts"
+import type { AttemptId, LeaderlessRequest } from "./request.ts"
+import type { RangeRoute } from "./placement-ring.ts"
 import type { ActorRow } from "./row.ts"
-import { commandReads } from "./rules.ts"
-import type { Attempt, Taken } from "./sessions.ts"
-import type { Update } from "./update.ts"
-import type { Write, Writes } from "./writes.ts"
+import { commandReadQuorum } from "./rules.ts"
+import type { AttemptState, TakenAttempt } from "./replica-sessions.ts"
+import type { RowUpdate } from "./update.ts"
+import type { QuorumWrite, WriteRounds } from "./write-rounds.ts"
 
 /** Maximum number of large actors whose latest stable dot is cached. */
-const STABLE_MAX = 65_536
+const STABLE_CACHE_ACTORS_MAX = 65_536
 
 /** A batch that this replica is coordinating. */
-interface Job extends Work {
-  readonly question: Question<"Execute">
+interface Job extends BatchWork {
+  readonly request: LeaderlessRequest<"Execute">
   readonly kind: "command" | "query"
   readonly ids: ReadonlyArray<string>
-  readonly route: Route
+  readonly route: RangeRoute
   readonly epoch: number
   /** Releases the locks on the batch's actors. */
   release: () => void
 }
 
 /** A job that is executing, with its input rows and the writer id that it runs under. */
-interface Run {
+interface RunningJob {
   readonly job: Job
   readonly rows: ReadonlyArray<ActorRow>
-  readonly writer: Writer
+  readonly writer: WriterId
 }
 
 /**
@@ -39,14 +39,14 @@ interface Run {
  * the client. (Attiya, Bar-Noy and Dolev 1995.)
  */
 export class Coordinator {
-  readonly #state: ReplicaState
-  readonly #reads: Reads
-  readonly #writes: Writes
-  readonly #turns = new Turns()
-  readonly #running = new Map<number, Run>()
-  readonly #stable = new RecentMap<string, Dot>(STABLE_MAX, () => 1)
+  readonly #state: LeaderlessReplicaState
+  readonly #reads: ReadRounds
+  readonly #writes: WriteRounds
+  readonly #locks = new ActorLocks()
+  readonly #running = new Map<number, RunningJob>()
+  readonly #stable = new RecentMap<string, Dot>(STABLE_CACHE_ACTORS_MAX, () => 1)
 
-  constructor(state: ReplicaState, reads: Reads, writes: Writes) {
+  constructor(state: LeaderlessReplicaState, reads: ReadRounds, writes: WriteRounds) {
     this.#state = state
     this.#reads = reads
     this.#writes = writes
@@ -56,36 +56,36 @@ export class Coordinator {
    * Handles a client's `Execute` request. `declineReasonFor` returns a reason if this replica must not start
    * new work on an actor.
    */
-  execute(question: Question<"Execute">, objection: (id: string) => string | undefined): void {
+  execute(request: LeaderlessRequest<"Execute">, declineReasonFor: (id: string) => string | undefined): void {
     const state = this.#state
-    const { client, attempt, copy } = question
-    const known = state.sessions.find(question)
+    const { client, attempt, copy } = request
+    const known = state.sessions.find(request)
     if (known === "stranger") return state.reply(client, { _tag: "Stranger", attempt, copy })
     if (known === "over") return
-    if (known !== "new") return this.#repeat(question, known)
-    const batch = envelopeOf(client, question.envelope)
+    if (known !== "new") return this.#handleDuplicate(request, known)
+    const batch = clientEnvelopeOf(client, request.envelope)
     if (batch?._tag !== "Batch") return
-    const work = workOf(batch)
+    const work = batchWorkOf(batch)
     const ids = work.actors.map(({ id }) => id)
     const [first = ""] = ids
     const { ring } = state.placement
     const route = ring.routeOf(first)
     if (!route.preferred.includes(state.replica) || ids.some((id) => ring.routeOf(id).name !== route.name))
-      return this.#decline(question, "uses a different roster than the client")
+      return this.#decline(request, "uses a different roster than the client")
     const isBusy = state.inUse.size >= state.limits.jobsMax || state.isBacklogged
-    const detail = isBusy ? "has too much work in progress" : objection(first)
-    if (detail !== undefined) return this.#decline(question, detail)
+    const detail = isBusy ? "has too much work in progress" : declineReasonFor(first)
+    if (detail !== undefined) return this.#decline(request, detail)
     const kind = isQuery(batch, state.options.definitions) ? "query" : "command"
-    this.#begin({ ...work, question, kind, ids, route, epoch: state.epoch, release: () => undefined })
+    this.#begin({ ...work, request, kind, ids, route, epoch: state.epoch, release: () => undefined })
   }
 
-  fence(question: Question<"Fence">): void {
-    const known = this.#state.sessions.find(question)
-    if (known === "new") this.#decline(question, "did not accept the request")
-    else if (typeof known === "object") this.#repeat(question, known)
+  fence(request: LeaderlessRequest<"Fence">): void {
+    const known = this.#state.sessions.find(request)
+    if (known === "new") this.#decline(request, "did not accept the request")
+    else if (typeof known === "object") this.#handleDuplicate(request, known)
   }
 
-  executed(executed: Executed): void {
+  executed(executed: ExecutionResult): void {
     const run = this.#running.get(executed.token)
     if (run === undefined) return
     this.#running.delete(executed.token)
@@ -93,8 +93,8 @@ export class Coordinator {
     this.#state.counts.executed += job.commands.length
     if (job.kind === "command") return this.#propose(run, executed)
     job.release()
-    if (job.question.writesBack) this.#writeBack(run, executed.outcomes)
-    else this.#answerQuery(job, executed.outcomes)
+    if (job.request.writesBack) this.#writeBack(run, executed.outcomes)
+    else this.#replyToQuery(job, executed.outcomes)
   }
 
   /**
@@ -103,40 +103,49 @@ export class Coordinator {
    */
   #begin(job: Job): void {
     const { sessions, inUse, rules } = this.#state
-    const { question, route, ids, actors, batch } = job
+    const { request, route, ids, actors, batch } = job
     let awaited = 2
-    const goOn = (): void => {
+    const proceed = (): void => {
       if (--awaited === 0) this.#run(job)
     }
-    sessions.set(question, { _tag: "Begun" })
+    sessions.set(request, { _tag: "Begun" })
     inUse.add(ids)
-    const turn = this.#turns.add({ actors, begin: goOn })
+    const lock = this.#locks.add({ actors, begin: proceed })
     job.release = () => {
-      if (inUse.delete(ids)) turn.end()
+      if (inUse.delete(ids)) lock.end()
     }
-    const needed = job.kind === "query" ? question.r : commandReads(rules, question.r)
+    const needed = job.kind === "query" ? request.r : commandReadQuorum(rules, request.r)
     const onFailed = (missing: ReadonlyArray<ReplicaId>): void => {
       job.release()
-      this.#decline(question, "could not reach a read quorum", missing)
+      this.#decline(request, "could not reach a read quorum", missing)
     }
-    this.#reads.begin({ route, ids, needed, traces: batch.traces, onQuorum: goOn, onFailed })
+    this.#reads.begin({ route, ids, needed, traces: batch.traces, onQuorum: proceed, onFailed })
   }
 
   #run(job: Job): void {
-    const { ledger, writer, isLost } = this.#state
+    const { store, writer, isLost } = this.#state
     invariant(!isLost, "a replica executes nothing before it has recovered")
     const { batch, commands, kind } = job
     const { client, session, number } = batch
     const token = this.#state.nextToken()
     const rows: Array<ActorRow> = []
     const actors = job.actors.map((name) => {
-      const row = ledger.row(name.id)
+      const row = store.row(name.id)
       rows.push([name.id, row])
-      return row.lend(name)
+      return row.forExecution(name)
     })
     this.#running.set(token, { job, rows, writer })
-    const execution = { token, client, session, number, actors, commands, room: BATCH_OUTCOME_BYTES, kind }
-    this.#state.say({
+    const execution = {
+      token,
+      client,
+      session,
+      number,
+      actors,
+      commands,
+      room: BATCH_OUTCOME_BYTES_MAX,
+      kind,
+    }
+    this.#state.emit({
       _tag: "Execute",
       execution: { ...execution, writer: kind === "command" ? writer : undefined },
     })
@@ -146,16 +155,16 @@ export class Coordinator {
    * Proposes a command's result to the witnesses. The actors stay locked until the rows are applied locally.
    * Otherwise a later batch could build on the rows and spread them without a witness having accepted them.
    */
-  #propose(run: Run, executed: Executed): void {
+  #propose(run: RunningJob, executed: ExecutionResult): void {
     const state = this.#state
-    const { question, route, epoch, release } = run.job
-    const { client, attempt, witnesses } = question
+    const { request, route, epoch, release } = run.job
+    const { client, attempt, witnesses } = request
     const { outcomes } = executed
     const changes = this.#changesOf(run, executed)
     const ids = changes.rows.map(([id]) => id)
-    const taken: Taken = { _tag: "Taken", ids, outcomes, holders: new Set(), stage: "idle" }
-    const proposed: Attempt = { _tag: "Proposed" }
-    state.sessions.set(question, proposed)
+    const taken: TakenAttempt = { _tag: "Taken", ids, outcomes, holders: new Set(), stage: "idle" }
+    const proposed: AttemptState = { _tag: "Proposed" }
+    state.sessions.set(request, proposed)
     proposed.waive = this.#writes.begin({
       ...changes,
       route,
@@ -164,15 +173,15 @@ export class Coordinator {
       ...(witnesses.length > 0 && { proposal: { client, attempt, outcomes, witnesses: new Map(witnesses) } }),
       observed: this.#observe("write", run.job),
       onTaken: (holders) => {
-        state.sessions.set(question, Object.assign(taken, { holders, stage: "writing" }))
+        state.sessions.set(request, Object.assign(taken, { holders, stage: "writing" }))
         release()
       },
-      onQuorum: () => this.#acknowledge(question, taken),
+      onQuorum: () => this.#acknowledge(request, taken),
       onFailed: () => {
-        if (taken.stage === "writing") return this.#complete(question, taken)
+        if (taken.stage === "writing") return this.#finishWrite(request, taken)
         const size = changes.rows.reduce((sum, [, row]) => sum + row.size, 0)
-        state.sessions.set(question, { _tag: "Withheld", rows: changes.rows, size, taken })
-        state.rename()
+        state.sessions.set(request, { _tag: "Withheld", rows: changes.rows, size, taken })
+        state.rotateWriterId()
         release()
       },
     })
@@ -182,16 +191,19 @@ export class Coordinator {
    * Builds the rows and updates to write. Unchanged rows also need a write quorum, because a command may have
    * found its work already done by an unacknowledged write.
    */
-  #changesOf({ rows: before, writer }: Run, executed: Executed): Pick<Write, "rows" | "brief" | "onQuiet"> {
+  #changesOf(
+    { rows: before, writer }: RunningJob,
+    executed: ExecutionResult,
+  ): Pick<QuorumWrite, "rows" | "brief" | "onQuiet"> {
     const { rules, wallMs } = this.#state
-    const [rows, brief, large] = [Array<ActorRow>(), Array<Update>(), Array<ActorRow>()]
+    const [rows, brief, large] = [Array<ActorRow>(), Array<RowUpdate>(), Array<ActorRow>()]
     for (const [index, [id, row]] of before.entries()) {
       const operations = executed.rows[index]
       const known = row.isLarge ? this.#stable.get(id) : undefined
       const stable = known?.writer === writer ? known.seq : 0
-      const next = operations === undefined ? row : row.changed({ writer, wallMs, operations, stable })
+      const next = operations === undefined ? row : row.withChange({ writer, wallMs, operations, stable })
       rows.push([id, next])
-      brief.push([id, next.since(row.version)])
+      brief.push([id, next.updateSince(row.version)])
       if (row.isLarge && next !== row) large.push([id, next])
     }
     const onQuiet = (): void => {
@@ -204,12 +216,12 @@ export class Coordinator {
    * Writes the rows that a linearizable query read to w replicas before replying, so that no later query sees
    * older state.
    */
-  #writeBack({ job, rows }: Run, outcomes: Uint8Array): void {
+  #writeBack({ job, rows }: RunningJob, outcomes: Uint8Array): void {
     this.#writes.begin({
-      ...this.#confirming(job, rows),
+      ...this.#confirmationWrite(job, rows),
       observed: this.#observe("write-back", job),
-      onQuorum: () => this.#answerQuery(job, outcomes),
-      onFailed: () => this.#decline(job.question, "could not write the rows it read back to a quorum"),
+      onQuorum: () => this.#replyToQuery(job, outcomes),
+      onFailed: () => this.#decline(job.request, "could not write the rows it read back to a quorum"),
     })
   }
 
@@ -217,8 +229,8 @@ export class Coordinator {
    * Replicates an accepted attempt to a write quorum of its actors' current owners. Reads first, which
    * ensures that the former owners can no longer form a quorum.
    */
-  #complete(id: AttemptId, taken: Taken): void {
-    const { placement, epoch, ledger } = this.#state
+  #finishWrite(id: AttemptId, taken: TakenAttempt): void {
+    const { placement, epoch, store } = this.#state
     const groups = Map.groupBy(taken.ids, (actor) => placement.ring.routeOf(actor).name)
     let [open, isShort] = [groups.size, false]
     const onQuorum = (): void => {
@@ -236,7 +248,7 @@ export class Coordinator {
       const route = placement.ring.routeOf(ids[0] ?? "")
       const write = (): void =>
         void this.#writes.begin({
-          ...this.#confirming({ route, epoch }, ledger.rows(ids)),
+          ...this.#confirmationWrite({ route, epoch }, store.rows(ids)),
           onTaken,
           onQuorum,
           onFailed,
@@ -246,16 +258,16 @@ export class Coordinator {
   }
 
   /** Builds a write that sends only versions at first, for rows that most owners probably have. */
-  #confirming(
+  #confirmationWrite(
     { route, epoch }: Pick<Job, "route" | "epoch">,
     rows: ReadonlyArray<ActorRow>,
-  ): Omit<Write, "onQuorum" | "onFailed"> {
-    const brief = rows.map(([id, row]): Update => [id, row.head])
+  ): Omit<QuorumWrite, "onQuorum" | "onFailed"> {
+    const brief = rows.map(([id, row]): RowUpdate => [id, row.head])
     return { route, epoch, needed: this.#state.rules.w, rows, brief }
   }
 
   /** Handles a request for an attempt that this replica already knows. */
-  #repeat(id: Question<"Execute" | "Fence">, known: Attempt): void {
+  #handleDuplicate(id: LeaderlessRequest<"Execute" | "Fence">, known: AttemptState): void {
     const { client, attempt } = id
     switch (known._tag) {
       case "Begun":
@@ -266,26 +278,27 @@ export class Coordinator {
         if (id._tag === "Execute" && id.witnesses.length === 0) known.waive?.()
         return this.#state.reply(client, { _tag: "Held", attempt, holders: [] })
       case "Withheld":
-        if (id._tag === "Fence" || id.witnesses.length > 0) return this.#repeat(id, { _tag: "Proposed" })
-        this.#state.ledger.take(known.rows)
+        if (id._tag === "Fence" || id.witnesses.length > 0)
+          return this.#handleDuplicate(id, { _tag: "Proposed" })
+        this.#state.store.mergeOwnRows(known.rows)
         this.#state.sessions.set(id, known.taken)
-        return this.#complete(id, known.taken)
+        return this.#finishWrite(id, known.taken)
       case "Taken":
         if (known.stage === "acknowledged") return this.#acknowledge(id, known)
         this.#state.reply(client, { _tag: "Held", attempt, holders: [...known.holders] })
-        if (known.stage === "idle") this.#complete(id, known)
+        if (known.stage === "idle") this.#finishWrite(id, known)
     }
   }
 
-  #acknowledge({ client, attempt }: AttemptId, taken: Taken): void {
+  #acknowledge({ client, attempt }: AttemptId, taken: TakenAttempt): void {
     taken.stage = "acknowledged"
     this.#state.reply(client, { _tag: "Answered", attempt }, taken.outcomes)
   }
 
   /** Replies to a query without retaining the result. A client that misses the reply starts a new attempt. */
-  #answerQuery({ question }: Job, outcomes: Uint8Array): void {
-    this.#state.sessions.set(question, { _tag: "Fenced" })
-    this.#state.reply(question.client, { _tag: "Answered", attempt: question.attempt }, outcomes)
+  #replyToQuery({ request }: Job, outcomes: Uint8Array): void {
+    this.#state.sessions.set(request, { _tag: "Fenced" })
+    this.#state.reply(request.client, { _tag: "Answered", attempt: request.attempt }, outcomes)
   }
 
   #decline(id: AttemptId, detail: string, missing: ReadonlyArray<ReplicaId> = []): void {
@@ -293,7 +306,7 @@ export class Coordinator {
     this.#state.reply(id.client, { _tag: "Declined", attempt: id.attempt, detail, missing })
   }
 
-  #observe(kind: "write" | "write-back", { batch: { traces } }: Job): Write["observed"] {
+  #observe(kind: "write" | "write-back", { batch: { traces } }: Job): QuorumWrite["observed"] {
     const { options, rules } = this.#state
     return traces.length === 0 ? undefined : options.quorums?.begin({ kind, needed: rules.w, traces })
   }

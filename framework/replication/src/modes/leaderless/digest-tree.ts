@@ -1,5 +1,5 @@
 import { digest } from "@lockstep/core"
-import { bucketOf, RANGE_BUCKETS } from "./ring.ts"
+import { bucketOf, BUCKETS_PER_RANGE } from "./placement-ring.ts"
 
 /**
  * Digests are summed modulo this value. An accidental collision has probability 2^-48, and this mode does not
@@ -44,7 +44,7 @@ export class DigestTree {
   buckets(range: number): ReadonlyArray<readonly [bucket: number, digest: number]> {
     this.#refresh()
     const found: Array<readonly [number, number]> = []
-    for (let bucket = range * RANGE_BUCKETS; bucket < (range + 1) * RANGE_BUCKETS; bucket++) {
+    for (let bucket = range * BUCKETS_PER_RANGE; bucket < (range + 1) * BUCKETS_PER_RANGE; bucket++) {
       const sum = this.#buckets.get(bucket)
       if (sum !== undefined) found.push([bucket, sum])
     }
@@ -69,7 +69,7 @@ export class DigestTree {
       this.#actors.set(bucket, actors)
       add(actors, id, difference)
       add(this.#buckets, bucket, difference)
-      add(this.#ranges, Math.floor(bucket / RANGE_BUCKETS), difference)
+      add(this.#ranges, Math.floor(bucket / BUCKETS_PER_RANGE), difference)
     }
     this.#changed.clear()
   }

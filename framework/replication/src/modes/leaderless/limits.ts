@@ -1,5 +1,5 @@
 /** Size limits of a leaderless replica's buffers. The simulator also runs with very small values. */
-export interface Limits {
+export interface LeaderlessLimits {
   /** Maximum number of batches that a replica coordinates concurrently. */
   readonly jobsMax: number
   /** Maximum number of replies waiting for a journal sync. */
@@ -13,4 +13,9 @@ export interface Limits {
   readonly rowsMax: number
 }
 
-export const LIMITS: Limits = { jobsMax: 4096, syncsMax: 4096, hintsMax: 65_536, rowsMax: 512 }
+export const DEFAULT_LEADERLESS_LIMITS: LeaderlessLimits = {
+  jobsMax: 4096,
+  syncsMax: 4096,
+  hintsMax: 65_536,
+  rowsMax: 512,
+}

@@ -1,9 +1,16 @@
-import { convergingFields, lastWrittenFields } from "../../crdt/state.ts"
-import type { ClientOptions, Reads, ReplicationMode, Submission } from "../../protocol/mode.ts"
+import { crdtFields, lastWriteWinsFields } from "../../crdt/state.ts"
+import type { ClientOptions, Reads, ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
 import { LeaderlessClient } from "./client.ts"
-import { movesOf } from "./moves.ts"
+import { rebalancingRulesOf } from "./rebalancing.ts"
 import { LeaderlessReplica } from "./replica.ts"
-import { checkQuorum, hintOf, isOrdered, type LeaderlessOptions, rulesOf, warningOf } from "./rules.ts"
+import {
+  checkQuorumSize,
+  describeQuorums,
+  supportsLinearizableReads,
+  type LeaderlessOptions,
+  quorumRulesOf,
+  quorumWarningOf,
+} from "./rules.ts"
 
 /**
  * Leaderless replication with read and write quorums (DeCandia et al., Dynamo, 2007). Each actor is stored on
@@ -26,28 +33,28 @@ import { checkQuorum, hintOf, isOrdered, type LeaderlessOptions, rulesOf, warnin
 export function leaderless<const Options extends LeaderlessOptions>(
   options: Options,
 ): LeaderlessMode<Options> {
-  const rules = rulesOf(options)
+  const rules = quorumRulesOf(options)
   const { n, r, w, sloppy, conflicts } = rules
   const mode: LeaderlessMode = Object.freeze({
     kind: "leaderless",
     clientKey: `leaderless ${n} ${r} ${w} ${sloppy}`,
     rules: { n, r, w, sloppy, conflicts: conflicts.kind, clockErrorMs: conflicts.clockErrorMs },
-    hint: hintOf(rules),
-    warning: warningOf(rules),
+    hint: describeQuorums(rules),
+    warning: quorumWarningOf(rules),
     replicas: n,
     traits: {
       executes: "any",
       decides: "quorum",
-      reads: isOrdered(rules) ? ["eventual", "linearizable"] : ["eventual"],
+      reads: supportsLinearizableReads(rules) ? ["eventual", "linearizable"] : ["eventual"],
     },
     quorum: n,
     holders: w,
     uses: ["journal", "checkpoints"],
     storage: "copies",
-    state: conflicts.kind === "crdt" ? convergingFields : lastWrittenFields,
+    state: conflicts.kind === "crdt" ? crdtFields : lastWriteWinsFields,
     tickMs: 50,
     checkReadQuorum: (size, reads) => {
-      checkQuorum("r", size, n)
+      checkQuorumSize("r", size, n)
       if (reads === "linearizable" && size < r)
         throw new RangeError(
           `Linearizable reads need \`r\` to be at least the class's read quorum (${r}), but it is ${size}. Omit \`r\` or \`reads\``,
@@ -56,14 +63,14 @@ export function leaderless<const Options extends LeaderlessOptions>(
     defaultReads: "eventual",
     lacks: {
       converged: `A client only learns that ${w} of an actor's ${n} owners have a write. Read with { r: ${n} } to query all owners`,
-      ...(!isOrdered(rules) && {
+      ...(!supportsLinearizableReads(rules) && {
         linearizable: `Linearizable reads need r + w > n, w > n/2 and no sloppy quorum, but the class has n = ${n}, r = ${r}, w = ${w}${sloppy ? ", sloppy" : ""}`,
       }),
     },
-    moves: movesOf(rules),
+    moves: rebalancingRulesOf(rules),
     certificates: () => ({ read: () => undefined, durable: undefined }),
     replica: (init) => new LeaderlessReplica(init, rules),
-    client: <Call extends Submission>(init: ClientOptions) => new LeaderlessClient<Call>(init, rules),
+    client: <Call extends SubmittedCall>(init: ClientOptions) => new LeaderlessClient<Call>(init, rules),
   } satisfies LeaderlessMode)
   return mode as LeaderlessMode<Options> // `Linearizable` mirrors the runtime check
 }

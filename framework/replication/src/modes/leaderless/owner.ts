@@ -1,75 +1,91 @@
 import type { ReplicaId } from "@lockstep/core"
-import type { Message } from "./message.ts"
-import type { ReplicaState } from "./replica-state.ts"
-import { Form, type Update, versionOf } from "./update.ts"
+import type { LeaderlessPeerMessage } from "./message.ts"
+import type { LeaderlessReplicaState } from "./replica-state.ts"
+import { UpdateForm, type RowUpdate, updateVersionOf } from "./update.ts"
 
 // Handlers for peer requests that read, write or compare this replica's rows.
 
 /** A `Listed` reply takes no further ranges once it has this many actors. */
-const LISTED_MAX = 2048
+const LISTED_ACTORS_MAX = 2048
 
-export function answerRead(state: ReplicaState, to: ReplicaId, { token, versions }: Message<"Read">): void {
-  const { ledger, epoch, isReady, isFilled } = state
-  const [rows, stale] = [Array<Update>(), Array<string>()]
+export function handleRead(
+  state: LeaderlessReplicaState,
+  to: ReplicaId,
+  { token, versions }: LeaderlessPeerMessage<"Read">,
+): void {
+  const { store, epoch, isReady, isFilled } = state
+  const [rows, stale] = [Array<RowUpdate>(), Array<string>()]
   for (const [id, version] of versions) {
-    const row = ledger.row(id)
+    const row = store.row(id)
     if (row.hasVersionOf(version)) continue
-    const [ours, theirs] = [row.version, versionOf(version)]
-    if (!theirs.covers(ours)) rows.push([id, version[0] === Form.Deltas ? row.since(theirs) : row.bytes])
+    const [ours, theirs] = [row.version, updateVersionOf(version)]
+    if (!theirs.covers(ours))
+      rows.push([id, version[0] === UpdateForm.Deltas ? row.updateSince(theirs) : row.bytes])
     if (!ours.covers(theirs)) stale.push(id)
   }
-  state.tell(to, { _tag: "Rows", token, epoch, isReady, isFilled, rows, stale })
+  state.sendToPeer(to, { _tag: "Rows", token, epoch, isReady, isFilled, rows, stale })
 }
 
-export function answerWrite(state: ReplicaState, to: ReplicaId, write: Message<"Write">): void {
-  const { ledger, sessions, epoch } = state
+export function handleWrite(
+  state: LeaderlessReplicaState,
+  to: ReplicaId,
+  write: LeaderlessPeerMessage<"Write">,
+): void {
+  const { store, sessions, epoch } = state
   const { token, updates, proposal } = write
   if (state.isLost || state.isBacklogged || state.diskError !== undefined) return // the sender retries
   const attempt = proposal && sessions.find(proposal)
   const isOpen = typeof attempt === "object" ? attempt._tag === "Taken" : attempt === "new"
-  if (proposal !== undefined && !isOpen) return state.tell(to, { _tag: "Rejected", token })
-  const isQuiet = write.asksQuiet && hasNothingBeside(state, updates)
-  if (ledger.join(updates) === undefined) return state.tell(to, lacking(state, write))
+  if (proposal !== undefined && !isOpen) return state.sendToPeer(to, { _tag: "Rejected", token })
+  const isQuiet = write.asksQuiet && hasNoConcurrentWrites(state, updates)
+  if (store.join(updates) === undefined) return state.sendToPeer(to, missingBaseReply(state, write))
   if (proposal !== undefined && attempt === "new") {
     const [ids, outcomes] = [updates.map(([id]) => id), Buffer.from(proposal.outcomes)]
     sessions.set(proposal, { _tag: "Taken", ids, outcomes, holders: new Set(), stage: "idle" })
   }
-  ledger.whenSynced(() => state.tell(to, { _tag: "Written", token, epoch, isQuiet }))
+  store.whenSynced(() => state.sendToPeer(to, { _tag: "Written", token, epoch, isQuiet }))
 }
 
-function lacking({ ledger }: ReplicaState, { token, updates }: Message<"Write">): Message {
-  if (updates.every(([, update]) => update[0] !== Form.Deltas)) return { _tag: "Lacking", token }
-  return { _tag: "Behind", token, versions: updates.map(([id]) => [id, ledger.row(id).head]) }
+function missingBaseReply(
+  { store }: LeaderlessReplicaState,
+  { token, updates }: LeaderlessPeerMessage<"Write">,
+): LeaderlessPeerMessage {
+  if (updates.every(([, update]) => update[0] !== UpdateForm.Deltas)) return { _tag: "Lacking", token }
+  return { _tag: "Behind", token, versions: updates.map(([id]) => [id, store.row(id).head]) }
 }
 
-function hasNothingBeside(state: ReplicaState, updates: ReadonlyArray<Update>): boolean {
-  const used = state.used()
-  const isCovered = ([id, update]: Update): boolean =>
-    !used.has(id) && versionOf(update).covers(state.ledger.row(id).version)
+function hasNoConcurrentWrites(state: LeaderlessReplicaState, updates: ReadonlyArray<RowUpdate>): boolean {
+  const used = state.actorsInUse()
+  const isCovered = ([id, update]: RowUpdate): boolean =>
+    !used.has(id) && updateVersionOf(update).covers(state.store.row(id).version)
   return state.isReady && state.isFilled && updates.every(isCovered)
 }
 
-export function answerCompare(
-  state: ReplicaState,
+export function handleCompare(
+  state: LeaderlessReplicaState,
   to: ReplicaId,
-  { token, digests }: Message<"Compare">,
+  { token, digests }: LeaderlessPeerMessage<"Compare">,
 ): void {
-  const { ledger, epoch, isReady, isFilled } = state
+  const { store, epoch, isReady, isFilled } = state
   const theirs = new Map(digests)
-  const ranges = [...ledger.tree.ranges()].flatMap(([range, sum]) => (theirs.get(range) === sum ? [] : range))
-  state.tell(to, { _tag: "Compared", token, epoch, isReady, isFilled, ranges })
+  const ranges = [...store.tree.ranges()].flatMap(([range, sum]) => (theirs.get(range) === sum ? [] : range))
+  state.sendToPeer(to, { _tag: "Compared", token, epoch, isReady, isFilled, ranges })
 }
 
-export function answerList(state: ReplicaState, to: ReplicaId, list: Message<"List">): void {
-  const { tree } = state.ledger
+export function handleList(
+  state: LeaderlessReplicaState,
+  to: ReplicaId,
+  list: LeaderlessPeerMessage<"List">,
+): void {
+  const { tree } = state.store
   const theirs = new Map(list.digests)
   const actors: Array<readonly [string, number]> = []
   let ranges = 0
   for (const range of list.ranges) {
-    if (actors.length >= LISTED_MAX) break
+    if (actors.length >= LISTED_ACTORS_MAX) break
     ranges++
     for (const [bucket, sum] of tree.buckets(range))
       if (theirs.get(bucket) !== sum) for (const actor of tree.actors(bucket)) actors.push(actor)
   }
-  state.tell(to, { _tag: "Listed", token: list.token, ranges, actors })
+  state.sendToPeer(to, { _tag: "Listed", token: list.token, ranges, actors })
 }

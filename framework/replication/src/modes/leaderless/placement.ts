@@ -1,15 +1,15 @@
 import type { ReplicaId, Roster } from "@lockstep/core"
-import { Ring } from "./ring.ts"
-import { formerQuorum, type Rules } from "./rules.ts"
+import { PlacementRing } from "./placement-ring.ts"
+import { formerOwnerQuorum, type QuorumRules } from "./rules.ts"
 
 /**
  * The replicas that have replied in this epoch, and whether each had finished taking over its ranges
  * (`isFilled`).
  */
-export type Answered = ReadonlyMap<ReplicaId, { readonly isFilled: boolean }>
+export type EpochResponders = ReadonlyMap<ReplicaId, { readonly isFilled: boolean }>
 
 /** A replica's assessment of peers that do not reply. */
-interface Silence {
+interface AbsentPeers {
   isGone(replica: ReplicaId): boolean
   isWrittenOff(replica: ReplicaId): boolean
 }
@@ -21,17 +21,17 @@ interface Silence {
  */
 export class Placement {
   readonly roster: Roster
-  readonly ring: Ring
-  readonly #former: Ring | undefined
+  readonly ring: PlacementRing
+  readonly #former: PlacementRing | undefined
   readonly #formerQuorum: number
   /** Number of former owners needed to intersect every write quorum. */
   readonly #formerHolders: number
 
-  constructor(roster: Roster, rules: Rules) {
+  constructor(roster: Roster, rules: QuorumRules) {
     this.roster = roster
-    this.ring = new Ring(roster.voters, rules)
-    this.#former = roster.previous && new Ring(roster.previous, rules)
-    this.#formerQuorum = formerQuorum(rules)
+    this.ring = new PlacementRing(roster.voters, rules)
+    this.#former = roster.previous && new PlacementRing(roster.previous, rules)
+    this.#formerQuorum = formerOwnerQuorum(rules)
     this.#formerHolders = rules.n - rules.w + 1
   }
 
@@ -45,29 +45,29 @@ export class Placement {
   /**
    * Whether the responders together hold every write to the range that was acknowledged in earlier epochs.
    */
-  holdPast(range: number, answered: Answered): boolean {
-    const former = this.formerOwners(range).filter((replica) => answered.has(replica))
-    return former.length >= this.#formerHolders || this.#hasFilledOwner(range, answered)
+  holdEarlierWrites(range: number, responders: EpochResponders): boolean {
+    const former = this.formerOwners(range).filter((replica) => responders.has(replica))
+    return former.length >= this.#formerHolders || this.#hasFilledOwner(range, responders)
   }
 
   /**
    * Whether the responders are enough for the new owners to serve the range. The remaining former owners must
    * be unable to form a quorum.
    */
-  coversPast(range: number, answered: Answered, silence: Silence): boolean {
-    if (this.#hasFilledOwner(range, answered)) return true
+  completesTransfer(range: number, responders: EpochResponders, absent: AbsentPeers): boolean {
+    if (this.#hasFilledOwner(range, responders)) return true
     const former = this.formerOwners(range)
-    const missing = former.filter((replica) => !answered.has(replica))
+    const missing = former.filter((replica) => !responders.has(replica))
     if (former.length - missing.length >= this.#formerQuorum) return true
-    const isHeld = this.holdPast(range, answered)
+    const isHeld = this.holdEarlierWrites(range, responders)
     return missing.every(
       (replica) =>
         !this.roster.voters.includes(replica) &&
-        (silence.isWrittenOff(replica) || (isHeld && silence.isGone(replica))),
+        (absent.isWrittenOff(replica) || (isHeld && absent.isGone(replica))),
     )
   }
 
-  #hasFilledOwner(range: number, answered: Answered): boolean {
-    return this.ring.route(range).owners.some((owner) => answered.get(owner)?.isFilled === true)
+  #hasFilledOwner(range: number, responders: EpochResponders): boolean {
+    return this.ring.route(range).owners.some((owner) => responders.get(owner)?.isFilled === true)
   }
 }

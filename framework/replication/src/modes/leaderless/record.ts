@@ -9,7 +9,7 @@ import {
   text,
   union,
   type ValueOf,
-  whole,
+  varint,
 } from "../../wire/codec.ts"
 
 /**
@@ -18,21 +18,21 @@ import {
  */
 const standing = struct({ roster, isFilled: flag })
 
-export type Standing = ValueOf<typeof standing>
+export type RosterState = ValueOf<typeof standing>
 
 /** One record of a leaderless replica's journal. */
-export const JournalRecord = union(0x71, {
+export const LeaderlessJournalRecord = union(0x71, {
   /**
    * Replaces the rows of these actors. A missing row means that the actor was handed off to its owners and
    * deleted here.
    */
-  Rows: { position: whole, rows: list(pair(text, optional(bytes))) },
-  Standing: { position: whole, standing },
+  Rows: { position: varint, rows: list(pair(text, optional(bytes))) },
+  Standing: { position: varint, standing },
   /** Updates to merge into the existing rows. Requires format 2. */
-  Updates: { position: whole, updates: list(pair(text, bytes)) },
+  Updates: { position: varint, updates: list(pair(text, bytes)) },
 })
 
-export type JournalRecord = ValueOf<typeof JournalRecord>
+export type LeaderlessJournalRecord = ValueOf<typeof LeaderlessJournalRecord>
 
 /** Checkpoint metadata stored alongside the rows. `root` is the digest of the rows. */
-export const Header = union(0x72, { Header: { position: whole, standing, root: text } })
+export const LeaderlessCheckpointHeader = union(0x72, { Header: { position: varint, standing, root: text } })

@@ -1,8 +1,8 @@
 import { invariant, type ReplicaId } from "@lockstep/core"
-import type { Condition } from "./anti-entropy.ts"
-import type { Answered } from "./placement.ts"
-import type { ReplicaState } from "./replica-state.ts"
-import { RANGES } from "./ring.ts"
+import type { PeerReadiness } from "./anti-entropy.ts"
+import type { EpochResponders } from "./placement.ts"
+import type { LeaderlessReplicaState } from "./replica-state.ts"
+import { RANGE_COUNT } from "./placement-ring.ts"
 
 /**
  * Maximum time that a replica with an intact disk spends fetching missed writes before it serves. Quorum
@@ -10,42 +10,46 @@ import { RANGES } from "./ring.ts"
  */
 const WARM_UP_MS = 10_000
 
-const ALL_RANGES = Array.from({ length: RANGES }, (_, range) => range)
+const ALL_RANGES = Array.from({ length: RANGE_COUNT }, (_, range) => range)
 
 /**
  * Decides, from the completed anti-entropy passes, when a replica is ready to serve and when it has finished
  * taking over its ranges (`isFilled`).
  */
 export class Recovery {
-  readonly #state: ReplicaState
-  readonly #compared: ReadonlyMap<ReplicaId, Condition>
+  readonly #state: LeaderlessReplicaState
+  readonly #compared: ReadonlyMap<ReplicaId, PeerReadiness>
   readonly #onProgress: () => void
   /** True once the recovered rows are being synced to disk. */
   #isSyncing = false
-  #waits: string | undefined
+  #waitReason: string | undefined
 
-  constructor(state: ReplicaState, compared: ReadonlyMap<ReplicaId, Condition>, onProgress: () => void) {
+  constructor(
+    state: LeaderlessReplicaState,
+    compared: ReadonlyMap<ReplicaId, PeerReadiness>,
+    onProgress: () => void,
+  ) {
     this.#state = state
     this.#compared = compared
     this.#onProgress = onProgress
   }
 
   /** Explanation for operators if the replica cannot serve until certain peers reply. */
-  get waits(): string | undefined {
-    return this.#waits
+  get waitReason(): string | undefined {
+    return this.#waitReason
   }
 
   check(): void {
     const state = this.#state
-    this.#waits = undefined
+    this.#waitReason = undefined
     if (state.isLost) this.#recover()
     else if (!state.isReady) this.#warmUp()
-    if (state.isReady && !state.isFilled) this.#fill()
+    if (state.isReady && !state.isFilled) this.#checkFilled()
   }
 
   #warmUp(): void {
-    const { peers, isListening } = this.#state
-    const isWaiting = isListening || peers.present.some((peer) => !this.#compared.has(peer))
+    const { peers, isDiscovering } = this.#state
+    const isWaiting = isDiscovering || peers.present.some((peer) => !this.#compared.has(peer))
     if (isWaiting && peers.listenedMs < WARM_UP_MS) return
     this.#state.isReady = true
     this.#onProgress()
@@ -54,17 +58,17 @@ export class Recovery {
   #recover(): void {
     const state = this.#state
     if (this.#isSyncing) return
-    const awaited = this.#awaited().filter((peer) => !state.isWrittenOff(peer))
+    const awaited = this.#awaitedPeers().filter((peer) => !state.isWrittenOff(peer))
     if (awaited.length > 0) {
-      this.#waits = `the replica's disk may have lost acknowledged writes, so it must first fetch rows from ${awaited.join(", ")}`
+      this.#waitReason = `the replica's disk may have lost acknowledged writes, so it must first fetch rows from ${awaited.join(", ")}`
       return
     }
     this.#isSyncing = true
-    state.ledger.whenSynced(() => {
+    state.store.whenSynced(() => {
       invariant(!state.isReady, "a replica with a lost disk is not ready before it has recovered")
       state.isLost = false
       state.isReady = true
-      state.say({ _tag: "Recovered" })
+      state.emit({ _tag: "Recovered" })
       this.#onProgress()
     })
   }
@@ -74,7 +78,7 @@ export class Recovery {
    * because any of them may be coordinating a write that counted the lost disk. A non-voter needs only enough
    * voters that one would know of a later roster in which it is a voter.
    */
-  #awaited(): ReadonlyArray<ReplicaId> {
+  #awaitedPeers(): ReadonlyArray<ReplicaId> {
     const { placement, replica, rules } = this.#state
     const { voters } = placement.roster
     const ready = this.#ready
@@ -82,36 +86,36 @@ export class Recovery {
     const needsAll = voters.includes(replica) || silent.length > rules.n - Math.min(rules.r, rules.w)
     const former = ALL_RANGES.flatMap((range) => {
       const owners = placement.formerOwners(range)
-      return owners.includes(replica) && !placement.holdPast(range, ready) ? owners : []
+      return owners.includes(replica) && !placement.holdEarlierWrites(range, ready) ? owners : []
     })
     const needed = new Set([...(needsAll ? voters : []), ...former])
     return [...needed].filter((peer) => peer !== replica && !this.#compared.has(peer))
   }
 
-  #fill(): void {
+  #checkFilled(): void {
     const state = this.#state
-    const { ledger, placement, replica, peers } = state
-    if (ledger.standing.isFilled || ledger.standing.roster !== placement.roster) return
+    const { store, placement, replica, peers } = state
+    if (store.rosterState.isFilled || store.rosterState.roster !== placement.roster) return
     const answered = new Map([...this.#ready, [replica, { isFilled: false }]])
     const open = ALL_RANGES.filter(
-      (range) => state.owns(range) && !placement.coversPast(range, answered, state),
+      (range) => state.owns(range) && !placement.completesTransfer(range, answered, state),
     )
     if (open.length > 0) {
       const former = new Set(open.flatMap((range) => placement.formerOwners(range)))
       const gone = [...former].filter((peer) => !answered.has(peer) && peers.isGone(peer))
       if (gone.length > 0)
-        this.#waits = `acknowledged writes to the replica's actors may exist only on their former owners, so it must first fetch rows from ${gone.join(", ")} (starting a former owner with an empty data folder gives up the writes that only it held)`
+        this.#waitReason = `acknowledged writes to the replica's actors may exist only on their former owners, so it must first fetch rows from ${gone.join(", ")} (starting a former owner with an empty data folder gives up the writes that only it held)`
       return
     }
-    ledger.stand({ roster: placement.roster, isFilled: true })
-    ledger.whenSynced(() => {
+    store.recordRosterState({ roster: placement.roster, isFilled: true })
+    store.whenSynced(() => {
       invariant(state.placement === placement, "a replica is filled in the epoch in which it fetched")
       state.isFilled = true
       this.#onProgress()
     })
   }
 
-  get #ready(): Answered {
+  get #ready(): EpochResponders {
     return new Map([...this.#compared].filter(([, { isReady }]) => isReady))
   }
 }

@@ -1,31 +1,31 @@
 import { type ClientId, digest, encodeVote, type ReplicaId } from "@lockstep/core"
-import { Writer } from "../../crdt/version.ts"
+import { WriterId } from "../../crdt/version.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
 import { encode } from "../../wire/codec.ts"
-import { Ledger } from "./ledger.ts"
-import type { Limits } from "./limits.ts"
-import { Message } from "./message.ts"
-import { Peers } from "./peers.ts"
+import { ReplicaStore } from "./store.ts"
+import type { LeaderlessLimits } from "./limits.ts"
+import { LeaderlessPeerMessage } from "./message.ts"
+import { PeerLiveness } from "./peer-liveness.ts"
 import { Placement } from "./placement.ts"
-import { Reply } from "./request.ts"
-import type { Route } from "./ring.ts"
-import type { Rules } from "./rules.ts"
-import { Sessions } from "./sessions.ts"
+import { LeaderlessReply } from "./request.ts"
+import type { RangeRoute } from "./placement-ring.ts"
+import type { QuorumRules } from "./rules.ts"
+import { ReplicaSessions } from "./replica-sessions.ts"
 
 /** Time that a starting replica waits for its peers' first heartbeats. */
-const ALONE_MS = 250
+const DISCOVERY_MS = 250
 
 /** State shared by the components of one leaderless replica. */
-export class ReplicaState {
+export class LeaderlessReplicaState {
   readonly options: ReplicaOptions
-  readonly rules: Rules
-  readonly limits: Limits
+  readonly rules: QuorumRules
+  readonly limits: LeaderlessLimits
   readonly replica: ReplicaId
   /** Unique id of this process incarnation. */
-  readonly run: string
-  readonly ledger: Ledger
-  readonly peers = new Peers()
-  readonly sessions: Sessions
+  readonly incarnation: string
+  readonly store: ReplicaStore
+  readonly peers = new PeerLiveness()
+  readonly sessions: ReplicaSessions
   /** The actor ids of each batch that this replica is currently coordinating. */
   readonly inUse = new Set<ReadonlyArray<string>>()
   readonly counts = { executed: 0, malformed: 0, stale: 0, repaired: { read: 0, hint: 0, "anti-entropy": 0 } }
@@ -42,27 +42,27 @@ export class ReplicaState {
   /** The error message while the disk refuses writes. */
   diskError: string | undefined
   /** Writer id for the dots that this replica creates. */
-  writer: Writer
+  writer: WriterId
   nowMs = 0
   wallMs = 0
   outputs: Array<ReplicaOutput> = []
   #token: number
-  #lives = 0
+  #writerRotations = 0
 
-  constructor(options: ReplicaOptions, rules: Rules, limits: Limits) {
-    const drawn = digest(options.incarnation ?? "only")
+  constructor(options: ReplicaOptions, rules: QuorumRules, limits: LeaderlessLimits) {
+    const seed = digest(options.incarnation ?? "only")
     this.options = options
     this.rules = rules
     this.limits = limits
     this.replica = options.replica
-    this.run = drawn.slice(0, 8)
+    this.incarnation = seed.slice(0, 8)
     // so replies to an earlier incarnation match no token
-    this.#token = Number.parseInt(drawn.slice(8, 20), 16)
-    this.writer = Writer(this.replica, this.run)
-    this.sessions = new Sessions(this.run)
-    this.ledger = new Ledger(options, (output) => this.say(output))
-    this.isLost = options.disk === "lost" || this.ledger.hasGap
-    const { roster, isFilled } = this.ledger.standing
+    this.#token = Number.parseInt(seed.slice(8, 20), 16)
+    this.writer = WriterId(this.replica, this.incarnation)
+    this.sessions = new ReplicaSessions(this.incarnation)
+    this.store = new ReplicaStore(options, (output) => this.emit(output))
+    this.isLost = options.disk === "lost" || this.store.hasGap
+    const { roster, isFilled } = this.store.rosterState
     this.placement = new Placement(roster, rules)
     this.isFilled = isFilled || roster.previous === undefined
   }
@@ -72,21 +72,21 @@ export class ReplicaState {
   }
 
   /** True just after startup, while some current or former voter has not yet sent a heartbeat. */
-  get isListening(): boolean {
+  get isDiscovering(): boolean {
     const { peers, placement, replica } = this
-    if (peers.listenedMs >= ALONE_MS) return false
+    if (peers.listenedMs >= DISCOVERY_MS) return false
     const { voters, previous = [] } = placement.roster
     return [...voters, ...previous].some((other) => other !== replica && !peers.isPresent(other))
   }
 
   /** Whether the peer is reachable and has finished taking over its ranges in this epoch. */
-  readonly isSettled = (peer: ReplicaId): boolean => {
+  readonly isPeerFilled = (peer: ReplicaId): boolean => {
     const heartbeat = this.peers.heartbeatOf(peer)
     return this.peers.isPresent(peer) && heartbeat?.roster.epoch === this.epoch && heartbeat.isFilled
   }
 
   get isBacklogged(): boolean {
-    return this.ledger.backlog >= this.limits.syncsMax
+    return this.store.backlog >= this.limits.syncsMax
   }
 
   isGone(peer: ReplicaId): boolean {
@@ -106,8 +106,8 @@ export class ReplicaState {
    * Switches to a new writer id. Needed when peers may hold one of this replica's dots that it does not hold
    * itself, because the old id would issue that dot again.
    */
-  rename(): void {
-    this.writer = Writer(this.replica, `${this.run}${(this.#lives++).toString(36)}`)
+  rotateWriterId(): void {
+    this.writer = WriterId(this.replica, `${this.incarnation}${(this.#writerRotations++).toString(36)}`)
   }
 
   owns(range: number): boolean {
@@ -118,27 +118,27 @@ export class ReplicaState {
    * Returns the replicas that count towards a quorum: the owners and, in a sloppy quorum, one substitute for
    * each unreachable owner.
    */
-  membersOf({ owners, preferred }: Route): ReadonlyArray<ReplicaId> {
+  membersOf({ owners, preferred }: RangeRoute): ReadonlyArray<ReplicaId> {
     if (preferred.length === owners.length) return owners
-    const there = preferred.filter((other) => other === this.replica || this.peers.isPresent(other))
-    return [...new Set([...owners, ...there.slice(0, owners.length)])]
+    const reachable = preferred.filter((other) => other === this.replica || this.peers.isPresent(other))
+    return [...new Set([...owners, ...reachable.slice(0, owners.length)])]
   }
 
   /** Returns the ids of all actors in batches that this replica is coordinating. */
-  used(): ReadonlySet<string> {
+  actorsInUse(): ReadonlySet<string> {
     return new Set([...this.inUse].flat())
   }
 
-  say(output: ReplicaOutput): void {
+  emit(output: ReplicaOutput): void {
     this.outputs.push(output)
   }
 
-  tell(to: ReplicaId, message: Message): void {
-    this.say({ _tag: "Tell", to, bytes: encode(Message, message) })
+  sendToPeer(to: ReplicaId, message: LeaderlessPeerMessage): void {
+    this.emit({ _tag: "SendToPeer", to, bytes: encode(LeaderlessPeerMessage, message) })
   }
 
-  reply(to: ClientId, reply: Reply, outcomes?: Uint8Array): void {
-    for (const bytes of encodeVote(this.replica, encode(Reply, reply), outcomes))
-      this.say({ _tag: "Send", to, bytes })
+  reply(to: ClientId, reply: LeaderlessReply, outcomes?: Uint8Array): void {
+    for (const bytes of encodeVote(this.replica, encode(LeaderlessReply, reply), outcomes))
+      this.emit({ _tag: "Send", to, bytes })
   }
 }

@@ -1,7 +1,7 @@
 import { digest, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 import type { HaltReport } from "../../protocol/halt.ts"
 import type {
-  Now,
+  ClockReading,
   ReplicaInput,
   ReplicaOptions,
   ReplicaOutput,
@@ -12,17 +12,17 @@ import { initialStatus, type ReplicaRole, type ReplicaStatus } from "../../proto
 import { AntiEntropy } from "./anti-entropy.ts"
 import { decode, encode } from "../../wire/codec.ts"
 import { Coordinator } from "./coordinator.ts"
-import { Handoff } from "./handoff.ts"
-import { LIMITS, type Limits } from "./limits.ts"
-import { Message } from "./message.ts"
-import { answerCompare, answerList, answerRead, answerWrite } from "./owner.ts"
+import { HintedHandoff } from "./hinted-handoff.ts"
+import { DEFAULT_LEADERLESS_LIMITS, type LeaderlessLimits } from "./limits.ts"
+import { LeaderlessPeerMessage } from "./message.ts"
+import { handleCompare, handleList, handleRead, handleWrite } from "./owner.ts"
 import { Placement } from "./placement.ts"
-import { Reads } from "./reads.ts"
+import { ReadRounds } from "./read-rounds.ts"
 import { Recovery } from "./recovery.ts"
-import { ReplicaState } from "./replica-state.ts"
-import { Question } from "./request.ts"
-import type { Rules } from "./rules.ts"
-import { Writes } from "./writes.ts"
+import { LeaderlessReplicaState } from "./replica-state.ts"
+import { LeaderlessRequest } from "./request.ts"
+import type { QuorumRules } from "./rules.ts"
+import { WriteRounds } from "./write-rounds.ts"
 
 const HEARTBEAT_MS = 500
 const CLOCK_AHEAD = "has a clock that is more than clockErrorMs ahead of its peers"
@@ -31,10 +31,10 @@ const CLOCK_AHEAD = "has a clock that is more than clockErrorMs ahead of its pee
  * Replica protocol of the leaderless mode: coordinates calls, and stores and repairs the actors that it owns.
  */
 export class LeaderlessReplica implements ReplicaProtocol {
-  readonly #state: ReplicaState
-  readonly #reads: Reads
-  readonly #writes: Writes
-  readonly #handoff: Handoff
+  readonly #state: LeaderlessReplicaState
+  readonly #reads: ReadRounds
+  readonly #writes: WriteRounds
+  readonly #handoff: HintedHandoff
   readonly #antiEntropy: AntiEntropy
   readonly #recovery: Recovery
   readonly #coordinator: Coordinator
@@ -48,39 +48,43 @@ export class LeaderlessReplica implements ReplicaProtocol {
   #tickedMs: number | undefined
   #heartbeatMs = Number.NEGATIVE_INFINITY
 
-  constructor(options: ReplicaOptions, rules: Rules, limits: Limits = LIMITS) {
-    const state = (this.#state = new ReplicaState(options, rules, limits))
-    this.#reads = new Reads(state, (owner, ids) => this.#handoff.hint(owner, ids, "read"))
-    this.#writes = new Writes(state, (owner, ids) => this.#handoff.hint(owner, ids, "hint"))
-    this.#handoff = new Handoff(state, this.#writes)
+  constructor(
+    options: ReplicaOptions,
+    rules: QuorumRules,
+    limits: LeaderlessLimits = DEFAULT_LEADERLESS_LIMITS,
+  ) {
+    const state = (this.#state = new LeaderlessReplicaState(options, rules, limits))
+    this.#reads = new ReadRounds(state, (owner, ids) => this.#handoff.hint(owner, ids, "read"))
+    this.#writes = new WriteRounds(state, (owner, ids) => this.#handoff.hint(owner, ids, "hint"))
+    this.#handoff = new HintedHandoff(state, this.#writes)
     this.#antiEntropy = new AntiEntropy(state, () => this.#recovery.check())
-    this.#recovery = new Recovery(state, this.#antiEntropy.compared, () => this.#beat())
+    this.#recovery = new Recovery(state, this.#antiEntropy.compared, () => this.#sendHeartbeat())
     this.#coordinator = new Coordinator(state, this.#reads, this.#writes)
     this.#initial = initialStatus(options)
-    this.#follow(options.roster)
+    this.#adoptRoster(options.roster)
   }
 
   get status(): ReplicaStatus {
-    const { ledger, placement, counts, sessions, inUse, isReady, isFilled } = this.#state
-    const waits = this.#recovery.waits ?? (this.#isAhead ? `it ${CLOCK_AHEAD}` : undefined)
+    const { store, placement, counts, sessions, inUse, isReady, isFilled } = this.#state
+    const waits = this.#recovery.waitReason ?? (this.#isAhead ? `it ${CLOCK_AHEAD}` : undefined)
     return {
       ...this.#initial,
       roster: placement.roster,
       role: this.#role,
-      applied: ledger.position,
+      applied: store.position,
       caughtUp: isReady && waits === undefined && this.#state.diskError === undefined,
       waits,
       halted: this.#halted,
       mayLeave: this.#isLeaving ? inUse.size === 0 && this.#writes.isIdle : undefined,
-      actors: ledger.actors,
-      resident: ledger.actors,
+      actors: store.actors,
+      resident: store.actors,
       sessions: sessions.size,
       executed: counts.executed,
       malformed: counts.malformed,
-      stable: ledger.checkpointed,
-      durable: ledger.checkpointed,
-      stateDigest: () => digest([...ledger.tree.ranges()].toSorted(([a], [b]) => a - b).join()),
-      documents: (type) => ledger.documents(type),
+      stable: store.checkpointed,
+      durable: store.checkpointed,
+      stateDigest: () => digest([...store.tree.ranges()].toSorted(([a], [b]) => a - b).join()),
+      documents: (type) => store.documents(type),
       quorums: () => ({
         isFilled,
         stale: counts.stale,
@@ -90,16 +94,16 @@ export class LeaderlessReplica implements ReplicaProtocol {
     }
   }
 
-  step(input: ReplicaInput, now?: Now): ReadonlyArray<ReplicaOutput> {
+  step(input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput> {
     const state = this.#state
     if (this.#halted !== undefined) return []
     state.nowMs = Math.max(state.nowMs, now?.monotonicMs ?? 0)
     state.wallMs = Math.max(0, Math.floor(now?.wallMs ?? state.wallMs))
     try {
-      this.#take(input)
-      state.ledger.checkpoint()
+      this.#handleInput(input)
+      state.store.checkpoint()
     } catch (cause) {
-      if (cause instanceof StoreDamaged) return [this.#damaged(cause.message)]
+      if (cause instanceof StoreDamaged) return [this.#handleStoreDamage(cause.message)]
       if (!(cause instanceof Malformed)) throw cause
       state.counts.malformed++
     }
@@ -108,17 +112,17 @@ export class LeaderlessReplica implements ReplicaProtocol {
     return outputs
   }
 
-  #take(input: ReplicaInput): void {
-    const { ledger } = this.#state
+  #handleInput(input: ReplicaInput): void {
+    const { store } = this.#state
     switch (input._tag) {
       case "Message":
-        return this.#ask(decode(Question, input.bytes))
+        return this.#handleRequest(decode(LeaderlessRequest, input.bytes))
       case "Peer":
-        return this.#hear(peerOf(input.from), decode(Message, input.bytes))
+        return this.#handlePeerMessage(peerOf(input.from), decode(LeaderlessPeerMessage, input.bytes))
       case "Executed":
         return this.#coordinator.executed(input.executed)
       case "Journaled":
-        return ledger.journaled(input.write)
+        return store.handleJournaled(input.write)
       case "JournalFailed":
         this.#state.diskError = input.error
         return
@@ -126,11 +130,11 @@ export class LeaderlessReplica implements ReplicaProtocol {
         this.#state.diskError = undefined
         return
       case "Continue":
-        return ledger.proceed()
+        return store.proceed()
       case "Persisted":
-        return ledger.persisted(input.seq)
+        return store.handlePersisted(input.seq)
       case "Roster":
-        return this.#follow(input.roster)
+        return this.#adoptRoster(input.roster)
       case "Leave":
         this.#isLeaving = true
         return
@@ -140,116 +144,120 @@ export class LeaderlessReplica implements ReplicaProtocol {
     }
   }
 
-  #ask(question: Question): void {
+  #handleRequest(request: LeaderlessRequest): void {
     const state = this.#state
-    switch (question._tag) {
+    switch (request._tag) {
       case "Execute":
-        return this.#coordinator.execute(question, (id) =>
-          this.#handoff.hasRoomFor(id) ? this.#objection : "holds too much data for other replicas",
+        return this.#coordinator.execute(request, (id) =>
+          this.#handoff.hasCapacityFor(id) ? this.#declineReason : "holds too much data for other replicas",
         )
       case "Fence":
-        return this.#coordinator.fence(question)
+        return this.#coordinator.fence(request)
       case "Probe": {
-        const [session, serves] = [state.sessions.probed(question), this.#objection === undefined]
+        const [session, serves] = [state.sessions.handleProbe(request), this.#declineReason === undefined]
         const { roster } = state.placement
-        state.reply(question.client, { _tag: "Here", probe: question.probe, session, serves, roster })
+        state.reply(request.client, { _tag: "Here", probe: request.probe, session, serves, roster })
       }
     }
   }
 
   /** The reason why this replica declines to coordinate calls, or undefined if it serves them. */
-  get #objection(): string | undefined {
+  get #declineReason(): string | undefined {
     if (this.#isLeaving) return "is shutting down"
     if (this.#isAhead) return CLOCK_AHEAD
     if (this.#state.diskError !== undefined) return `cannot write to its disk (${this.#state.diskError})`
     return this.#state.isReady ? undefined : "is catching up"
   }
 
-  #hear(from: ReplicaId, message: Message): void {
+  #handlePeerMessage(from: ReplicaId, message: LeaderlessPeerMessage): void {
     const state = this.#state
     const before = state.peers.heartbeatOf(from)
-    state.peers.hear(from, message)
+    state.peers.recordMessage(from, message)
     switch (message._tag) {
       case "Heartbeat":
-        if (before?.run !== message.run) this.#beat() // a starting peer waits for heartbeats
+        if (before?.run !== message.run) this.#sendHeartbeat() // a starting peer waits for heartbeats
         // Rows may have moved from the restarted peer's lost disk to a replica that was already compared.
         if (state.isLost && before !== undefined && before.run !== message.run) this.#antiEntropy.restart()
         this.#compareClocks(from, message)
-        return this.#follow(message.roster)
+        return this.#adoptRoster(message.roster)
       case "Read":
-        return answerRead(state, from, message)
+        return handleRead(state, from, message)
       case "Write":
-        if (message.updates.every(([id]) => this.#handoff.hasRoomFor(id)))
-          return answerWrite(state, from, message)
-        return state.tell(from, { _tag: "Rejected", token: message.token })
+        if (message.updates.every(([id]) => this.#handoff.hasCapacityFor(id)))
+          return handleWrite(state, from, message)
+        return state.sendToPeer(from, { _tag: "Rejected", token: message.token })
       case "Compare":
-        this.#writes.compared(from)
-        return answerCompare(state, from, message)
+        this.#writes.handlePeerCompare(from)
+        return handleCompare(state, from, message)
       case "List":
-        return answerList(state, from, message)
+        return handleList(state, from, message)
       case "Rows":
         this.#reads.answered(from, message)
-        return this.#antiEntropy.answered(message)
+        return this.#antiEntropy.handleReply(message)
       case "Compared":
       case "Listed":
-        return this.#antiEntropy.answered(message)
+        return this.#antiEntropy.handleReply(message)
       case "Written":
       case "Lacking":
       case "Behind":
       case "Rejected":
-        return this.#writes.answered(from, message)
+        return this.#writes.handleReply(from, message)
     }
   }
 
   #tick(): void {
-    const { ledger, peers, nowMs, replica, isReady } = this.#state
+    const { store, peers, nowMs, replica, isReady } = this.#state
     peers.tick(nowMs - (this.#tickedMs ?? nowMs))
     this.#tickedMs = nowMs
-    ledger.tick()
+    store.tick()
     this.#reads.tick()
     this.#writes.tick()
     this.#handoff.tick()
-    this.#antiEntropy.goOn()
+    this.#antiEntropy.advance()
     const isDue = nowMs >= this.#heartbeatMs + HEARTBEAT_MS
     if (isDue || !isReady) this.#recovery.check()
     if (!isDue) return
     const { present } = peers
     const accusers = present.filter((peer) => peers.heartbeatOf(peer)?.ahead.includes(replica) === true)
     this.#isAhead = accusers.length > (present.length + 1) / 2
-    this.#beat()
+    this.#sendHeartbeat()
   }
 
-  #beat(): void {
-    const { run, placement, isReady, isFilled, wallMs, nowMs } = this.#state
+  #sendHeartbeat(): void {
+    const { incarnation: run, placement, isReady, isFilled, wallMs, nowMs } = this.#state
     const heartbeat = { run, roster: placement.roster, isReady, isFilled, wallMs, ahead: [...this.#ahead] }
-    const bytes = encode(Message, { _tag: "Heartbeat", ...heartbeat, foreign: this.#handoff.foreign })
+    const bytes = encode(LeaderlessPeerMessage, {
+      _tag: "Heartbeat",
+      ...heartbeat,
+      foreign: this.#handoff.foreign,
+    })
     this.#heartbeatMs = nowMs
-    this.#state.say({ _tag: "Tell", bytes })
+    this.#state.emit({ _tag: "SendToPeer", bytes })
   }
 
   /**
    * Checks whether a peer's clock is too far ahead. Network delay can only make a clock appear behind, so it
    * causes no false alarms.
    */
-  #compareClocks(replica: ReplicaId, { wallMs }: Message<"Heartbeat">): void {
+  #compareClocks(replica: ReplicaId, { wallMs }: LeaderlessPeerMessage<"Heartbeat">): void {
     const aheadMs = wallMs - this.#state.wallMs
     if (aheadMs <= this.#state.rules.conflicts.clockErrorMs) return void this.#ahead.delete(replica)
     if (!this.#ahead.has(replica))
-      this.#state.say({ _tag: "Report", event: { event: "clock-ahead", replica, aheadMs } })
+      this.#state.emit({ _tag: "Report", event: { event: "clock-ahead", replica, aheadMs } })
     this.#ahead.add(replica)
   }
 
-  #follow(roster: Roster): void {
+  #adoptRoster(roster: Roster): void {
     const state = this.#state
-    if (roster.epoch <= state.ledger.standing.roster.epoch) return
-    state.ledger.stand({ roster, isFilled: false })
-    state.ledger.whenSynced(() => {
+    if (roster.epoch <= state.store.rosterState.roster.epoch) return
+    state.store.recordRosterState({ roster, isFilled: false })
+    state.store.whenSynced(() => {
       state.placement = new Placement(roster, state.rules)
       state.isFilled = false
       this.#antiEntropy.restart()
-      this.#handoff.moved()
-      this.#beat()
-      state.say({ _tag: "Report", event: { event: "membership", role: this.#role, ...roster } })
+      this.#handoff.handleRosterChange()
+      this.#sendHeartbeat()
+      state.emit({ _tag: "Report", event: { event: "membership", role: this.#role, ...roster } })
     })
   }
 
@@ -263,9 +271,9 @@ export class LeaderlessReplica implements ReplicaProtocol {
    * Handles a damaged store by rejoining with the peers' data. Halts instead if w = 1, because acknowledged
    * writes may exist only on this disk.
    */
-  #damaged(detail: string): ReplicaOutput {
-    const { ledger, rules } = this.#state
-    this.#halted = { reason: "store-damaged", detail, applied: ledger.position, chain: this.#initial.chain }
+  #handleStoreDamage(detail: string): ReplicaOutput {
+    const { store, rules } = this.#state
+    this.#halted = { reason: "store-damaged", detail, applied: store.position, chain: this.#initial.chain }
     return { _tag: rules.w > 1 ? "Rejoin" : "Halt", report: this.#halted }
   }
 }

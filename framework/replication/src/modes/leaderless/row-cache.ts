@@ -1,5 +1,5 @@
 import { RecentMap } from "@lockstep/core"
-import type { KeptRows } from "../../storage/kept-rows.ts"
+import type { CheckpointedRows } from "../../storage/checkpointed-rows.ts"
 import { Row } from "./row.ts"
 
 /** A decoded row with its history takes about this multiple of its encoded size. */
@@ -10,14 +10,14 @@ const MEMORY_FACTOR = 16
  * change.
  */
 export class RowCache {
-  readonly #store: KeptRows
+  readonly #store: CheckpointedRows
   readonly #bytesMax: number
   readonly #clean: RecentMap<string, Row>
   /** Changed rows that are not yet written to the store. */
   readonly #dirty = new Map<string, { readonly row: Row; readonly position: number; readonly size: number }>()
   #dirtyBytes = 0
 
-  constructor(store: KeptRows, memoryBytesMax: number) {
+  constructor(store: CheckpointedRows, memoryBytesMax: number) {
     this.#store = store
     this.#bytesMax = memoryBytesMax / MEMORY_FACTOR
     this.#clean = new RecentMap(this.#bytesMax, ({ size }) => size)

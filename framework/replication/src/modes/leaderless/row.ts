@@ -1,19 +1,19 @@
-import type { ExecutedActor } from "@lockstep/actor"
+import type { ActorToExecute } from "@lockstep/actor"
 import { invariant } from "@lockstep/core"
-import { Document } from "../../crdt/document.ts"
-import { VersionVector, type Writer } from "../../crdt/version.ts"
-import type { ActorName } from "../../replica/work.ts"
-import { appliesTo, deltasBetween, dotOf, extended, type History } from "./history.ts"
+import { CrdtDocument } from "../../crdt/document.ts"
+import { VersionVector, type WriterId } from "../../crdt/version.ts"
+import type { ActorName } from "../../replica/batch-work.ts"
+import { canApplyDelta, deltasBetween, dotOf, appendDelta, type DeltaHistory } from "./delta-history.ts"
 import {
-  type Delta,
+  type RowDelta,
   encodeDeltas,
   encodeRow,
   encodeVersion,
-  Form,
+  UpdateForm,
   isSameVersion,
   readDeltas,
   readRow,
-  versionOf,
+  updateVersionOf,
 } from "./update.ts"
 
 /** A row of at least this size stays decoded in memory, and is journaled and sent as deltas. */
@@ -24,18 +24,18 @@ const HISTORY_FACTOR = 4
  * Counters are compacted about once every `size / COMPACTION_UNIT_BYTES` writes, because a compaction that
  * meets a concurrent write forces the whole row to be sent.
  */
-const FOLD_BYTES = 256
+const COMPACTION_UNIT_BYTES = 256
 
 interface Content {
   /** The actor's hybrid logical clock. */
   readonly ms: number
   readonly count: number
-  readonly document: Document
+  readonly document: CrdtDocument
 }
 
 /** The change that one batch made to a row. */
-export interface Change {
-  readonly writer: Writer
+export interface BatchChange {
+  readonly writer: WriterId
   readonly wallMs: number
   /**
    * Sequence number up to which the writer's changes are stable: all owners have them, and no concurrent
@@ -57,7 +57,7 @@ export class Row {
   #update: Uint8Array
   #version: VersionVector | undefined
   #content: Content | undefined
-  #history: History | undefined
+  #history: DeltaHistory | undefined
   /** Size of the row when it was last encoded. `#addedBytes` is the size of the operations applied since. */
   #encodedBytes: number
   #addedBytes = 0
@@ -69,7 +69,7 @@ export class Row {
 
   /** The row's version vector. Callers must not mutate it. */
   get version(): VersionVector {
-    return (this.#version ??= versionOf(this.#update))
+    return (this.#version ??= updateVersionOf(this.#update))
   }
 
   /** An update that contains only the row's version. */
@@ -79,7 +79,7 @@ export class Row {
 
   /** The full encoded row, which any replica can merge regardless of its own version. */
   get bytes(): Uint8Array {
-    if (this.#update[0] !== Form.Row && this !== Row.NONE) this.#encode()
+    if (this.#update[0] !== UpdateForm.Row && this !== Row.NONE) this.#encode()
     return this.#update
   }
 
@@ -102,27 +102,27 @@ export class Row {
   }
 
   /** Returns the actor with a private copy of its document, which an execution may modify. */
-  lend(name: ActorName): ExecutedActor {
-    return new LentActor(name, this, this.#decoded.document.copy())
+  forExecution(name: ActorName): ActorToExecute {
+    return new ActorSnapshot(name, this, this.#decoded.document.copy())
   }
 
   /**
    * Returns the next version of the row. Its timestamp is later than everything the commands saw, regardless
    * of the wall clock.
    */
-  changed({ writer, wallMs, stable, operations }: Change): Row {
+  withChange({ writer, wallMs, stable, operations }: BatchChange): Row {
     const [time, after] = [this.#decoded, this.version]
     invariant(stable <= after.last(writer), "a row holds all changes that are stable")
     const [ms, count] = wallMs > time.ms ? [wallMs, 0] : [time.ms, time.count + 1]
-    const folds = stable > 0 && this.#isFoldDue(writer, stable)
-    return this.#applied({ after, writer, ms, count, stable: folds ? stable : 0, operations })
+    const compacts = stable > 0 && this.#isCompactionDue(writer, stable)
+    return this.#applied({ after, writer, ms, count, stable: compacts ? stable : 0, operations })
   }
 
   /**
    * Returns the update for a replica at version `theirs`: the missing deltas if the history has them,
    * otherwise the full row.
    */
-  since(theirs: VersionVector): Uint8Array {
+  updateSince(theirs: VersionVector): Uint8Array {
     const deltas = this.isLarge ? deltasBetween(this.#history, { ours: this.version, theirs }) : undefined
     return deltas === undefined ? this.bytes : encodeDeltas(this.version, deltas)
   }
@@ -132,39 +132,40 @@ export class Row {
    * a base version that this row does not have. Throws Malformed.
    */
   joined(update: Uint8Array): Row | undefined {
-    if (update[0] === Form.OldDelta) return undefined
+    if (update[0] === UpdateForm.OldDelta) return undefined
     if (this.hasVersionOf(update)) return this
-    const theirs = versionOf(update)
+    const theirs = updateVersionOf(update)
     if (this.version.covers(theirs)) return this
-    if (update[0] === Form.Row) {
+    if (update[0] === UpdateForm.Row) {
       const other = new Row(Buffer.from(update))
       other.#version = theirs
       const row = theirs.covers(this.version) ? other : this.#merged(other)
       if (row.isLarge) row.#history = this.#history
       return row
     }
-    if (update[0] !== Form.Deltas) return undefined
+    if (update[0] !== UpdateForm.Deltas) return undefined
     const row = readDeltas(update).reduce<Row>(
       (at, delta) =>
-        !at.version.has(dotOf(delta)) && appliesTo(delta, at.version) ? at.#applied(delta) : at,
+        !at.version.has(dotOf(delta)) && canApplyDelta(delta, at.version) ? at.#applied(delta) : at,
       this,
     )
     return row.version.covers(theirs) ? row : undefined
   }
 
-  #isFoldDue(writer: Writer, stable: number): boolean {
-    if (this.version.last(writer) % 2 ** Math.floor(Math.log2(this.size / FOLD_BYTES)) !== 0) return false
+  #isCompactionDue(writer: WriterId, stable: number): boolean {
+    if (this.version.last(writer) % 2 ** Math.floor(Math.log2(this.size / COMPACTION_UNIT_BYTES)) !== 0)
+      return false
     const { document } = this.#decoded
-    const folded = document.copy()
-    fold(folded, writer, stable)
-    return folded.fields !== document.fields
+    const compacted = document.copy()
+    compactCounters(compacted, writer, stable)
+    return compacted.fields !== document.fields
   }
 
-  #applied(delta: Delta): Row {
+  #applied(delta: RowDelta): Row {
     const { after, writer, ms, count, stable, operations } = delta
     const [dot, version, document] = [dotOf(delta), this.version.copy(), this.#decoded.document.copy()]
     document.apply(operations, { dot, stamp: { ms, count, writer }, after })
-    if (stable > 0) fold(document, writer, stable)
+    if (stable > 0) compactCounters(document, writer, stable)
     version.advance(dot)
     const row = this.#successor(version, document, delta)
     row.#encodedBytes = this.#encodedBytes
@@ -172,7 +173,7 @@ export class Row {
     // Re-encoding corrects the size estimate. Its cost is proportional to the operations applied since the
     // last encoding.
     if (!this.isLarge || row.#addedBytes > row.#encodedBytes) row.#encode()
-    if (row.isLarge) row.#history = extended(this.#history, delta, HISTORY_FACTOR * row.size)
+    if (row.isLarge) row.#history = appendDelta(this.#history, delta, HISTORY_FACTOR * row.size)
     return row
   }
 
@@ -185,7 +186,7 @@ export class Row {
     return row
   }
 
-  #successor(version: VersionVector, document: Document, time: Pick<Content, "ms" | "count">): Row {
+  #successor(version: VersionVector, document: CrdtDocument, time: Pick<Content, "ms" | "count">): Row {
     const own = this.#decoded
     const { ms, count } = (own.ms - time.ms || own.count - time.count) > 0 ? own : time
     const row = new Row(encodeDeltas(version, []))
@@ -195,10 +196,10 @@ export class Row {
   }
 
   get #decoded(): Content {
-    if (this === Row.NONE) return { ms: 0, count: 0, document: Document.empty() }
+    if (this === Row.NONE) return { ms: 0, count: 0, document: CrdtDocument.empty() }
     if (this.#content !== undefined) return this.#content
     const { ms, count, document } = readRow(this.#update)
-    return (this.#content = { ms, count, document: Document.decode(document) })
+    return (this.#content = { ms, count, document: CrdtDocument.decode(document) })
   }
 
   #encode(): void {
@@ -213,18 +214,18 @@ export class Row {
  * Compacts a writer's stable increments. Assignments keep their timestamps, because an unacknowledged
  * concurrent write can still appear at any time.
  */
-function fold(document: Document, writer: Writer, stable: number): void {
-  document.foldCounters({ has: (part) => part.writer === writer && part.seq <= stable })
+function compactCounters(document: CrdtDocument, writer: WriterId, stable: number): void {
+  document.compactCounters({ has: (part) => part.writer === writer && part.seq <= stable })
 }
 
-class LentActor implements ExecutedActor {
+class ActorSnapshot implements ActorToExecute {
   readonly type: string
   readonly key: string
   readonly id: string
-  readonly decoded: Document
+  readonly decoded: CrdtDocument
   readonly #row: Row
 
-  constructor({ type, key, id }: ActorName, row: Row, decoded: Document) {
+  constructor({ type, key, id }: ActorName, row: Row, decoded: CrdtDocument) {
     this.type = type
     this.key = key
     this.id = id

@@ -1,5 +1,5 @@
 import { ROSTER_NAMES_MAX } from "@lockstep/core"
-import type { Conflicts } from "../../crdt/rules.ts"
+import type { Conflicts } from "../../crdt/conflicts.ts"
 
 /** Options of {@link leaderless}: the replication factor, the quorum sizes and the conflict policy. */
 export interface LeaderlessOptions {
@@ -19,22 +19,22 @@ export interface LeaderlessOptions {
 }
 
 /** Validated leaderless options, with 1 ≤ r ≤ n and 1 ≤ w ≤ n. */
-export type Rules = Required<LeaderlessOptions>
+export type QuorumRules = Required<LeaderlessOptions>
 
 /** Validates the options and applies defaults. Throws RangeError if n, r or w is out of range. */
-export function rulesOf({ n, r, w, conflicts, sloppy = false }: LeaderlessOptions): Rules {
+export function quorumRulesOf({ n, r, w, conflicts, sloppy = false }: LeaderlessOptions): QuorumRules {
   if (!Number.isInteger(n) || n < 1 || n > ROSTER_NAMES_MAX)
     throw new RangeError(
       `\`n\` must be an integer from 1 to ${ROSTER_NAMES_MAX}, but is ${JSON.stringify(n)}.`,
     )
-  checkQuorum("r", r, n)
-  checkQuorum("w", w, n)
+  checkQuorumSize("r", r, n)
+  checkQuorumSize("w", w, n)
   if (conflicts?.kind === undefined) throw new TypeError("`conflicts` must be lastWriteWins() or crdt().")
   return { n, r, w, conflicts, sloppy }
 }
 
 /** Throws RangeError unless `size` is an integer from 1 to n. */
-export function checkQuorum(name: "r" | "w", size: number, n: number): void {
+export function checkQuorumSize(name: "r" | "w", size: number, n: number): void {
   if (Number.isInteger(size) && size >= 1 && size <= n) return
   throw new RangeError(
     `\`${name}\` must be an integer from 1 to \`n\` (${n}), the number of replicas that store an actor, but is ${JSON.stringify(size)}.`,
@@ -42,7 +42,7 @@ export function checkQuorum(name: "r" | "w", size: number, n: number): void {
 }
 
 /** Whether every read quorum intersects every write quorum. */
-export function overlaps({ n, r, w, sloppy }: Rules): boolean {
+export function quorumsOverlap({ n, r, w, sloppy }: QuorumRules): boolean {
   return r + w > n && !sloppy
 }
 
@@ -50,15 +50,15 @@ export function overlaps({ n, r, w, sloppy }: Rules): boolean {
  * Whether quorums overlap and w > n/2. Every command then sees all previously acknowledged commands, so their
  * order does not depend on clocks.
  */
-export function isOrdered(rules: Rules): boolean {
-  return overlaps(rules) && rules.w > rules.n / 2
+export function supportsLinearizableReads(rules: QuorumRules): boolean {
+  return quorumsOverlap(rules) && rules.w > rules.n / 2
 }
 
 /**
  * Returns the number of owners that a command reads before it executes. The read never needs more owners than
  * the write. A smaller quorum could consist entirely of former owners that a rebalance did not wait for.
  */
-export function commandReads({ w }: Rules, r: number): number {
+export function commandReadQuorum({ w }: QuorumRules, r: number): number {
   return Math.min(r, w)
 }
 
@@ -66,27 +66,27 @@ export function commandReads({ w }: Rules, r: number): number {
  * Returns the number of former owners that must adopt a new roster. With overlapping quorums, they then hold
  * every acknowledged write between them, and the rest cannot form a quorum.
  */
-export function formerQuorum(rules: Rules): number {
-  return overlaps(rules) ? rules.n - Math.min(rules.r, rules.w) + 1 : 1
+export function formerOwnerQuorum(rules: QuorumRules): number {
+  return quorumsOverlap(rules) ? rules.n - Math.min(rules.r, rules.w) + 1 : 1
 }
 
 /** Describes the guarantees of the quorum sizes in plain language, for the mode's `hint`. */
-export function hintOf(rules: Rules): string {
+export function describeQuorums(rules: QuorumRules): string {
   const { n, r, w } = rules
   return [
     `Each actor is stored on ${n} of the group's replicas.`,
     `A command waits until ${w} of them have it on disk, so ${n - w} may be down, and acknowledged writes survive the loss of ${w - 1}.`,
     `A query reads from ${r} of them, so ${n - r} may be down.`,
-    overlaps(rules)
+    quorumsOverlap(rules)
       ? `These quorums overlap (${r} + ${w} > ${n}): a query sees every write that was acknowledged before it began.`
-      : (warningOf(rules) ??
+      : (quorumWarningOf(rules) ??
         "With sloppy quorums, a query may miss an acknowledged write while other replicas substitute for the actor's owners."),
     "Read-modify-write commands are not atomic: use stateMachine for compare-and-set.",
   ].join(" ")
 }
 
 /** Returns a warning if r + w ≤ n, which allows stale reads and may be unintended. */
-export function warningOf({ n, r, w }: Rules): string | undefined {
+export function quorumWarningOf({ n, r, w }: QuorumRules): string | undefined {
   if (r + w > n) return undefined
   return `Read and write quorums may not overlap (r + w = ${r + w} is not above n = ${n}), so a query may miss an acknowledged write. Raise r or w to prevent this.`
 }

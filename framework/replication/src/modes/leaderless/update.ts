@@ -1,12 +1,12 @@
 import { ByteReader, ByteWriter } from "@lockstep/core"
-import { readWriter, VersionVector, type Writer } from "../../crdt/version.ts"
-import { bytes, type Codec, list, struct, text, type ValueOf, whole } from "../../wire/codec.ts"
+import { readWriterId, VersionVector, type WriterId } from "../../crdt/version.ts"
+import { bytes, type Codec, list, struct, text, type ValueOf, varint } from "../../wire/codec.ts"
 
 // An update is the stored or transmitted form of one actor: a form byte, a version vector and a body. Each
 // actor has its own vector, because replicas hold different actors. Rows with the same version have the same
 // bytes.
 
-export const Form = {
+export const UpdateForm = {
   /** A version with no body, from a sender that reads only format 1. */
   Version: 0,
   /** A full row: the actor's clock and its document. */
@@ -20,31 +20,31 @@ export const Form = {
   Deltas: 3,
 } as const
 
-export type Update = readonly [id: string, bytes: Uint8Array]
+export type RowUpdate = readonly [id: string, bytes: Uint8Array]
 
 const vector: Codec<VersionVector> = {
   write: (to, value) => value.encode(to),
   read: (from) => VersionVector.decode(from),
 }
 
-const writer: Codec<Writer> = { ...text, read: readWriter }
+const writer: Codec<WriterId> = { ...text, read: readWriterId }
 
 const delta = struct({
   /** The version that the commands ran on. */
   after: vector,
   writer,
   /** The actor's hybrid logical clock. */
-  ms: whole,
-  count: whole,
+  ms: varint,
+  count: varint,
   /** The writer's increments up to this sequence number are compacted into one. 0 means no compaction. */
-  stable: whole,
+  stable: varint,
   /** The encoded CRDT changes. Copied when read, because deltas outlive their messages. */
   operations: { ...bytes, read: (from): Uint8Array => Buffer.from(from.bytes()) },
 })
 const deltas = list(delta)
 
 /** One batch's change to an actor, with its causal context and timestamp. */
-export type Delta = ValueOf<typeof delta>
+export type RowDelta = ValueOf<typeof delta>
 
 /** The body of a full row: the actor's hybrid logical clock and its encoded document. */
 export interface RowBody {
@@ -54,15 +54,15 @@ export interface RowBody {
 }
 
 export function encodeRow(version: VersionVector, { ms, count, document }: RowBody): Uint8Array {
-  begin(Form.Row, version)
+  begin(UpdateForm.Row, version)
   scratch.varint(ms)
   scratch.varint(count)
   scratch.raw(document)
   return scratch.take()
 }
 
-export function encodeDeltas(version: VersionVector, all: ReadonlyArray<Delta>): Uint8Array {
-  begin(Form.Deltas, version)
+export function encodeDeltas(version: VersionVector, all: ReadonlyArray<RowDelta>): Uint8Array {
+  begin(UpdateForm.Deltas, version)
   deltas.write(scratch, all)
   return scratch.take()
 }
@@ -70,14 +70,14 @@ export function encodeDeltas(version: VersionVector, all: ReadonlyArray<Delta>):
 /** Returns an update with the same version and no deltas. */
 export function encodeVersion(update: Uint8Array): Uint8Array {
   scratch.reset()
-  scratch.byte(Form.Deltas)
+  scratch.byte(UpdateForm.Deltas)
   scratch.raw(update.subarray(1, bodyOf(update).position))
   deltas.write(scratch, [])
   return scratch.take()
 }
 
 /** Decodes an update's version vector. Throws Malformed, like every function that reads an update. */
-export function versionOf(update: Uint8Array): VersionVector {
+export function updateVersionOf(update: Uint8Array): VersionVector {
   const reader = new ByteReader(update, 1)
   reader.varint()
   return VersionVector.decode(reader)
@@ -93,7 +93,7 @@ export function readRow(row: Uint8Array): RowBody {
   return { ms: reader.varint(), count: reader.varint(), document: reader.raw(reader.remaining) }
 }
 
-export function readDeltas(update: Uint8Array): ReadonlyArray<Delta> {
+export function readDeltas(update: Uint8Array): ReadonlyArray<RowDelta> {
   return deltas.read(bodyOf(update))
 }
 

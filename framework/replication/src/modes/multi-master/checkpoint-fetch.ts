@@ -1,9 +1,9 @@
 import type { ReplicaId } from "@lockstep/core"
-import type { TransferAnswer } from "../../protocol/checkpoint.ts"
-import { Fetch } from "../../storage/fetch.ts"
+import type { TransferReply } from "../../protocol/checkpoint.ts"
+import { CheckpointDownload } from "../../storage/checkpoint-download.ts"
 import type { ReplicaOutput } from "../../protocol/mode.ts"
-import type { Join } from "./join.ts"
-import type { Ledger } from "./ledger.ts"
+import type { JoinEntry } from "./join-entry.ts"
+import type { ReplicaStore } from "./store.ts"
 import { decodeSnapshot, type Snapshot } from "./snapshot.ts"
 
 /**
@@ -12,18 +12,18 @@ import { decodeSnapshot, type Snapshot } from "./snapshot.ts"
  */
 export class CheckpointFetch {
   readonly from: ReplicaId
-  readonly #fetch: Fetch
+  readonly #fetch: CheckpointDownload
   readonly #rows = new Map<string, Uint8Array>()
   #snapshot: Snapshot | undefined
 
   constructor(
     from: ReplicaId,
-    of: { readonly checkpoint: number; readonly ledger: Ledger; readonly nowMs: number },
+    of: { readonly checkpoint: number; readonly store: ReplicaStore; readonly nowMs: number },
   ) {
     this.from = from
-    this.#fetch = new Fetch(from, {
+    this.#fetch = new CheckpointDownload(from, {
       seq: of.checkpoint,
-      staged: of.ledger.buckets(),
+      staged: of.store.buckets(),
       read: (header) => (this.#snapshot = decodeSnapshot(header)),
       nowMs: of.nowMs,
     })
@@ -41,8 +41,8 @@ export class CheckpointFetch {
    * Handles a transfer reply and returns the next requests to send, or `"gone"` if the peer has deleted the
    * checkpoint.
    */
-  answered(answer: TransferAnswer, nowMs: number): ReadonlyArray<ReplicaOutput> | "gone" {
-    const outputs = this.#fetch.answered(answer, nowMs)
+  handleReply(answer: TransferReply, nowMs: number): ReadonlyArray<ReplicaOutput> | "gone" {
+    const outputs = this.#fetch.handleReply(answer, nowMs)
     if (outputs === "gone") return outputs
     return outputs.filter((output) => {
       if (output._tag !== "Stage") return true
@@ -52,7 +52,7 @@ export class CheckpointFetch {
   }
 
   /** The fetched state, or undefined while the transfer is incomplete. */
-  get complete(): Omit<Join, "position"> | undefined {
+  get complete(): Omit<JoinEntry, "position"> | undefined {
     if (this.#fetch.complete === undefined || this.#snapshot === undefined) return undefined
     const { seen, ms } = this.#snapshot
     return { seen, ms, rows: [...this.#rows] }

@@ -9,7 +9,7 @@ import {
   type ReplicaId,
   type Vote,
 } from "@lockstep/core"
-import { Answers } from "../../client/answers.ts"
+import { ReplyCounts } from "../../client/reply-counts.ts"
 import { ClientSession } from "../../client/client-session.ts"
 import type { VersionVector } from "../../crdt/version.ts"
 import type {
@@ -18,53 +18,53 @@ import type {
   ClientOptions,
   ClientOutput,
   ClientProtocol,
-  Submission,
+  SubmittedCall,
 } from "../../protocol/mode.ts"
-import { History } from "./history.ts"
-import { Nearest } from "./nearest.ts"
-import { decodeReply, encodeQuestion, type Reply, sessionNamed } from "./request.ts"
-import { Sent } from "./sent.ts"
+import { CausalHistory } from "./causal-history.ts"
+import { ReplicaSelector } from "./replica-selector.ts"
+import { decodeReply, encodeRequest, type Reply, deriveSessionId } from "./request.ts"
+import { InFlightBatch } from "./in-flight-batch.ts"
 
 /** Initial retry backoff; doubles up to `RETRY_MS_MAX`. */
-const AGAIN_MS = 250
-const AGAIN_MS_MAX = 2000
+const RETRY_MS = 250
+const RETRY_MS_MAX = 2000
 
 /**
  * Client protocol of the multi-master mode for one partition. Sends batches to the nearest replica, and fails
  * over to another when that replica is unreachable.
  */
-export class MultiMasterClient<Call extends Submission> implements ClientProtocol<Call> {
+export class MultiMasterClient<Call extends SubmittedCall> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
-  readonly #nearest: Nearest
-  readonly #session: ClientSession<Call, Sent<Call>>
-  readonly #answers = new Answers()
+  readonly #selector: ReplicaSelector
+  readonly #session: ClientSession<Call, InFlightBatch<Call>>
+  readonly #answers = new ReplyCounts()
   /**
    * The writes that this client has observed. A replica must have applied them all before it serves the
    * client.
    */
-  #seen: History
+  #seen: CausalHistory
   /** The history that each replica last reported as persisted. */
-  readonly #durable = new Map<ReplicaId, History>()
+  readonly #durable = new Map<ReplicaId, CausalHistory>()
   /**
    * A running check for lost writes, started by a `Behind` reply: the first request id of the check, the
    * writes that the client had observed by then, and the histories that replicas have reported since.
    */
-  #doubted:
+  #lossCheck:
     | {
         readonly since: number
         readonly seen: VersionVector
-        readonly found: Map<ReplicaId, History>
+        readonly found: Map<ReplicaId, CausalHistory>
       }
     | undefined
-  #questions = 0
-  #copies = 0
+  #nextRequestId = 0
+  #nextCopy = 0
   #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
 
   constructor(options: ClientOptions) {
     this.#options = options
-    this.#seen = options.session === undefined ? new History() : historyOf(options.session)
-    this.#nearest = new Nearest(options.roster)
-    this.#session = new ClientSession(options, (batch) => new Sent(batch))
+    this.#seen = options.session === undefined ? new CausalHistory() : decodeSessionHistory(options.session)
+    this.#selector = new ReplicaSelector(options.roster)
+    this.#session = new ClientSession(options, (batch) => new InFlightBatch(batch))
   }
 
   get busy(): boolean {
@@ -82,8 +82,8 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
   }
 
   behind(session: Uint8Array): ReadonlyArray<ReplicaId> {
-    const told = historyOf(session)
-    return this.#nearest.voters.filter((voter) => this.#durable.get(voter)?.covers(told) !== true)
+    const sessionHistory = decodeSessionHistory(session)
+    return this.#selector.voters.filter((voter) => this.#durable.get(voter)?.covers(sessionHistory) !== true)
   }
 
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
@@ -94,18 +94,18 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
       case "Flush":
         this.#dispatch(input.nowMs)
         break
-      case "Vote":
-        this.#hear(input)
+      case "Reply":
+        this.#handleReply(input)
         break
-      case "Unheard":
-        this.#unheard(input.token, input.nowMs)
+      case "NoResponders":
+        this.#handleNoResponders(input.token, input.nowMs)
         break
       case "Reconnected":
-        for (const sent of this.#session.inFlight.values()) sent.againAtMs = input.nowMs
+        for (const sent of this.#session.inFlight.values()) sent.retryAtMs = input.nowMs
         this.#tick(input.nowMs)
         break
       case "Roster":
-        if (this.#nearest.adopt(input.roster)) this.#dispatch(input.nowMs)
+        if (this.#selector.updateRoster(input.roster)) this.#dispatch(input.nowMs)
         break
       case "Compare":
         this.#survey(input.nowMs)
@@ -122,20 +122,21 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
         break
       default: // this mode does not append to the log
     }
-    return this.#session.take()
+    return this.#session.takeOutputs()
   }
 
   /** Sends queued batches, up to the in-flight limit. */
   #dispatch(nowMs: number): void {
     if (!this.busy) return
-    if (this.#session.inFlight.size === 0) this.#nearest.reconsider(nowMs)
-    if (this.#nearest.place === undefined) return this.#locate(nowMs)
-    if (this.#nearest.looksForLocal(nowMs)) this.#survey(nowMs)
+    if (this.#session.inFlight.size === 0) this.#selector.reconsider(nowMs)
+    if (this.#selector.place === undefined) return this.#locate(nowMs)
+    if (this.#selector.shouldSearchForLocal(nowMs)) this.#survey(nowMs)
     const session = this.#session
-    const next = (): Sent<Call> | undefined => session.next(nowMs, "oldest-first")
+    const next = (): InFlightBatch<Call> | undefined => session.next(nowMs, "oldest-first")
     for (let batch = next(); batch !== undefined; batch = next())
       // the session id is derived from the client id, so opening a session needs no round trip
-      if (batch.kind === "opening") session.opened(batch, sessionNamed(this.#options.client, batch.number))
+      if (batch.kind === "opening")
+        session.handleOpened(batch, deriveSessionId(this.#options.client, batch.number))
       else this.#send(batch, nowMs)
   }
 
@@ -143,56 +144,56 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
    * Sends a batch to the selected replica. If another replica may already have executed the batch, it is
    * resent to that replica, and the selected one only looks up its result.
    */
-  #send(batch: Sent<Call>, nowMs: number): void {
-    batch.againAtMs = nowMs + Math.min(AGAIN_MS * 2 ** Math.min(batch.sends, 8), AGAIN_MS_MAX)
-    const { place } = this.#nearest
+  #send(batch: InFlightBatch<Call>, nowMs: number): void {
+    batch.retryAtMs = nowMs + Math.min(RETRY_MS * 2 ** Math.min(batch.sends, 8), RETRY_MS_MAX)
+    const { place } = this.#selector
     if (place === undefined) return this.#locate(nowMs)
     if (batch.sends++ > 0) this.#counts.appendedAgain++
     const sentTo = (batch.sentTo ??= place)
     const { client } = this.#options
     const { payload: envelope, calls } = batch
-    const copy = this.#copies++
+    const copy = this.#nextCopy++
     const question = { _tag: "Execute", client, ...sentTo, copy, seen: this.#seen, envelope } as const
-    const bytes = encodeQuestion(question)
+    const bytes = encodeRequest(question)
     batch.copies.add(copy)
-    this.#session.say({ _tag: "Ask", replica: sentTo.replica, bytes, token: copy, calls })
+    this.#session.emit({ _tag: "SendToReplica", replica: sentTo.replica, bytes, token: copy, calls })
     if (place.replica !== sentTo.replica)
-      this.#session.say({ _tag: "Ask", replica: place.replica, bytes, calls })
+      this.#session.emit({ _tag: "SendToReplica", replica: place.replica, bytes, calls })
   }
 
   #locate(nowMs: number): void {
-    const whom = this.#nearest.ask(nowMs)
-    if (whom === undefined) return
-    this.#askAll(whom.voters)
-    if (whom.needsRoster) this.#session.say({ _tag: "Refresh" })
+    const targets = this.#selector.startLocateRound(nowMs)
+    if (targets === undefined) return
+    this.#sendLocate(targets.voters)
+    if (targets.needsRoster) this.#session.emit({ _tag: "Refresh" })
   }
 
   /** Polls all voters, and checks whether sites were added or retired. */
   #survey(nowMs: number): void {
-    this.#askAll(this.#nearest.voters)
-    if (this.#nearest.isRosterDue(nowMs)) this.#session.say({ _tag: "Refresh" })
+    this.#sendLocate(this.#selector.voters)
+    if (this.#selector.isRosterDue(nowMs)) this.#session.emit({ _tag: "Refresh" })
   }
 
   /** Sends `Locate` to the voters, to learn which are ready and which writes they have persisted. */
-  #askAll(voters: ReadonlyArray<ReplicaId>): void {
-    const bytes = encodeQuestion({
+  #sendLocate(voters: ReadonlyArray<ReplicaId>): void {
+    const bytes = encodeRequest({
       _tag: "Locate",
       client: this.#options.client,
-      question: this.#questions++,
+      requestId: this.#nextRequestId++,
     })
     this.#counts.asked += voters.length
-    for (const replica of voters) this.#session.say({ _tag: "Ask", replica, bytes })
+    for (const replica of voters) this.#session.emit({ _tag: "SendToReplica", replica, bytes })
   }
 
-  #hear({ from, bytes, server = "", nowMs }: ClientInput<Call> & { readonly _tag: "Vote" }): void {
-    this.#nearest.server = server
+  #handleReply({ from, bytes, server = "", nowMs }: ClientInput<Call> & { readonly _tag: "Reply" }): void {
+    this.#selector.server = server
     try {
       const vote = decodeVote(bytes)
       const reply = decodeReply(Buffer.from(vote.statement, "latin1"))
       if (vote.replica !== from) throw new Malformed("reply names a replica other than its sender")
-      if (reply._tag === "Here") this.#learn(vote.replica, reply)
-      this.#take(reply, vote, nowMs)
-      if (this.#nearest.hear(vote.replica, reply, nowMs)) this.#turnTo(nowMs)
+      if (reply._tag === "Here") this.#updateDurable(vote.replica, reply)
+      this.#handleBatchReply(reply, vote, nowMs)
+      if (this.#selector.handleReply(vote.replica, reply, nowMs)) this.#resendInFlight(nowMs)
       this.#dispatch(nowMs)
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
@@ -204,8 +205,8 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
    * Starts checking whether writes that this client has observed are lost on every replica. Called when a
    * replica reports that it is missing some.
    */
-  #doubt(nowMs: number): void {
-    this.#doubted ??= { since: this.#questions, seen: this.#seen.vector.copy(), found: new Map() }
+  #startLossCheck(nowMs: number): void {
+    this.#lossCheck ??= { since: this.#nextRequestId, seen: this.#seen.vector.copy(), found: new Map() }
     this.#survey(nowMs)
   }
 
@@ -213,35 +214,38 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
    * Records a replica's persisted history. Once all voters have replied to a loss check, writes that none of
    * them has are permanently lost, and are removed from the client's session.
    */
-  #learn(replica: ReplicaId, { question, durable }: Reply & { readonly _tag: "Here" }): void {
+  #updateDurable(
+    replica: ReplicaId,
+    { requestId: question, durable }: Reply & { readonly _tag: "Here" },
+  ): void {
     this.#durable.set(replica, durable)
-    const doubted = this.#doubted
-    if (doubted === undefined || question < doubted.since) return
-    doubted.found.set(replica, durable)
-    if (!this.#nearest.voters.every((voter) => doubted.found.has(voter))) return
-    const found = new History()
-    for (const one of doubted.found.values()) found.merge(one)
-    const later = this.#seen.sessionAt(this.#seen.vector.difference(doubted.seen))
-    this.#seen = found.sessionAt(doubted.seen)
+    const lossCheck = this.#lossCheck
+    if (lossCheck === undefined || question < lossCheck.since) return
+    lossCheck.found.set(replica, durable)
+    if (!this.#selector.voters.every((voter) => lossCheck.found.has(voter))) return
+    const found = new CausalHistory()
+    for (const one of lossCheck.found.values()) found.merge(one)
+    const later = this.#seen.sessionAt(this.#seen.vector.difference(lossCheck.seen))
+    this.#seen = found.sessionAt(lossCheck.seen)
     this.#seen.merge(later)
-    this.#doubted = undefined
+    this.#lossCheck = undefined
   }
 
   /** Resends all in-flight batches after another replica was selected. */
-  #turnTo(nowMs: number): void {
+  #resendInFlight(nowMs: number): void {
     for (const batch of this.#session.inFlight.values()) {
       if (batch.kind === "query") batch.sentTo = undefined
       this.#send(batch, nowMs)
     }
   }
 
-  #take(reply: Reply, vote: Vote, nowMs: number): void {
+  #handleBatchReply(reply: Reply, vote: Vote, nowMs: number): void {
     if (reply._tag === "Here") return
     const batch = this.#session.inFlight.get(reply.number)
     if (batch === undefined) return
     switch (reply._tag) {
       case "Answered": {
-        const bytes = batch.wholeOf(vote)
+        const bytes = batch.reassemble(vote)
         if (bytes === undefined) return
         this.#answers.add(vote.replica)
         this.#seen.merge(reply.seen)
@@ -250,23 +254,23 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
       }
       case "Unrecorded":
         if (vote.replica !== batch.sentTo?.replica) return
-        if (!batch.takeBack(reply.copy) && reply.isFinal) this.#lost(batch)
+        if (!batch.discardCopy(reply.copy) && reply.isFinal) this.#handleUnrecorded(batch)
         return
       case "Unavailable":
         if (vote.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
-        for (const copy of batch.copies) if (copy <= reply.copy) batch.takeBack(copy)
+        for (const copy of batch.copies) if (copy <= reply.copy) batch.discardCopy(copy)
         return
       case "Behind":
       case "Refused": {
         if (vote.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
-        const detail = reply._tag === "Refused" ? reply.detail : BEHIND
-        if (reply._tag === "Behind") this.#doubt(nowMs)
+        const detail = reply._tag === "Refused" ? reply.detail : BEHIND_DETAIL
+        if (reply._tag === "Behind") this.#startLossCheck(nowMs)
         return this.#refuse(batch, `${vote.replica}: ${detail}`)
       }
     }
   }
 
-  #refuse(batch: Sent<Call>, refusal: string): void {
+  #refuse(batch: InFlightBatch<Call>, refusal: string): void {
     batch.refusal = refusal
     this.#session.refuse(batch, () => new Overloaded(refusal))
     if (batch.calls.includes(undefined)) this.#session.undecided.add(batch)
@@ -276,20 +280,20 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
    * Handles a batch whose target incarnation has ended and that no replica has recorded. The batch is
    * executed again only if the caller has retried it.
    */
-  #lost(batch: Sent<Call>): void {
-    if (!batch.isRetried) return this.#session.giveUp(batch, this.#unknown(UNRECORDED))
-    batch.spare()
+  #handleUnrecorded(batch: InFlightBatch<Call>): void {
+    if (!batch.isRetried) return this.#session.giveUp(batch, this.#outcomeUnknown(UNRECORDED_DETAIL))
+    batch.markUnsent()
   }
 
   /**
    * Handles a copy that reached no replica. If that is true of all its copies, the batch can go to another
    * replica.
    */
-  #unheard(copy: number, nowMs: number): void {
+  #handleNoResponders(copy: number, nowMs: number): void {
     for (const batch of this.#session.inFlight.values()) {
       if (!batch.copies.has(copy)) continue
-      if (this.#nearest.place?.replica === batch.sentTo?.replica) this.#nearest.leave()
-      batch.takeBack(copy)
+      if (this.#selector.place?.replica === batch.sentTo?.replica) this.#selector.deselect()
+      batch.discardCopy(copy)
     }
     this.#locate(nowMs)
   }
@@ -297,36 +301,39 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
   #tick(nowMs: number): void {
     for (const batch of this.#session.inFlight.values()) {
       if (nowMs >= batch.deadlineMs) this.#expire(batch)
-      else if (nowMs >= batch.againAtMs) {
+      else if (nowMs >= batch.retryAtMs) {
         if (batch.sends > 0) this.#locate(nowMs) // the replica may be down
         this.#send(batch, nowMs)
       }
     }
-    this.#session.expireWaiting(nowMs, () => this.#nearest.unreachable())
+    this.#session.expireWaiting(nowMs, () => this.#selector.unreachableError())
     this.#dispatch(nowMs)
   }
 
-  #expire(batch: Sent<Call>): void {
+  #expire(batch: InFlightBatch<Call>): void {
     const mayBeExecuted = batch.kind === "command" && (batch.isRetried || batch.sentTo !== undefined)
-    if (mayBeExecuted) this.#session.giveUp(batch, this.#unknown(TOO_LATE))
-    else this.#session.abandon(batch, () => this.#nearest.unreachable())
+    if (mayBeExecuted) this.#session.giveUp(batch, this.#outcomeUnknown(TIMEOUT_DETAIL))
+    else this.#session.abandon(batch, () => this.#selector.unreachableError())
   }
 
   /**
    * Returns a factory of `OutcomeUnknown` errors for the commands of a batch that may or may not have
    * executed.
    */
-  #unknown(detail: string) {
-    return ({ session, number, sentTo }: Sent<Call>, index: number): OutcomeUnknown => {
+  #outcomeUnknown(detail: string) {
+    return ({ session, number, sentTo }: InFlightBatch<Call>, index: number): OutcomeUnknown => {
       const command = { partition: this.#options.partition, session, number: number + index }
       const missing: ReadonlyArray<ReplicaId> = sentTo === undefined ? [] : [sentTo.replica]
-      return new OutcomeUnknown({ needed: 1, testimonies: [], missing, command, detail }, ADVICE)
+      return new OutcomeUnknown(
+        { needed: 1, testimonies: [], missing, command, detail },
+        OUTCOME_UNKNOWN_ADVICE,
+      )
     }
   }
 
   /** Handles `retry(error)`: from now on the batch may be executed again if no replica has recorded it. */
   #retry(number: number, call: Call, nowMs: number): void {
-    const batch = this.#session.retry(number, call, nowMs, this.#unknown(ASKED_AGAIN))
+    const batch = this.#session.retry(number, call, nowMs, this.#outcomeUnknown(SUPERSEDED_DETAIL))
     if (batch === undefined) return
     if (batch.refusal !== undefined) return this.#refuse(batch, batch.refusal)
     batch.isRetried = true
@@ -336,17 +343,18 @@ export class MultiMasterClient<Call extends Submission> implements ClientProtoco
 }
 
 /** Decodes the history in a session token. Throws {@link Malformed} if the bytes are invalid. */
-function historyOf(session: Uint8Array): History {
+function decodeSessionHistory(session: Uint8Array): CausalHistory {
   const reader = new ByteReader(session)
-  const history = History.decode(reader)
+  const history = CausalHistory.decode(reader)
   reader.end()
   return history
 }
 
-const BEHIND = "the replica is missing writes that this client has already observed"
-const UNRECORDED = "The replica that the command was sent to has restarted and has no record of the command."
-const TOO_LATE =
+const BEHIND_DETAIL = "the replica is missing writes that this client has already observed"
+const UNRECORDED_DETAIL =
+  "The replica that the command was sent to has restarted and has no record of the command."
+const TIMEOUT_DETAIL =
   "The replica that the command was sent to did not reply before the deadline, and no other replica reported a result."
-const ASKED_AGAIN = "This call was superseded by another retry of the same command."
-const ADVICE =
+const SUPERSEDED_DETAIL = "This call was superseded by another retry of the same command."
+const OUTCOME_UNKNOWN_ADVICE =
   "The command may or may not take effect. `retry(error)` returns its result, and executes it again only if it is certain that no replica has recorded it."

@@ -7,13 +7,13 @@ import { VersionVector } from "../../crdt/version.ts"
  * Identifies one incarnation of a replica, from process start to exit. Fields named `run` hold this id. Once
  * a peer knows a later incarnation, it ignores messages from earlier ones.
  */
-export type Run = string
+export type IncarnationId = string
 
-export type Message =
+export type PeerMessage =
   /** Carries records in causal order. */
   | {
       readonly _tag: "Records"
-      readonly run: Run
+      readonly run: IncarnationId
       readonly records: ReadonlyArray<Uint8Array>
       /** True if this replies to `Missing` and the sender has more records to send. */
       readonly isMore: boolean
@@ -24,7 +24,7 @@ export type Message =
    */
   | {
       readonly _tag: "Seen"
-      readonly run: Run
+      readonly run: IncarnationId
       readonly seen: VersionVector
       /**
        * Lower bound on the dependencies of the sender's future records. May be less than `seen`, because a
@@ -35,7 +35,7 @@ export type Message =
       readonly pending: VersionVector
       /** Like `pending`, but excludes records that are blocked by a missing dependency. */
       readonly due: VersionVector
-      readonly heard: ReadonlyMap<ReplicaId, Run>
+      readonly heard: ReadonlyMap<ReplicaId, IncarnationId>
     }
   /**
    * Replies to `Missing` if the requested records were discarded: the checkpoint at this position includes
@@ -46,9 +46,9 @@ export type Message =
   | { readonly _tag: "Missing"; readonly seen: VersionVector }
   /** Requests an `Echo` that names the recipient's current incarnation. */
   | { readonly _tag: "Probe"; readonly nonce: string }
-  | { readonly _tag: "Echo"; readonly nonce: string; readonly run: Run }
+  | { readonly _tag: "Echo"; readonly nonce: string; readonly run: IncarnationId }
 
-export function encodeMessage(message: Message): Buffer {
+export function encodeMessage(message: PeerMessage): Buffer {
   writer.reset()
   writer.byte(VERSION)
   writer.byte(TAGS.indexOf(message._tag))
@@ -91,7 +91,7 @@ export function encodeMessage(message: Message): Buffer {
  * Decodes a peer message. Returns undefined for other traffic on the subject, such as status reports. Throws
  * {@link Malformed} if the message is invalid.
  */
-export function decodeMessage(bytes: Uint8Array): Message | undefined {
+export function decodeMessage(bytes: Uint8Array): PeerMessage | undefined {
   if (bytes[0] !== VERSION) return undefined
   const reader = new ByteReader(bytes, 1)
   const message = readMessage(TAGS[reader.byte()], reader)
@@ -99,7 +99,7 @@ export function decodeMessage(bytes: Uint8Array): Message | undefined {
   return message
 }
 
-function readMessage(_tag: Message["_tag"] | undefined, reader: ByteReader): Message {
+function readMessage(_tag: PeerMessage["_tag"] | undefined, reader: ByteReader): PeerMessage {
   switch (_tag) {
     case "Records": {
       const [run, isMore] = [reader.string(), reader.flag()]

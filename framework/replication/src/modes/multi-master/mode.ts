@@ -1,8 +1,8 @@
-import { convergingFields, lastWrittenFields } from "../../crdt/state.ts"
-import type { ClientOptions, ReplicationMode, Submission } from "../../protocol/mode.ts"
+import { crdtFields, lastWriteWinsFields } from "../../crdt/state.ts"
+import type { ClientOptions, ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
 import { MultiMasterClient } from "./client.ts"
 import { MultiMasterReplica } from "./replica.ts"
-import type { Conflicts } from "../../crdt/rules.ts"
+import type { Conflicts } from "../../crdt/conflicts.ts"
 
 /** Options for {@link multiMaster}. */
 export interface MultiMasterOptions {
@@ -43,11 +43,11 @@ export function multiMaster({ conflicts, replicas = 2 }: MultiMasterOptions): Mu
     holders: 1,
     uses: ["journal", "checkpoints"],
     storage: "copies",
-    state: conflicts.kind === "crdt" ? convergingFields : lastWrittenFields,
+    state: conflicts.kind === "crdt" ? crdtFields : lastWriteWinsFields,
     tickMs: 50,
     certificates: () => ({ read: () => undefined, durable: undefined }),
     replica: (init) => new MultiMasterReplica(init, conflicts),
-    client: <Call extends Submission>(init: ClientOptions) => new MultiMasterClient<Call>(init),
+    client: <Call extends SubmittedCall>(init: ClientOptions) => new MultiMasterClient<Call>(init),
   } satisfies MultiMasterMode)
 }
 

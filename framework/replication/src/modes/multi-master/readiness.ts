@@ -1,14 +1,14 @@
 import type { ReplicaId, Roster } from "@lockstep/core"
 import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { ReplicaRole } from "../../protocol/status.ts"
-import type { Ledger } from "./ledger.ts"
-import { type Peers, PRESENT_MS } from "./peers.ts"
+import type { ReplicaStore } from "./store.ts"
+import { type PeerTracker, PEER_TIMEOUT_MS } from "./peer-tracker.ts"
 
 /**
  * How long a replica with an intact disk waits at startup for silent peers, and to catch up. These limits
  * affect only freshness, not safety.
  */
-const ALONE_MS = 250
+const SILENT_PEERS_WAIT_MS = 250
 const CATCH_UP_MS = 30_000
 
 /**
@@ -22,21 +22,21 @@ export class Readiness {
   /** Time at which shutdown was requested. */
   leavingSinceMs: number | undefined
   readonly #options: ReplicaOptions
-  readonly #peers: Peers
-  readonly #ledger: Ledger
+  readonly #peers: PeerTracker
+  readonly #store: ReplicaStore
   #role: ReplicaRole = "unlisted"
   #isRecovered: boolean
   #hasCaughtUp: boolean
-  #beganAtMs: number | undefined
+  #startedAtMs: number | undefined
 
-  constructor(options: ReplicaOptions, peers: Peers, ledger: Ledger) {
+  constructor(options: ReplicaOptions, peers: PeerTracker, store: ReplicaStore) {
     const { disk = "intact", roster } = options
     this.#options = options
     this.#peers = peers
-    this.#ledger = ledger
+    this.#store = store
     this.#isRecovered = disk === "intact" || (disk === "first-start" && roster.epoch === 1)
     this.#hasCaughtUp = peers.members.length === 0
-    this.follow(roster)
+    this.updateRoster(roster)
   }
 
   get role(): ReplicaRole {
@@ -60,7 +60,7 @@ export class Readiness {
   }
 
   /** Why the replica is not ready, if the cause may need an operator. */
-  get waits(): string | undefined {
+  get waitReason(): string | undefined {
     if (this.journalError !== undefined) return `The replica cannot write its journal: ${this.journalError}.`
     if (this.#isRecovered || this.#role !== "voter") return undefined
     const awaited = this.#awaited()
@@ -68,35 +68,40 @@ export class Readiness {
     return `The replica's disk may be missing acknowledged writes. It is waiting to recover them from ${awaited.join(", ")}.`
   }
 
-  follow({ voters, standbys }: Roster): void {
+  updateRoster({ voters, standbys }: Roster): void {
     const { replica } = this.#options
     this.#role = voters.includes(replica) ? "voter" : standbys.includes(replica) ? "standby" : "unlisted"
     if (this.#role !== "voter") this.#isRecovered = false
   }
 
   update(nowMs: number): void {
-    const waitedMs = nowMs - (this.#beganAtMs ??= nowMs)
+    const waitedMs = nowMs - (this.#startedAtMs ??= nowMs)
     if (!this.#isRecovered && this.#role === "voter") {
-      const skipsSilent = this.#options.acceptsDataLoss === true && waitedMs >= PRESENT_MS
-      this.#isRecovered = this.#awaited().every((peer) => skipsSilent && !this.#peers.isPresent(peer, nowMs))
+      const skipsSilent = this.#options.acceptsDataLoss === true && waitedMs >= PEER_TIMEOUT_MS
+      this.#isRecovered = this.#awaited().every(
+        (peer) => skipsSilent && !this.#peers.isReachable(peer, nowMs),
+      )
       this.#hasCaughtUp ||= this.#isRecovered
     } else this.#hasCaughtUp ||= this.#isCaughtUp(nowMs, waitedMs)
   }
 
   #isCaughtUp(nowMs: number, waitedMs: number): boolean {
     const peers = this.#peers
-    const isHeard = (peer: ReplicaId): boolean =>
-      peers.seenBy(peer) !== undefined && peers.isPresent(peer, nowMs)
-    const isLevel =
-      (waitedMs >= ALONE_MS || peers.members.every(isHeard)) && !peers.isAhead(this.#ledger.applied, nowMs)
-    return this.#role === "voter" ? isLevel || waitedMs >= CATCH_UP_MS : isLevel && peers.voters.some(isHeard)
+    const hasReported = (peer: ReplicaId): boolean =>
+      peers.seenBy(peer) !== undefined && peers.isReachable(peer, nowMs)
+    const isUpToDate =
+      (waitedMs >= SILENT_PEERS_WAIT_MS || peers.members.every(hasReported)) &&
+      !peers.isAnyAhead(this.#store.applied, nowMs)
+    return this.#role === "voter"
+      ? isUpToDate || waitedMs >= CATCH_UP_MS
+      : isUpToDate && peers.voters.some(hasReported)
   }
 
   /** Returns the voters that may hold records which this replica has yet to recover. */
   #awaited(): ReadonlyArray<ReplicaId> {
     return this.#peers.voters.filter((voter) => {
       const baseline = this.#peers.baselineOf(voter)
-      return baseline === undefined || !this.#ledger.durable.covers(baseline)
+      return baseline === undefined || !this.#store.durable.covers(baseline)
     })
   }
 }

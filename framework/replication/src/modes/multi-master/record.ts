@@ -1,16 +1,16 @@
 import { ByteReader, ByteWriter, ClientId, Malformed, SessionId } from "@lockstep/core"
 import { type ChangedRow, readRows, writeRows } from "../../storage/changed-row.ts"
-import type { Origin } from "../../crdt/document.ts"
-import { readWriter, VersionVector } from "../../crdt/version.ts"
-import type { Run } from "./message.ts"
+import type { ChangeOrigin } from "../../crdt/document.ts"
+import { readWriterId, VersionVector } from "../../crdt/version.ts"
+import type { IncarnationId } from "./message.ts"
 
 /**
  * The outcomes and CRDT operations of one batch. The executing replica sends the record to its peers, and
  * every replica journals it.
  */
-export interface OperationRecord extends Origin {
+export interface OperationRecord extends ChangeOrigin {
   /** The incarnation that created the record. */
-  readonly run: Run
+  readonly run: IncarnationId
   /**
    * The records that the writer knew all replicas to have. The changed actors are compacted up to this
    * vector, so all replicas compact identically.
@@ -30,7 +30,7 @@ export interface OperationRecord extends Origin {
 }
 
 /** A record together with its encoding, as sent to peers and stored in the journal. */
-export interface Written {
+export interface EncodedRecord {
   readonly record: OperationRecord
   readonly bytes: Buffer
 }
@@ -62,7 +62,7 @@ export function encodeRecord(record: OperationRecord): Buffer {
 export function decodeRecord(bytes: Uint8Array): OperationRecord {
   const reader = new ByteReader(bytes)
   if (reader.byte() !== VERSION) throw new Malformed("unsupported record format version")
-  const dot = { writer: readWriter(reader), seq: reader.varint() }
+  const dot = { writer: readWriterId(reader), seq: reader.varint() }
   const record = {
     dot,
     stamp: { ms: reader.varint(), count: reader.varint(), writer: dot.writer },

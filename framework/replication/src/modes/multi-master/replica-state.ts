@@ -1,18 +1,18 @@
 import type { VersionVector } from "../../crdt/version.ts"
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
-import type { Identity } from "./identity.ts"
-import type { Ledger } from "./ledger.ts"
-import type { Peers } from "./peers.ts"
+import type { WriterIdentity } from "./writer-identity.ts"
+import type { ReplicaStore } from "./store.ts"
+import type { PeerTracker } from "./peer-tracker.ts"
 import type { Readiness } from "./readiness.ts"
-import type { Shipments } from "./shipments.ts"
+import type { ShipmentTracer } from "./shipment-tracer.ts"
 
 /** State shared by the components of one multi-master replica. */
 export interface ReplicaState {
   readonly options: ReplicaOptions
-  readonly identity: Identity
-  readonly ledger: Ledger
-  readonly peers: Peers
-  readonly shipments: Shipments
+  readonly identity: WriterIdentity
+  readonly store: ReplicaStore
+  readonly peers: PeerTracker
+  readonly shipments: ShipmentTracer
   /** The causally stable vector: the records that all replicas are known to have. */
   stable: VersionVector
   readonly readiness: Readiness
@@ -22,5 +22,5 @@ export interface ReplicaState {
   wallMs: number
   /** Number of commands and queries executed by this incarnation. */
   executed: number
-  readonly say: (...outputs: ReadonlyArray<ReplicaOutput>) => void
+  readonly emit: (...outputs: ReadonlyArray<ReplicaOutput>) => void
 }

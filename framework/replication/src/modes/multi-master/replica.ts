@@ -1,9 +1,9 @@
 import { encodeVote, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 import type { HaltReport } from "../../protocol/halt.ts"
-import { HybridClock, type Stamp } from "../../crdt/clock.ts"
-import { VersionVector, Writer } from "../../crdt/version.ts"
+import { HybridClock, type HlcStamp } from "../../crdt/clock.ts"
+import { VersionVector, WriterId } from "../../crdt/version.ts"
 import type {
-  Now,
+  ClockReading,
   ReplicaInput,
   ReplicaOptions,
   ReplicaOutput,
@@ -11,19 +11,19 @@ import type {
 } from "../../protocol/mode.ts"
 import { initialStatus, type PeerLag, type ReplicaStatus } from "../../protocol/status.ts"
 import { CheckpointFetch } from "./checkpoint-fetch.ts"
-import { Early } from "./early.ts"
-import { Executions } from "./executions.ts"
-import { Identity, isOf, replicaOf } from "./identity.ts"
+import { CausalBuffer } from "./causal-buffer.ts"
+import { RequestExecutor } from "./request-executor.ts"
+import { WriterIdentity, isWriterOf, replicaOfWriter } from "./writer-identity.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
-import { Ledger, type Overwritten } from "./ledger.ts"
-import { decodeMessage, encodeMessage, type Message } from "./message.ts"
-import { Peers } from "./peers.ts"
+import { ReplicaStore, type OverwrittenField } from "./store.ts"
+import { decodeMessage, encodeMessage, type PeerMessage } from "./message.ts"
+import { PeerTracker } from "./peer-tracker.ts"
 import { Readiness } from "./readiness.ts"
-import { decodeRecord, type Written } from "./record.ts"
+import { decodeRecord, type EncodedRecord } from "./record.ts"
 import type { ReplicaState } from "./replica-state.ts"
-import { decodeQuestion, encodeReply } from "./request.ts"
-import type { Conflicts } from "../../crdt/rules.ts"
-import { Shipments } from "./shipments.ts"
+import { decodeRequest, encodeReply } from "./request.ts"
+import type { Conflicts } from "../../crdt/conflicts.ts"
+import { ShipmentTracer } from "./shipment-tracer.ts"
 
 /**
  * On shutdown, how long a replica waits for its clients to move (`REDIRECT_MS`) and for its peers to catch up
@@ -32,7 +32,7 @@ import { Shipments } from "./shipments.ts"
 const REDIRECT_MS = 50
 const HAND_OVER_MS = 300
 /** Maximum interval between `Seen` broadcasts. */
-const SEEN_MS = 1000
+const SEEN_INTERVAL_MS = 1000
 /** Approximate limit on the bytes of peers' records that are grouped into one journal write. */
 const GATHERED_BYTES_MAX = 64 * 1024
 
@@ -43,15 +43,15 @@ const GATHERED_BYTES_MAX = 64 * 1024
 export class MultiMasterReplica implements ReplicaProtocol {
   readonly #options: ReplicaOptions
   readonly #state: ReplicaState
-  readonly #ledger: Ledger
-  readonly #identity: Identity
+  readonly #store: ReplicaStore
+  readonly #identity: WriterIdentity
   readonly #clock: HybridClock
-  readonly #executions: Executions
-  readonly #peers: Peers
+  readonly #executor: RequestExecutor
+  readonly #peers: PeerTracker
   readonly #readiness: Readiness
-  readonly #early: Early
+  readonly #causalBuffer: CausalBuffer
   /** Writers already reported to operators for a clock that is too far ahead. */
-  readonly #ahead = new Set<Writer>()
+  readonly #clocksAhead = new Set<WriterId>()
   #roster: Roster
   #fetch: CheckpointFetch | undefined
   /** True from a start with a lost disk until `Recovered` is emitted. */
@@ -65,48 +65,48 @@ export class MultiMasterReplica implements ReplicaProtocol {
    * Bytes of received records that wait for the next tick. Undefined if none has arrived since the last tick.
    */
   #gatheredBytes: number | undefined
-  #toldAtMs = Number.NEGATIVE_INFINITY
+  #seenSentAtMs = Number.NEGATIVE_INFINITY
   /** The synced journal position at the last `Seen` broadcast. */
-  #told = 0
+  #syncedAtLastSeen = 0
 
   constructor(options: ReplicaOptions, conflicts: Conflicts) {
     const { replica, incarnation = "only", roster } = options
     this.#options = options
-    this.#ledger = new Ledger(options)
+    this.#store = new ReplicaStore(options)
     this.#roster = roster
     this.#isDiskLost = options.disk === "lost"
-    this.#early = new Early(options.bufferedRecordsMax)
-    for (const written of this.#ledger.early) this.#early.add(written)
-    const former = this.#ledger.writer
+    this.#causalBuffer = new CausalBuffer(options.bufferedRecordsMax)
+    for (const written of this.#store.unappliedRecords) this.#causalBuffer.add(written)
+    const former = this.#store.writer
     const peers = (): ReadonlyArray<ReplicaId> => this.#peers.participants(this.#state.nowMs)
-    this.#identity = new Identity({ replica, incarnation, former, peers })
-    this.#peers = new Peers(replica, this.#identity.run, roster)
-    this.#readiness = new Readiness(options, this.#peers, this.#ledger)
-    this.#clock = new HybridClock(former ?? Writer(replica, this.#identity.run), conflicts)
-    if (this.#ledger.ms > 0) this.#clock.hear({ ms: this.#ledger.ms + 1, count: 0 })
+    this.#identity = new WriterIdentity({ replica, incarnation, former, peers })
+    this.#peers = new PeerTracker(replica, this.#identity.run, roster)
+    this.#readiness = new Readiness(options, this.#peers, this.#store)
+    this.#clock = new HybridClock(former ?? WriterId(replica, this.#identity.run), conflicts)
+    if (this.#store.ms > 0) this.#clock.observe({ ms: this.#store.ms + 1, count: 0 })
     this.#state = {
       options,
       identity: this.#identity,
-      ledger: this.#ledger,
+      store: this.#store,
       peers: this.#peers,
-      shipments: new Shipments(options.shipments, this.#peers.members),
+      shipments: new ShipmentTracer(options.shipments, this.#peers.members),
       stable: new VersionVector(),
       readiness: this.#readiness,
       nowMs: 0,
       wallMs: 0,
       executed: 0,
-      say: (...outputs) => void this.#outputs.push(...outputs),
+      emit: (...outputs) => void this.#outputs.push(...outputs),
     }
-    this.#executions = new Executions(this.#state, this.#clock)
+    this.#executor = new RequestExecutor(this.#state, this.#clock)
   }
 
   get status(): ReplicaStatus {
-    const { position, actors, sessions } = this.#ledger
+    const { position, actors, sessions } = this.#store
     return {
       ...initialStatus(this.#options),
       applied: position,
       caughtUp: this.#readiness.isReady,
-      waits: this.#readiness.waits,
+      waits: this.#readiness.waitReason,
       roster: this.#roster,
       role: this.#readiness.role,
       halted: this.#halted,
@@ -115,15 +115,15 @@ export class MultiMasterReplica implements ReplicaProtocol {
       resident: actors,
       sessions,
       executed: this.#state.executed,
-      stable: this.#ledger.checkpointed,
-      durable: this.#ledger.checkpointed,
+      stable: this.#store.checkpointed,
+      durable: this.#store.checkpointed,
       malformed: this.#malformed,
-      stateDigest: () => this.#ledger.digest(),
-      documents: (type) => this.#ledger.documents(type),
+      stateDigest: () => this.#store.digest(),
+      documents: (type) => this.#store.documents(type),
       spread: () => ({
         peers: new Map(this.#peers.members.map((peer) => [peer, this.#lagOf(peer)])),
         repairedBytes: this.#repairedBytes,
-        retained: this.#ledger.recent.size,
+        retained: this.#store.recent.size,
       }),
     }
   }
@@ -131,14 +131,17 @@ export class MultiMasterReplica implements ReplicaProtocol {
   #mayLeave(): boolean {
     const { leavingSinceMs, journalError } = this.#readiness
     if (this.#halted !== undefined || journalError !== undefined) return true
-    if (leavingSinceMs === undefined || !this.#executions.isIdle) return false
+    if (leavingSinceMs === undefined || !this.#executor.isIdle) return false
     const { nowMs, executed } = this.#state
     if (executed === 0 || this.#peers.voters.length === 0) return true
-    return nowMs - leavingSinceMs >= (this.#peers.holds(this.#ledger.durable) ? REDIRECT_MS : HAND_OVER_MS)
+    return (
+      nowMs - leavingSinceMs >=
+      (this.#peers.isHeldByAnotherVoter(this.#store.durable) ? REDIRECT_MS : HAND_OVER_MS)
+    )
   }
 
   #lagOf(peer: ReplicaId): PeerLag {
-    const { durable, recent } = this.#ledger
+    const { durable, recent } = this.#store
     const seen = this.#peers.seenBy(peer) ?? new VersionVector()
     const lacking = durable.difference(seen).entries()
     const records = lacking.reduce((sum, [writer, seq]) => sum + seq - seen.last(writer), 0)
@@ -146,7 +149,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
     return { records, ms: first === undefined ? 0 : Math.max(0, this.#state.wallMs - first.record.stamp.ms) }
   }
 
-  step(input: ReplicaInput, now?: Now): ReadonlyArray<ReplicaOutput> {
+  step(input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput> {
     const state = this.#state
     state.nowMs = Math.max(state.nowMs, now?.monotonicMs ?? 0)
     state.wallMs = now?.wallMs ?? state.wallMs
@@ -154,10 +157,10 @@ export class MultiMasterReplica implements ReplicaProtocol {
     this.#outputs = []
     if (this.#halted !== undefined) return this.#outputs
     try {
-      this.#take(input)
+      this.#handleInput(input)
       this.#checkpoint()
     } catch (cause) {
-      if (cause instanceof StoreDamaged) this.#damaged(cause.message)
+      if (cause instanceof StoreDamaged) this.#handleStoreDamage(cause.message)
       else if (cause instanceof Malformed) this.#malformed++
       else throw cause
     }
@@ -168,189 +171,192 @@ export class MultiMasterReplica implements ReplicaProtocol {
    * Handles a corrupt store. Rejoins from the peers' state if another voter has all local records. Otherwise
    * halts, because some records may exist only on this disk.
    */
-  #damaged(detail: string): void {
-    const { position: applied } = this.#ledger
+  #handleStoreDamage(detail: string): void {
+    const { position: applied } = this.#store
     const { chain } = initialStatus(this.#options)
-    const isElsewhere = this.#peers.holds(this.#ledger.durable)
+    const isElsewhere = this.#peers.isHeldByAnotherVoter(this.#store.durable)
     const report = { reason: "store-damaged", detail, applied, chain } as const
     this.#halted = report
     this.#outputs = [{ _tag: isElsewhere ? "Rejoin" : "Halt", report }]
   }
 
-  #take(input: ReplicaInput): void {
+  #handleInput(input: ReplicaInput): void {
     switch (input._tag) {
       case "Message":
-        return this.#ask(input)
+        return this.#handleRequest(input)
       case "Peer":
-        return this.#hear(peerOf(input.from), decodeMessage(input.bytes))
+        return this.#handlePeerMessage(parseReplicaId(input.from), decodeMessage(input.bytes))
       case "Journaled":
         return this.#journaled(input.write)
       case "Executed":
-        return this.#executions.executed(input.executed)
+        return this.#executor.executed(input.executed)
       case "Continue":
-        return this.#ledger.proceed()
+        return this.#store.continueCheckpoint()
       case "Persisted":
-        return this.#state.say(...this.#ledger.persisted(input.seq))
+        return this.#state.emit(...this.#store.persisted(input.seq))
       case "Answer":
-        return this.#fetched(input)
+        return this.#handleFetchReply(input)
       case "Leave":
         this.#readiness.leavingSinceMs ??= this.#state.nowMs
-        return this.#executions.goOn()
+        return this.#executor.resumeHeld()
       case "JournalFailed":
         this.#readiness.journalError = input.error
-        return this.#executions.goOn()
+        return this.#executor.resumeHeld()
       case "JournalResumed":
         this.#readiness.journalError = undefined
         return
       case "Roster":
-        return this.#follow(input.roster)
+        return this.#updateRoster(input.roster)
       case "Tick":
         return this.#tick()
       default: // this mode uses no other input
     }
   }
 
-  #follow(roster: Roster): void {
+  #updateRoster(roster: Roster): void {
     if (roster.epoch <= this.#roster.epoch) return
     this.#roster = roster
-    this.#peers.follow(roster)
-    this.#readiness.follow(roster)
-    this.#state.shipments.follow(this.#peers.members)
-    this.#state.say({ _tag: "Report", event: { event: "membership", role: this.#readiness.role, ...roster } })
-    this.#catchUp()
-    this.#tellSeen()
+    this.#peers.updateRoster(roster)
+    this.#readiness.updateRoster(roster)
+    this.#state.shipments.updatePeers(this.#peers.members)
+    this.#state.emit({
+      _tag: "Report",
+      event: { event: "membership", role: this.#readiness.role, ...roster },
+    })
+    this.#updateReadiness()
+    this.#broadcastSeen()
   }
 
-  #ask({ bytes, server = "" }: ReplicaInput & { readonly _tag: "Message" }): void {
-    const question = decodeQuestion(bytes)
-    if ((this.#gatheredBytes ?? 0) > 0) this.#applyEarly()
-    if (question._tag !== "Locate") return this.#executions.ask(question)
+  #handleRequest({ bytes, server = "" }: ReplicaInput & { readonly _tag: "Message" }): void {
+    const question = decodeRequest(bytes)
+    if ((this.#gatheredBytes ?? 0) > 0) this.#applyBuffered()
+    if (question._tag !== "Locate") return this.#executor.handleRequest(question)
     if (!this.#readiness.isReady || this.#readiness.isUnavailable) return
     const reply = encodeReply({
       _tag: "Here",
       run: this.#identity.run,
-      question: question.question,
+      requestId: question.requestId,
       server,
-      durable: this.#ledger.history.upTo(this.#ledger.durable),
+      durable: this.#store.history.upTo(this.#store.durable),
     })
     for (const part of encodeVote(this.#options.replica, reply, undefined))
-      this.#state.say({ _tag: "Send", to: question.client, bytes: part })
+      this.#state.emit({ _tag: "Send", to: question.client, bytes: part })
   }
 
-  #hear(from: ReplicaId, message: Message | undefined): void {
+  #handlePeerMessage(from: ReplicaId, message: PeerMessage | undefined): void {
     if (message === undefined) return
-    if (message._tag === "Missing") return this.#share(from, message)
-    if (message._tag === "Offer") return this.#begin(from, message.checkpoint)
-    if (message._tag === "Echo") return this.#peers.echoed(from, message)
+    if (message._tag === "Missing") return this.#handleMissing(from, message)
+    if (message._tag === "Offer") return this.#startFetch(from, message.checkpoint)
+    if (message._tag === "Echo") return this.#peers.handleEcho(from, message)
     if (message._tag === "Probe")
       return this.#send(from, { _tag: "Echo", nonce: message.nonce, run: this.#identity.run })
-    const standing = this.#peers.hear(from, message.run, this.#state.nowMs)
+    const standing = this.#peers.observeIncarnation(from, message.run, this.#state.nowMs)
     if (standing === "former") return this.#send(from, { _tag: "Probe", nonce: this.#peers.nonceFor(from) })
-    if (message._tag === "Records") this.#receive(from, message)
+    if (message._tag === "Records") this.#handleRecords(from, message)
     else {
-      this.#peers.saw(from, message)
+      this.#peers.handleSeen(from, message)
       this.#state.shipments.held(from, message.seen)
-      this.#identity.hear(from, message)
-      this.#catchUp()
-      this.#executions.goOn()
+      this.#identity.handleSeen(from, message)
+      this.#updateReadiness()
+      this.#executor.resumeHeld()
     }
-    if (standing === "new") this.#tellSeen() // the peer may be waiting for its incarnation to be acknowledged
+    if (standing === "new") this.#broadcastSeen() // the peer may be waiting for its incarnation to be acknowledged
   }
 
-  #share(to: ReplicaId, { seen }: Message & { readonly _tag: "Missing" }): void {
-    const found = this.#ledger.recent.since(seen)
-    if (found === undefined ? !this.#ledger.offers(seen) : found.records.length === 0) return
+  #handleMissing(to: ReplicaId, { seen }: PeerMessage & { readonly _tag: "Missing" }): void {
+    const found = this.#store.recent.since(seen)
+    if (found === undefined ? !this.#store.canOfferCheckpoint(seen) : found.records.length === 0) return
     const bytes = encodeMessage(
       found === undefined
-        ? { _tag: "Offer", checkpoint: this.#ledger.checkpointed }
+        ? { _tag: "Offer", checkpoint: this.#store.checkpointed }
         : { _tag: "Records", run: this.#identity.run, ...found },
     )
     if (found !== undefined) this.#repairedBytes += bytes.length
-    this.#state.say({ _tag: "Tell", to, bytes })
+    this.#state.emit({ _tag: "SendToPeer", to, bytes })
   }
 
   /**
    * Starts fetching the differing rows of a peer's checkpoint, because the peer has discarded the records
    * that are missing here.
    */
-  #begin(from: ReplicaId, checkpoint: number): void {
+  #startFetch(from: ReplicaId, checkpoint: number): void {
     if (this.#fetch !== undefined || checkpoint === 0) return
-    this.#fetch = new CheckpointFetch(from, { checkpoint, ledger: this.#ledger, nowMs: this.#state.nowMs })
-    this.#state.say(this.#fetch.begin())
+    this.#fetch = new CheckpointFetch(from, { checkpoint, store: this.#store, nowMs: this.#state.nowMs })
+    this.#state.emit(this.#fetch.begin())
   }
 
-  #fetched({ from, answer }: ReplicaInput & { readonly _tag: "Answer" }): void {
+  #handleFetchReply({ from, answer }: ReplicaInput & { readonly _tag: "Answer" }): void {
     const fetch = this.#fetch
     if (fetch === undefined || from !== fetch.from) return
-    const outputs = fetch.answered(answer, this.#state.nowMs)
+    const outputs = fetch.handleReply(answer, this.#state.nowMs)
     const state = outputs === "gone" ? undefined : fetch.complete
     if (outputs === "gone" || state !== undefined) this.#fetch = undefined
-    else this.#state.say(...outputs)
+    else this.#state.emit(...outputs)
     if (state === undefined) return
-    this.#ledger.join(state, this.#state.say)
+    this.#store.join(state, this.#state.emit)
     if (!this.#clock.isTooFarAhead(state, this.#state.wallMs))
-      this.#clock.hear({ ms: state.ms + 1, count: 0 })
-    this.#applyEarly()
-    this.#executions.goOn()
-    this.#askFor(from) // get the records after the checkpoint
+      this.#clock.observe({ ms: state.ms + 1, count: 0 })
+    this.#applyBuffered()
+    this.#executor.resumeHeld()
+    this.#requestMissing(from) // get the records after the checkpoint
   }
 
   #checkpoint(): void {
-    const changes = this.#ledger.checkpoint(this.#clock.ms)
-    if (changes !== undefined) this.#state.say({ _tag: "Persist", changes })
-    if (this.#ledger.asks()) this.#state.say({ _tag: "Continue" })
+    const changes = this.#store.checkpoint(this.#clock.ms)
+    if (changes !== undefined) this.#state.emit({ _tag: "Persist", changes })
+    if (this.#store.needsContinue()) this.#state.emit({ _tag: "Continue" })
   }
 
   /**
    * Buffers a peer's records. Records that arrive close together share one journal write (group commit),
    * unless a client request arrives in between.
    */
-  #receive(from: ReplicaId, { records, isMore }: Message & { readonly _tag: "Records" }): void {
-    const { applied, position } = this.#ledger
+  #handleRecords(from: ReplicaId, { records, isMore }: PeerMessage & { readonly _tag: "Records" }): void {
+    const { applied, position } = this.#store
     for (const bytes of records) {
       const record = decodeRecord(bytes)
-      if (!this.#early.fits(record.dot, applied)) this.#applyEarly()
-      if (!applied.has(record.dot) && this.#early.fits(record.dot, applied))
-        this.#early.add({ record, bytes: Buffer.from(bytes) })
+      if (!this.#causalBuffer.fits(record.dot, applied)) this.#applyBuffered()
+      if (!applied.has(record.dot) && this.#causalBuffer.fits(record.dot, applied))
+        this.#causalBuffer.add({ record, bytes: Buffer.from(bytes) })
       if (this.#gatheredBytes !== undefined) this.#gatheredBytes += bytes.length
     }
-    const isAwaited = isMore || !this.#readiness.isReady || !this.#executions.isIdle
-    if (isAwaited || (this.#gatheredBytes ?? GATHERED_BYTES_MAX) >= GATHERED_BYTES_MAX) this.#applyEarly()
+    const isAwaited = isMore || !this.#readiness.isReady || !this.#executor.isIdle
+    if (isAwaited || (this.#gatheredBytes ?? GATHERED_BYTES_MAX) >= GATHERED_BYTES_MAX) this.#applyBuffered()
     // A duplicate reply must not start a second stream of requests.
-    if (isMore && this.#ledger.position > position) this.#askFor(from)
+    if (isMore && this.#store.position > position) this.#requestMissing(from)
   }
 
   /** Applies the buffered records whose dependencies are satisfied. */
-  #applyEarly(): void {
+  #applyBuffered(): void {
     if (this.#readiness.journalError !== undefined) return // unwritten records would pile up in memory
-    const { applied } = this.#ledger
+    const { applied } = this.#store
     this.#gatheredBytes = 0
-    const ready: Array<Written> = []
+    const ready: Array<EncodedRecord> = []
     const next = applied.copy()
     for (;;) {
-      const written = this.#early.take(next)
+      const written = this.#causalBuffer.takeReady(next)
       if (written === undefined) break
       next.advance(written.record.dot)
       this.#observe(written.record.stamp)
       ready.push(written)
     }
     if (ready.length === 0) return
-    this.#report(this.#ledger.append(ready, this.#state.say))
-    this.#executions.goOn()
+    this.#reportOverwritten(this.#store.append(ready, this.#state.emit))
+    this.#executor.resumeHeld()
   }
 
   /**
    * Advances the local clock to a record's timestamp. A timestamp too far in the future is reported and
    * ignored, so that one wrong clock cannot skew the others.
    */
-  #observe(stamp: Stamp): void {
-    const { wallMs, say } = this.#state
+  #observe(stamp: HlcStamp): void {
+    const { wallMs, emit: say } = this.#state
     if (!this.#clock.isTooFarAhead(stamp, wallMs)) {
-      this.#clock.hear(stamp)
-      this.#ahead.delete(stamp.writer)
-    } else if (!this.#ahead.has(stamp.writer)) {
-      this.#ahead.add(stamp.writer)
-      const [replica, aheadMs] = [replicaOf(stamp.writer), Math.ceil(stamp.ms - wallMs)]
+      this.#clock.observe(stamp)
+      this.#clocksAhead.delete(stamp.writer)
+    } else if (!this.#clocksAhead.has(stamp.writer)) {
+      this.#clocksAhead.add(stamp.writer)
+      const [replica, aheadMs] = [replicaOfWriter(stamp.writer), Math.ceil(stamp.ms - wallMs)]
       say({ _tag: "Report", event: { event: "clock-ahead", replica, aheadMs } })
     }
   }
@@ -359,22 +365,22 @@ export class MultiMasterReplica implements ReplicaProtocol {
    * Reports overwritten assignments. Only the replica that made an assignment reports it, so each is reported
    * once.
    */
-  #report(lost: ReadonlyArray<Overwritten>): void {
+  #reportOverwritten(lost: ReadonlyArray<OverwrittenField>): void {
     for (const { type, key, field, value, writer, to } of lost) {
-      if (!isOf(writer, this.#options.replica)) continue
-      const overwritten = { type, key, field, value, by: replicaOf(to) }
-      this.#state.say({ _tag: "Report", event: { event: "overwritten", ...overwritten } })
+      if (!isWriterOf(writer, this.#options.replica)) continue
+      const overwritten = { type, key, field, value, by: replicaOfWriter(to) }
+      this.#state.emit({ _tag: "Report", event: { event: "overwritten", ...overwritten } })
     }
   }
 
   #journaled(write: number): void {
-    const written = this.#ledger.journaled(write)
-    this.#executions.journaled(written)
-    const own = written.filter(({ record }) => isOf(record.dot.writer, this.#options.replica))
+    const written = this.#store.journaled(write)
+    this.#executor.journaled(written)
+    const own = written.filter(({ record }) => isWriterOf(record.dot.writer, this.#options.replica))
     if (own.length === 0) return
     const records = own.map(({ bytes }) => bytes)
-    this.#state.say({
-      _tag: "Tell",
+    this.#state.emit({
+      _tag: "SendToPeer",
       bytes: encodeMessage({ _tag: "Records", run: this.#identity.run, records, isMore: false }),
     })
   }
@@ -382,49 +388,50 @@ export class MultiMasterReplica implements ReplicaProtocol {
   #tick(): void {
     const { nowMs } = this.#state
     this.#identity.tick(nowMs)
-    this.#ledger.tick()
-    const since = this.#executions.since(this.#ledger.durable)
-    this.#state.stable = this.#peers.stable(this.#ledger.applied, since, nowMs)
-    this.#ledger.trim(this.#state.stable)
+    this.#store.tick()
+    const since = this.#executor.dependencyFloor(this.#store.durable)
+    this.#state.stable = this.#peers.stable(this.#store.applied, since, nowMs)
+    this.#store.trim(this.#state.stable)
     if (this.#fetch?.isIdle(nowMs) === true) this.#fetch = undefined
-    if (!this.#early.isEmpty) {
-      this.#early.drop(this.#ledger.applied)
-      this.#applyEarly()
+    if (!this.#causalBuffer.isEmpty) {
+      this.#causalBuffer.dropApplied(this.#store.applied)
+      this.#applyBuffered()
     }
     this.#gatheredBytes = undefined
-    this.#catchUp()
-    this.#executions.goOn()
-    const peer = this.#peers.toAsk(this.#ledger.applied, nowMs)
-    if (peer !== undefined && this.#fetch === undefined) this.#askFor(peer)
-    if (nowMs >= this.#toldAtMs + SEEN_MS || this.#ledger.synced > this.#told) this.#tellSeen()
+    this.#updateReadiness()
+    this.#executor.resumeHeld()
+    const peer = this.#peers.pickRepairSource(this.#store.applied, nowMs)
+    if (peer !== undefined && this.#fetch === undefined) this.#requestMissing(peer)
+    if (nowMs >= this.#seenSentAtMs + SEEN_INTERVAL_MS || this.#store.synced > this.#syncedAtLastSeen)
+      this.#broadcastSeen()
   }
 
-  #catchUp(): void {
+  #updateReadiness(): void {
     this.#readiness.update(this.#state.nowMs)
     if (!this.#isDiskLost || !this.#readiness.isRecovered) return
     this.#isDiskLost = false
-    this.#state.say({ _tag: "Recovered" })
+    this.#state.emit({ _tag: "Recovered" })
   }
 
-  #askFor(to: ReplicaId): void {
+  #requestMissing(to: ReplicaId): void {
     if (this.#readiness.journalError !== undefined) return
-    this.#peers.asked(to, this.#state.nowMs)
-    this.#send(to, { _tag: "Missing", seen: this.#ledger.applied })
+    this.#peers.markRequested(to, this.#state.nowMs)
+    this.#send(to, { _tag: "Missing", seen: this.#store.applied })
   }
 
-  #send(to: ReplicaId, message: Message): void {
-    this.#state.say({ _tag: "Tell", to, bytes: encodeMessage(message) })
+  #send(to: ReplicaId, message: PeerMessage): void {
+    this.#state.emit({ _tag: "SendToPeer", to, bytes: encodeMessage(message) })
   }
 
-  #tellSeen(): void {
-    this.#toldAtMs = this.#state.nowMs
-    this.#told = this.#ledger.synced
-    const [run, seen, heard] = [this.#identity.run, this.#ledger.durable, this.#peers.heard]
-    const since = this.#executions.since(seen)
-    const pending = this.#early.received(this.#ledger.applied).difference(seen)
-    const due = this.#early.due(this.#ledger.applied).difference(seen)
-    this.#state.say({
-      _tag: "Tell",
+  #broadcastSeen(): void {
+    this.#seenSentAtMs = this.#state.nowMs
+    this.#syncedAtLastSeen = this.#store.synced
+    const [run, seen, heard] = [this.#identity.run, this.#store.durable, this.#peers.heard]
+    const since = this.#executor.dependencyFloor(seen)
+    const pending = this.#causalBuffer.received(this.#store.applied).difference(seen)
+    const due = this.#causalBuffer.due(this.#store.applied).difference(seen)
+    this.#state.emit({
+      _tag: "SendToPeer",
       bytes: encodeMessage({ _tag: "Seen", run, seen, since, pending, due, heard }),
     })
   }
@@ -434,7 +441,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
  * Parses a sender name. Throws {@link Malformed} if it is invalid: without NATS permissions, anyone can
  * publish on replica subjects.
  */
-function peerOf(name: string): ReplicaId {
+function parseReplicaId(name: string): ReplicaId {
   try {
     return ReplicaId(name)
   } catch (cause) {

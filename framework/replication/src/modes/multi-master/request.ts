@@ -1,6 +1,6 @@
 import { ByteReader, ByteWriter, ClientId, digest, Malformed, ReplicaId, SessionId } from "@lockstep/core"
-import { History } from "./history.ts"
-import type { Run } from "./message.ts"
+import { CausalHistory } from "./causal-history.ts"
+import type { IncarnationId } from "./message.ts"
 
 // Requests from clients to multi-master replicas, and their replies. They travel over core NATS, so any of
 // them may be lost.
@@ -9,24 +9,24 @@ import type { Run } from "./message.ts"
  * A request to execute a batch at most once. Only the incarnation named by `replica` and `run` may execute
  * it. Any other recipient only reports whether the batch was executed.
  */
-export interface BatchQuestion {
+export interface ExecuteRequest {
   readonly _tag: "Execute"
   readonly client: ClientId
   readonly replica: ReplicaId
-  readonly run: Run
+  readonly run: IncarnationId
   /**
    * Identifies this transmission among all that the client sends. The transport never delivers a copy twice.
    */
   readonly copy: number
   /** The writes that the client has observed. The replica waits until it has applied them. */
-  readonly seen: History
+  readonly seen: CausalHistory
   readonly envelope: Uint8Array
 }
 
-export type Question =
-  | BatchQuestion
+export type ClientRequest =
+  | ExecuteRequest
   /** Requests a `Here` reply from each replica that is ready to serve. */
-  | { readonly _tag: "Locate"; readonly client: ClientId; readonly question: number }
+  | { readonly _tag: "Locate"; readonly client: ClientId; readonly requestId: number }
 
 /**
  * A replica's reply to a client. `number` identifies the batch by the sequence number of its first command.
@@ -36,7 +36,12 @@ export type Reply =
    * The batch was executed, and its outcomes accompany this reply. `seen` is the replica's persisted history
    * at that time.
    */
-  | { readonly _tag: "Answered"; readonly run: Run; readonly number: number; readonly seen: History }
+  | {
+      readonly _tag: "Answered"
+      readonly run: IncarnationId
+      readonly number: number
+      readonly seen: CausalHistory
+    }
   /**
    * The replica has no record of the batch and will not execute this copy. With `isFinal`, no replica has a
    * record or will get one unless the batch is sent as new. The batch may still have started and had external
@@ -44,66 +49,76 @@ export type Reply =
    */
   | {
       readonly _tag: "Unrecorded"
-      readonly run: Run
+      readonly run: IncarnationId
       readonly number: number
       readonly copy: number
       readonly isFinal: boolean
     }
   /** This incarnation has executed no copy of the batch, and never will. */
-  | { readonly _tag: "Refused"; readonly run: Run; readonly number: number; readonly detail: string }
+  | {
+      readonly _tag: "Refused"
+      readonly run: IncarnationId
+      readonly number: number
+      readonly detail: string
+    }
   /**
    * Like `Refused`: the replica timed out waiting for writes that the client has observed. Those writes may
    * be lost on every replica.
    */
-  | { readonly _tag: "Behind"; readonly run: Run; readonly number: number }
+  | { readonly _tag: "Behind"; readonly run: IncarnationId; readonly number: number }
   /** The replica cannot serve now. It has not executed the batch, and will execute no copy up to `copy`. */
-  | { readonly _tag: "Unavailable"; readonly run: Run; readonly number: number; readonly copy: number }
+  | {
+      readonly _tag: "Unavailable"
+      readonly run: IncarnationId
+      readonly number: number
+      readonly copy: number
+    }
   /**
    * Reply to `Locate`. `durable` is the replica's persisted history, and `server` is the NATS server that it
    * is connected to.
    */
   | {
       readonly _tag: "Here"
-      readonly run: Run
-      readonly question: number
+      readonly run: IncarnationId
+      readonly requestId: number
       readonly server: string
-      readonly durable: History
+      readonly durable: CausalHistory
     }
 
-export function encodeQuestion(question: Question): Buffer {
+export function encodeRequest(request: ClientRequest): Buffer {
   writer.reset()
   writer.byte(VERSION)
-  writer.byte(QUESTIONS.indexOf(question._tag))
-  writer.string(question.client)
-  if (question._tag === "Locate") {
-    writer.varint(question.question)
+  writer.byte(REQUEST_TAGS.indexOf(request._tag))
+  writer.string(request.client)
+  if (request._tag === "Locate") {
+    writer.varint(request.requestId)
     return writer.take()
   }
-  writer.string(question.replica)
-  writer.string(question.run)
-  writer.varint(question.copy)
-  question.seen.encode(writer)
-  writer.raw(question.envelope)
+  writer.string(request.replica)
+  writer.string(request.run)
+  writer.varint(request.copy)
+  request.seen.encode(writer)
+  writer.raw(request.envelope)
   return writer.take()
 }
 
 /** Decodes a client request. Throws {@link Malformed} if the bytes are invalid. */
-export function decodeQuestion(bytes: Uint8Array): Question {
+export function decodeRequest(bytes: Uint8Array): ClientRequest {
   const reader = new ByteReader(bytes)
   if (reader.byte() !== VERSION) throw new Malformed("unsupported request format version")
-  const _tag = QUESTIONS[reader.byte()]
+  const _tag = REQUEST_TAGS[reader.byte()]
   const client = reader.name(ClientId)
   if (_tag === undefined) throw new Malformed("unknown request type")
   if (_tag === "Locate") {
     const question = reader.varint()
     reader.end()
-    return { _tag, client, question }
+    return { _tag, client, requestId: question }
   }
   const question = {
     replica: reader.name(ReplicaId),
     run: reader.string(),
     copy: reader.varint(),
-    seen: History.decode(reader),
+    seen: CausalHistory.decode(reader),
     envelope: reader.raw(reader.remaining),
   }
   return { _tag, client, ...question }
@@ -112,10 +127,10 @@ export function decodeQuestion(bytes: Uint8Array): Question {
 export function encodeReply(reply: Reply): Buffer {
   writer.reset()
   writer.byte(VERSION)
-  writer.byte(REPLIES.indexOf(reply._tag))
+  writer.byte(REPLY_TAGS.indexOf(reply._tag))
   writer.string(reply.run)
   if (reply._tag === "Here") {
-    writer.varint(reply.question)
+    writer.varint(reply.requestId)
     writer.string(reply.server)
     reply.durable.encode(writer)
     return writer.take()
@@ -134,25 +149,25 @@ export function encodeReply(reply: Reply): Buffer {
 export function decodeReply(bytes: Uint8Array): Reply {
   const reader = new ByteReader(bytes)
   if (reader.byte() !== VERSION) throw new Malformed("unsupported reply format version")
-  const _tag = REPLIES[reader.byte()]
+  const _tag = REPLY_TAGS[reader.byte()]
   if (_tag === undefined) throw new Malformed("unknown reply type")
   const reply = readReply(_tag, reader.string(), reader)
   reader.end()
   return reply
 }
 
-function readReply(_tag: Reply["_tag"], run: Run, reader: ByteReader): Reply {
+function readReply(_tag: Reply["_tag"], run: IncarnationId, reader: ByteReader): Reply {
   switch (_tag) {
     case "Here":
       return {
         _tag,
         run,
-        question: reader.varint(),
+        requestId: reader.varint(),
         server: reader.string(),
-        durable: History.decode(reader),
+        durable: CausalHistory.decode(reader),
       }
     case "Answered":
-      return { _tag, run, number: reader.varint(), seen: History.decode(reader) }
+      return { _tag, run, number: reader.varint(), seen: CausalHistory.decode(reader) }
     case "Unrecorded":
       return { _tag, run, number: reader.varint(), copy: reader.varint(), isFinal: reader.flag() }
     case "Unavailable":
@@ -168,11 +183,11 @@ function readReply(_tag: Reply["_tag"], run: Run, reader: ByteReader): Reply {
  * Derives a session id by hashing the client id and `number`, so that opening a session needs no round trip.
  * A collision is about as unlikely as a memory fault.
  */
-export function sessionNamed(client: string, number: number): SessionId {
+export function deriveSessionId(client: string, number: number): SessionId {
   return SessionId(Number.parseInt(digest(`${client}/${number}`).slice(0, 13), 16)) // 52 bits
 }
 
 const VERSION = 0x57
-const QUESTIONS = ["Execute", "Locate"] as const
-const REPLIES = ["Answered", "Unrecorded", "Refused", "Here", "Behind", "Unavailable"] as const
+const REQUEST_TAGS = ["Execute", "Locate"] as const
+const REPLY_TAGS = ["Answered", "Unrecorded", "Refused", "Here", "Behind", "Unavailable"] as const
 const writer = new ByteWriter(4096)

@@ -1,17 +1,17 @@
 import { ByteReader, ByteWriter, type Digest, Malformed, readDigest } from "@lockstep/core"
-import { readWriter, VersionVector, type Writer } from "../../crdt/version.ts"
-import { History } from "./history.ts"
+import { readWriterId, VersionVector, type WriterId } from "../../crdt/version.ts"
+import { CausalHistory } from "./causal-history.ts"
 
 /** The header of a multi-master checkpoint: everything except the rows. */
 export interface Snapshot {
   /** Number of journal entries that the rows include. */
   readonly position: number
   /** The records that the rows include. */
-  readonly seen: History
+  readonly seen: CausalHistory
   /** The records that the previous checkpoint includes. All later records are also in the journal. */
   readonly before: VersionVector
   /** The writer name of the replica's latest record. */
-  readonly writer: Writer | undefined
+  readonly writer: WriterId | undefined
   /** The latest timestamp that the replica has observed, in Unix milliseconds. */
   readonly ms: number
   /** Root digest of all rows. */
@@ -22,7 +22,7 @@ export interface Snapshot {
  * Encodes a checkpoint header before the root digest of its rows is known. Returns a function that completes
  * the header with that digest.
  */
-export function sealing(snapshot: Omit<Snapshot, "root">): (root: Digest) => Buffer {
+export function prepareCheckpointHeader(snapshot: Omit<Snapshot, "root">): (root: Digest) => Buffer {
   writer.reset()
   writer.byte(VERSION)
   writer.varint(snapshot.position)
@@ -41,9 +41,9 @@ export function decodeSnapshot(bytes: Uint8Array): Snapshot {
   if (reader.byte() !== VERSION) throw new Malformed("unsupported checkpoint format version")
   const snapshot = {
     position: reader.varint(),
-    seen: History.decode(reader),
+    seen: CausalHistory.decode(reader),
     before: VersionVector.decode(reader),
-    writer: reader.flag() ? readWriter(reader) : undefined,
+    writer: reader.flag() ? readWriterId(reader) : undefined,
     ms: reader.varint(),
     root: readDigest(reader),
   }

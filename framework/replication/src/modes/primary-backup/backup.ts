@@ -1,21 +1,21 @@
-import type { Executed } from "@lockstep/actor"
+import type { ExecutionResult } from "@lockstep/actor"
 import { Malformed, type ReplicaId } from "@lockstep/core"
 import type { ReplicaState } from "./replica-state.ts"
-import { encodeAcknowledgement, type Ship } from "./message.ts"
+import { encodeAcknowledgement, type ShipMessage } from "./message.ts"
 import { decodeRecord } from "./record.ts"
-import type { Question } from "./request.ts"
-import { answerTo, tell } from "./reply.ts"
-import { Turns } from "../../replica/turns.ts"
-import { envelopeOf, isQuery, workOf } from "../../replica/work.ts"
+import type { ClientRequest } from "./request.ts"
+import { answeredReplyFor, sendReply } from "./reply.ts"
+import { ActorLocks } from "../../replica/actor-locks.ts"
+import { clientEnvelopeOf, isQuery, batchWorkOf } from "../../replica/batch-work.ts"
 import { encodeCandidacy } from "./term-entry.ts"
 
 /** Interval at which a backup repeats its acknowledgement or its candidacy. */
-const SAY_MS = 100
+const ACKNOWLEDGE_INTERVAL_MS = 100
 /**
  * After this many lease periods without a renewal, a backup stands for election even if the primary still
  * sends heartbeats. That primary evidently cannot reach the log.
  */
-const PATIENCE = 10
+const UNRENEWED_LEASES_MAX = 10
 /** Maximum number of concurrent queries on a backup. */
 const READS_MAX = 4096
 
@@ -23,7 +23,7 @@ const READS_MAX = 4096
  * The replica from which a backup must fetch a checkpoint before it can continue. `checkpoint` is its
  * position, or undefined if that replica has none.
  */
-export type Need = { readonly from: ReplicaId; readonly checkpoint: number | undefined }
+export type CheckpointSource = { readonly from: ReplicaId; readonly checkpoint: number | undefined }
 
 /**
  * The backup role: persists the records that the primary ships, serves bounded-staleness queries, and stands
@@ -31,34 +31,34 @@ export type Need = { readonly from: ReplicaId; readonly checkpoint: number | und
  */
 export class Backup {
   readonly #state: ReplicaState
-  readonly #turns = new Turns()
-  readonly #executing = new Map<number, (executed: Executed) => void>()
+  readonly #locks = new ActorLocks()
+  readonly #executing = new Map<number, (executed: ExecutionResult) => void>()
   /**
    * The term whose primary's history this replica has matched. Its acknowledgements count only in that term.
    */
   #aligned: { readonly term: number; readonly primary: ReplicaId } | undefined
   /** The last term in which a message from the primary arrived. */
-  #ledIn = 0
+  #lastShipTerm = 0
   /**
    * The term and renewal after which this replica stood for election. It acknowledges nothing to that primary
    * until the log shows a later renewal.
    */
   #promise: { readonly term: number; readonly after: number } | undefined
-  #heardAtMs: number
+  #lastShipAtMs: number
   /** Time of the last message from a primary or, if there was none, of this replica's first candidacy. */
   #silentSinceMs: number | undefined
   /** Time at which this replica last read an election or a renewal from the log. */
   #leaseAtMs: number
-  #saidAtMs = Number.NEGATIVE_INFINITY
-  #candidateAtMs = Number.NEGATIVE_INFINITY
+  #acknowledgedAtMs = Number.NEGATIVE_INFINITY
+  #candidacyAtMs = Number.NEGATIVE_INFINITY
   /** Freshness bound: every write acknowledged by local time `atMs` is at or below `position`. */
   #fresh = { atMs: Number.NEGATIVE_INFINITY, position: 0 }
   /** The next freshness bound, which takes effect once `position` is committed here. */
-  #fresher: { readonly atMs: number; readonly position: number } | undefined
+  #pendingFresh: { readonly atMs: number; readonly position: number } | undefined
 
   constructor(state: ReplicaState) {
     this.#state = state
-    this.#heardAtMs = this.#leaseAtMs = state.nowMs
+    this.#lastShipAtMs = this.#leaseAtMs = state.nowMs
   }
 
   /** Time of the last message from a primary or, if there was none, of this replica's first candidacy. */
@@ -67,99 +67,100 @@ export class Backup {
   }
 
   /** Whether a message has arrived from the primary of the current term. */
-  get isLed(): boolean {
-    return this.#ledIn > 0 && this.#ledIn === this.#state.terms.current.term
+  get isFollowingPrimary(): boolean {
+    return this.#lastShipTerm > 0 && this.#lastShipTerm === this.#state.terms.current.term
   }
 
   /** Handles an election or a lease renewal read from the log. */
   termChanged(change: "elected" | "renewed"): void {
     this.#leaseAtMs = this.#state.nowMs
     if (change === "renewed") return
-    this.#heardAtMs = this.#state.nowMs
-    this.#disown()
+    this.#lastShipAtMs = this.#state.nowMs
+    this.#truncateOrphanedRecords()
   }
 
   /**
    * Handles records or a heartbeat from the primary. Returns a checkpoint to fetch if this replica cannot
    * continue from its own history.
    */
-  hear(from: ReplicaId, ship: Ship): Need | undefined {
-    const { terms, nowMs, ledger, life } = this.#state
+  handleShip(from: ReplicaId, ship: ShipMessage): CheckpointSource | undefined {
+    const { terms, nowMs, store: ledger, identity: life } = this.#state
     const { term, primary } = terms.current
     const isPrimary = primary?.replica === from && primary.incarnation === ship.incarnation
     if (ship.term !== term || !isPrimary) return undefined
-    this.#heardAtMs = this.#silentSinceMs = nowMs
-    this.#ledIn = term
+    this.#lastShipAtMs = this.#silentSinceMs = nowMs
+    this.#lastShipTerm = term
     if (this.#hasPromised) return undefined
     // addressed to an earlier incarnation, which may have acknowledged more than this message carries
     if (ship.to !== life.incarnation) {
-      this.#say()
+      this.#sendAcknowledgement()
       return undefined
     }
     if (this.#aligned?.term !== term) {
-      const agreed = ledger.history.agreement(ship.spans)
+      const agreed = ledger.history.commonPrefixWith(ship.spans)
       const isLost = agreed === undefined || agreed < ledger.committed
       if (isLost) return { from, checkpoint: ship.checkpoint }
       this.#truncate(agreed)
       this.#aligned = { term, primary: from }
-      this.#say()
+      this.#sendAcknowledgement()
     }
     if (ship.first > ledger.history.last + 1) return { from, checkpoint: ship.checkpoint }
-    this.#take(ship)
+    this.#appendRecords(ship)
     this.#commit(Math.min(ship.committed, ledger.history.last))
     if (ship.fresh && ship.echo > this.#fresh.atMs)
-      this.#fresher = { atMs: ship.echo, position: ship.committed }
-    this.#refresh()
+      this.#pendingFresh = { atMs: ship.echo, position: ship.committed }
+    this.#updateFreshness()
     return undefined
   }
 
   journaled(): void {
-    this.#say()
+    this.#sendAcknowledgement()
   }
 
   /** Notifies the primary that this replica is shutting down. */
   leave(): void {
-    this.#say()
+    this.#sendAcknowledgement()
   }
 
   tick(): void {
     const { nowMs } = this.#state
-    if (nowMs - this.#saidAtMs >= SAY_MS) this.#say()
-    if (this.#suspects() && nowMs - this.#candidateAtMs >= SAY_MS) this.#stand()
+    if (nowMs - this.#acknowledgedAtMs >= ACKNOWLEDGE_INTERVAL_MS) this.#sendAcknowledgement()
+    if (this.#suspectsPrimary() && nowMs - this.#candidacyAtMs >= ACKNOWLEDGE_INTERVAL_MS)
+      this.#standForElection()
   }
 
   /** Serves a bounded-staleness query, or replies `Stale` if this replica cannot meet the bound. */
-  ask(question: Question & { readonly _tag: "Read" }): void {
-    const { client, maxStalenessMs, atLeast } = question
-    const batch = envelopeOf(client, question.envelope)
-    const { options, nowMs, ledger, say, terms } = this.#state
+  handleRequest(request: ClientRequest & { readonly _tag: "Read" }): void {
+    const { client, maxStalenessMs, atLeast } = request
+    const batch = clientEnvelopeOf(client, request.envelope)
+    const { options, nowMs, store: ledger, emit: say, terms } = this.#state
     if (batch?._tag !== "Batch" || !isQuery(batch, options.definitions)) return
     const isFresh = nowMs - this.#fresh.atMs <= (maxStalenessMs ?? -1) && ledger.committed >= atLeast
     const { term } = terms.current
     if (!isFresh || this.#executing.size >= READS_MAX)
-      return tell(this.#state, client, { _tag: "Stale", term, number: batch.number })
-    const { actors, commands } = workOf(batch)
+      return sendReply(this.#state, client, { _tag: "Stale", term, number: batch.number })
+    const { actors, commands } = batchWorkOf(batch)
     const token = ++this.#state.executions
     const { session, number } = batch
-    let turn: ReturnType<Turns["add"]> | undefined
+    let lock: ReturnType<ActorLocks["add"]> | undefined
     let position = 0
     this.#executing.set(token, ({ outcomes }) => {
-      tell(this.#state, client, answerTo(batch, term, position), outcomes)
-      turn?.end()
+      sendReply(this.#state, client, answeredReplyFor(batch, term, position), outcomes)
+      lock?.end()
     })
-    turn = this.#turns.add({
+    lock = this.#locks.add({
       actors,
       begin: () => {
         position = ledger.committed
         const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: ledger.row(id, "committed") }))
-        const room = ledger.room(batch, "query")
+        const room = ledger.outcomeBytesMax(batch, "query")
         const execution = { token, client, session, number, actors: rows, commands, room }
         say({ _tag: "Execute", execution: { ...execution, kind: "query" } })
       },
     })
   }
 
-  executed(executed: Executed): void {
+  executed(executed: ExecutionResult): void {
     const then = this.#executing.get(executed.token)
     this.#executing.delete(executed.token)
     then?.(executed)
@@ -170,8 +171,8 @@ export class Backup {
     return this.#promise?.term === term && this.#promise.after === number
   }
 
-  #take(ship: Ship): void {
-    const { ledger, say } = this.#state
+  #appendRecords(ship: ShipMessage): void {
+    const { store: ledger, emit: say } = this.#state
     const { last } = ledger.history
     if (ship.from > last + 1 || ship.from + ship.records.length <= last + 1) return
     try {
@@ -183,42 +184,42 @@ export class Backup {
   }
 
   #commit(position: number): void {
-    const { ledger } = this.#state
+    const { store: ledger } = this.#state
     for (const _ of ledger.commit(position)) void _
   }
 
-  #refresh(): void {
-    const { ledger } = this.#state
-    if (this.#fresher === undefined || ledger.committed < this.#fresher.position) return
-    this.#fresh = this.#fresher
-    this.#fresher = undefined
+  #updateFreshness(): void {
+    const { store: ledger } = this.#state
+    if (this.#pendingFresh === undefined || ledger.committed < this.#pendingFresh.position) return
+    this.#fresh = this.#pendingFresh
+    this.#pendingFresh = undefined
   }
 
   /** Sends this replica's progress to the primary, if one is known. */
-  #say(): void {
-    const { terms, ledger, life, nowMs, say } = this.#state
+  #sendAcknowledgement(): void {
+    const { terms, store: ledger, identity: life, nowMs, emit: say } = this.#state
     const { term, primary } = terms.current
     if (primary === undefined || primary.replica === life.replica || this.#hasPromised) return
-    this.#saidAtMs = nowMs
+    this.#acknowledgedAtMs = nowMs
     const isAligned = this.#aligned?.term === term
     const bytes = encodeAcknowledgement({
       incarnation: life.incarnation,
       term: isAligned ? term : 0,
       position: ledger.durable,
       received: ledger.history.last,
-      log: ledger.shelved.log,
+      log: ledger.lastCheckpoint.log,
       clock: nowMs,
       leaving: this.#state.isLeaving,
     })
-    say({ _tag: "Tell", to: primary.replica, bytes })
+    say({ _tag: "SendToPeer", to: primary.replica, bytes })
   }
 
   /**
    * Whether this replica should stand for election, by its local clock. The log's timestamps decide whether
    * the lease has really expired.
    */
-  #suspects(): boolean {
-    const { terms, rules, nowMs, life } = this.#state
+  #suspectsPrimary(): boolean {
+    const { terms, rules, nowMs, identity: life } = this.#state
     const { term, primary, inSync } = terms.current
     // a removed replica also stands until a primary drops it from the in-sync set: it may hold writes that
     // the others do not
@@ -227,8 +228,8 @@ export class Backup {
     const leaseMs = nowMs - this.#leaseAtMs
     if (leaseMs < rules.leaseMs) return false
     // if the primary is an earlier incarnation of this replica, it is certainly dead
-    const isSilent = primary?.replica === life.replica || nowMs - this.#heardAtMs >= rules.leaseMs * 0.75
-    return isSilent || leaseMs > rules.leaseMs * PATIENCE
+    const isSilent = primary?.replica === life.replica || nowMs - this.#lastShipAtMs >= rules.leaseMs * 0.75
+    return isSilent || leaseMs > rules.leaseMs * UNRENEWED_LEASES_MAX
   }
 
   /**
@@ -236,25 +237,25 @@ export class Backup {
    * be committed, because clients may have been told that they were not executed. Also runs before a
    * candidacy, to cover records restored from disk.
    */
-  #disown(): void {
+  #truncateOrphanedRecords(): void {
     const { term, start } = this.#state.terms.current
-    const { history, committed } = this.#state.ledger
+    const { history, committed } = this.#state.store
     if (history.lastTerm < term && history.last > start && start >= committed) this.#truncate(start)
   }
 
   #truncate(position: number): void {
-    const { ledger, say } = this.#state
+    const { store: ledger, emit: say } = this.#state
     const { last } = ledger.history
     if (position >= last) return
     this.#state.truncated += last - position
     say(ledger.truncate(position))
   }
 
-  #stand(): void {
-    this.#disown()
-    const { terms, ledger, life, nowMs, rules, say } = this.#state
+  #standForElection(): void {
+    this.#truncateOrphanedRecords()
+    const { terms, store: ledger, identity: life, nowMs, rules, emit: say } = this.#state
     const { term, number } = terms.current
-    this.#candidateAtMs = nowMs
+    this.#candidacyAtMs = nowMs
     this.#silentSinceMs ??= nowMs
     this.#promise = { term, after: number }
     // the position in a candidacy must survive a power failure

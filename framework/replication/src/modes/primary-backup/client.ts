@@ -11,7 +11,7 @@ import {
   SessionId,
   type Vote,
 } from "@lockstep/core"
-import { Answers } from "../../client/answers.ts"
+import { ReplyCounts } from "../../client/reply-counts.ts"
 import { ClientSession } from "../../client/client-session.ts"
 import type {
   ClientCounts,
@@ -19,18 +19,23 @@ import type {
   ClientOptions,
   ClientOutput,
   ClientProtocol,
-  Submission,
+  SubmittedCall,
 } from "../../protocol/mode.ts"
-import { Locator } from "./locator.ts"
-import { Pending } from "./pending.ts"
-import { decodeReply, encodeQuestion, type Reply } from "./request.ts"
-import { ADVICE, ASKED_AGAIN, TOO_LATE, UNRECORDED } from "./undecided.ts"
+import { PrimaryLocator } from "./primary-locator.ts"
+import { InFlightBatch } from "./in-flight-batch.ts"
+import { decodeReply, encodeRequest, type Reply } from "./request.ts"
+import {
+  OUTCOME_UNKNOWN_ADVICE,
+  SUPERSEDED_DETAIL,
+  TIMEOUT_DETAIL,
+  UNRECORDED_DETAIL,
+} from "./outcome-unknown.ts"
 
 /** Initial retry backoff; doubles up to `RETRY_MS_MAX`. */
-const AGAIN_MS = 250
-const AGAIN_MS_MAX = 2000
+const RETRY_MS = 250
+const RETRY_MS_MAX = 2000
 /** After this many sends without a reply, the primary may be down, and the client locates it again. */
-const LOST_SENDS = 2
+const SENDS_BEFORE_LOCATE = 2
 /**
  * A batch that the primary has not started is withdrawn this long before its deadline. The lead time is
  * capped at `WITHDRAW_SHARE` of the call timeout.
@@ -42,27 +47,27 @@ const WITHDRAW_SHARE = 0.1
  * Client protocol of the primary-backup mode for one partition. Locates the primary and sends it batches,
  * each to be executed at most once.
  */
-export class PrimaryBackupClient<Call extends Submission> implements ClientProtocol<Call> {
+export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
-  readonly #locator: Locator
-  readonly #session: ClientSession<Call, Pending<Call>>
+  readonly #locator: PrimaryLocator
+  readonly #session: ClientSession<Call, InFlightBatch<Call>>
   #token = 0
   /** The highest position in any result that this client has received. Its reads never return older state. */
-  #known: number
+  #lastSeenPosition: number
   #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
-  readonly #answers = new Answers()
+  readonly #answers = new ReplyCounts()
 
   constructor(options: ClientOptions) {
     this.#options = options
-    this.#locator = new Locator(options.roster)
-    this.#session = new ClientSession(options, (batch) => new Pending(batch))
-    this.#known = options.session === undefined ? 0 : new ByteReader(options.session).varint()
+    this.#locator = new PrimaryLocator(options.roster)
+    this.#session = new ClientSession(options, (batch) => new InFlightBatch(batch))
+    this.#lastSeenPosition = options.session === undefined ? 0 : new ByteReader(options.session).varint()
   }
 
   get session(): Uint8Array | undefined {
-    if (this.#known === 0) return undefined
+    if (this.#lastSeenPosition === 0) return undefined
     const writer = new ByteWriter(8)
-    writer.varint(this.#known)
+    writer.varint(this.#lastSeenPosition)
     return writer.take()
   }
 
@@ -82,19 +87,19 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
       case "Flush":
         this.#dispatch(input.nowMs)
         break
-      case "Vote":
-        this.#hear(input.from, input.bytes, input.nowMs)
+      case "Reply":
+        this.#handleReply(input.from, input.bytes, input.nowMs)
         break
-      case "Unheard":
-        this.#unheard(input.token, input.nowMs)
+      case "NoResponders":
+        this.#handleNoResponders(input.token, input.nowMs)
         break
       case "Reconnected":
-        for (const pending of this.#session.inFlight.values()) pending.againAtMs = input.nowMs
+        for (const pending of this.#session.inFlight.values()) pending.retryAtMs = input.nowMs
         this.#locate(input.nowMs)
         this.#tick(input.nowMs)
         break
       case "Roster":
-        if (this.#locator.adopt(input.roster)) this.#locate(input.nowMs)
+        if (this.#locator.updateRoster(input.roster)) this.#locate(input.nowMs)
         break
       case "Retry":
         this.#retry(input.number, input.call, input.nowMs)
@@ -108,68 +113,72 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
         break
       default: // the client does not append to the log in this mode
     }
-    return this.#session.take()
+    return this.#session.takeOutputs()
   }
 
   /** Sends queued batches, as far as the session and the in-flight limit allow. */
   #dispatch(nowMs: number): void {
     if (!this.busy) return
-    if (this.#locator.primary === undefined) return this.#seek(nowMs)
+    if (this.#locator.primary === undefined) return this.#locateIfDue(nowMs)
     const session = this.#session
     for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs))
       this.#send(batch, nowMs)
   }
 
   /** Sends a batch to the primary. The first attempt of a bounded-staleness query goes to a backup. */
-  #send(pending: Pending<Call>, nowMs: number): void {
+  #send(pending: InFlightBatch<Call>, nowMs: number): void {
     const { primary, term } = this.#locator
-    pending.againAtMs = nowMs + Math.min(AGAIN_MS * 2 ** Math.min(pending.sends, 8), AGAIN_MS_MAX)
-    if (primary === undefined) return this.#seek(nowMs)
+    pending.retryAtMs = nowMs + Math.min(RETRY_MS * 2 ** Math.min(pending.sends, 8), RETRY_MS_MAX)
+    if (primary === undefined) return this.#locateIfDue(nowMs)
     if (pending.sends++ > 0) this.#counts.appendedAgain++
     const { client } = this.#options
     const { payload: envelope, kind, reads } = pending
     if (kind === "query") {
       const isBounded = typeof reads === "object" && pending.sends === 1
       const maxStalenessMs = isBounded ? reads.maxStalenessMs : undefined
-      const atLeast = this.#known
-      const question = encodeQuestion({ _tag: "Read", client, term, maxStalenessMs, atLeast, envelope })
-      return this.#ask(isBounded ? this.#locator.anyBackup(primary) : primary, question, pending.calls)
+      const atLeast = this.#lastSeenPosition
+      const request = encodeRequest({ _tag: "Read", client, term, maxStalenessMs, atLeast, envelope })
+      return this.#sendRequest(
+        isBounded ? this.#locator.nextBackup(primary) : primary,
+        request,
+        pending.calls,
+      )
     }
-    const { sentIn, isRetried } = pending
+    const { sentInTerm: sentIn, isRetried } = pending
     const isFirst = sentIn === undefined || sentIn === term || isRetried || kind === "opening"
     const _tag = isRetried ? "ExecuteAgain" : isFirst ? "Execute" : "LookUp"
-    if (_tag === "LookUp") return this.#ask(primary, encodeQuestion({ _tag, client, term, envelope }))
-    pending.sentIn = term
+    if (_tag === "LookUp") return this.#sendRequest(primary, encodeRequest({ _tag, client, term, envelope }))
+    pending.sentInTerm = term
     const token = this.#token++
-    const bytes = encodeQuestion({ _tag, client, term, copy: token, envelope })
+    const bytes = encodeRequest({ _tag, client, term, copy: token, envelope })
     pending.copies.add(token)
-    this.#session.say({ _tag: "Ask", replica: primary, bytes, token, calls: pending.calls })
+    this.#session.emit({ _tag: "SendToReplica", replica: primary, bytes, token, calls: pending.calls })
   }
 
-  #ask(replica: ReplicaId, bytes: Uint8Array, calls: Pending<Call>["calls"] = []): void {
-    this.#session.say({ _tag: "Ask", replica, bytes, calls })
+  #sendRequest(replica: ReplicaId, bytes: Uint8Array, calls: InFlightBatch<Call>["calls"] = []): void {
+    this.#session.emit({ _tag: "SendToReplica", replica, bytes, calls })
   }
 
   /** Asks all voters for the current primary, unless the last round was too recent. */
-  #seek(nowMs: number): void {
-    if (this.#locator.isTime(nowMs)) this.#locate(nowMs)
+  #locateIfDue(nowMs: number): void {
+    if (this.#locator.isLocateDue(nowMs)) this.#locate(nowMs)
   }
 
   #locate(nowMs: number): void {
-    const bytes = encodeQuestion({ _tag: "Locate", client: this.#options.client })
-    const { voters, needsRoster } = this.#locator.ask(nowMs)
+    const bytes = encodeRequest({ _tag: "Locate", client: this.#options.client })
+    const { voters, needsRoster } = this.#locator.startLocateRound(nowMs)
     this.#counts.asked += voters.length
-    for (const voter of voters) this.#ask(voter, bytes)
-    if (needsRoster) this.#session.say({ _tag: "Refresh" })
+    for (const voter of voters) this.#sendRequest(voter, bytes)
+    if (needsRoster) this.#session.emit({ _tag: "Refresh" })
   }
 
-  #hear(from: string, bytes: Uint8Array, nowMs: number): void {
+  #handleReply(from: string, bytes: Uint8Array, nowMs: number): void {
     try {
       const vote = decodeVote(bytes)
       const reply = decodeReply(Buffer.from(vote.statement, "latin1"))
       if (vote.replica !== from) throw new Malformed("reply names a replica other than its sender")
-      this.#learn(reply, vote.replica, nowMs)
-      this.#take(reply, vote, nowMs)
+      this.#updatePrimary(reply, vote.replica, nowMs)
+      this.#handleBatchReply(reply, vote, nowMs)
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
       this.#counts.strangers++
@@ -177,10 +186,10 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
   }
 
   /** If the reply reveals a new primary, resends all in-flight batches to it. */
-  #learn(reply: Reply, from: ReplicaId, nowMs: number): void {
-    if (!this.#locator.learn(reply, from)) return
+  #updatePrimary(reply: Reply, from: ReplicaId, nowMs: number): void {
+    if (!this.#locator.updatePrimary(reply, from)) return
     const named = reply.number === undefined ? undefined : this.#session.inFlight.get(reply.number)
-    if (reply._tag === "Elsewhere" && named !== undefined) named.spared(reply)
+    if (reply._tag === "Elsewhere" && named !== undefined) named.handleRedirect(reply)
     for (const pending of this.#session.inFlight.values()) {
       pending.sends = pending.kind === "query" ? Math.min(pending.sends, 1) : 0
       this.#send(pending, nowMs)
@@ -192,56 +201,60 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
    * Handles a copy that reached no replica. If that is true of all its copies, the batch counts as never
    * sent.
    */
-  #unheard(token: number, nowMs: number): void {
-    for (const pending of this.#session.inFlight.values()) pending.takeBack(token)
-    this.#seek(nowMs)
+  #handleNoResponders(token: number, nowMs: number): void {
+    for (const pending of this.#session.inFlight.values()) pending.discardCopy(token)
+    this.#locateIfDue(nowMs)
   }
 
-  #take(reply: Reply, vote: Vote, nowMs: number): void {
+  #handleBatchReply(reply: Reply, vote: Vote, nowMs: number): void {
     const pending = reply.number === undefined ? undefined : this.#session.inFlight.get(reply.number)
     if (pending === undefined) return
     switch (reply._tag) {
       case "Answered": {
-        const outcomes = pending.isOutdated(reply.term) ? undefined : pending.wholeOf(vote)
-        if (outcomes !== undefined) this.#answered(pending, reply, [outcomes, vote.replica], nowMs)
+        const outcomes = pending.isOutdated(reply.term) ? undefined : pending.reassemble(vote)
+        if (outcomes !== undefined) this.#handleAnswered(pending, reply, [outcomes, vote.replica], nowMs)
         return
       }
       case "Elsewhere":
-        return pending.spared(reply) ? this.#send(pending, nowMs) : undefined
+        return pending.handleRedirect(reply) ? this.#send(pending, nowMs) : undefined
       case "Stale":
         return this.#send(pending, nowMs)
       case "Unrecorded":
-        if (pending.kind === "command" && pending.sentIn !== undefined && pending.sentIn < reply.term)
-          this.#session.giveUp(pending, this.#unknown(UNRECORDED))
+        if (pending.kind === "command" && pending.sentInTerm !== undefined && pending.sentInTerm < reply.term)
+          this.#session.giveUp(pending, this.#outcomeUnknown(UNRECORDED_DETAIL))
         return
       case "Refused":
-        return this.#refused(pending, reply, nowMs)
+        return this.#handleRefused(pending, reply, nowMs)
     }
   }
 
-  #answered(
-    pending: Pending<Call>,
+  #handleAnswered(
+    pending: InFlightBatch<Call>,
     reply: Reply & { readonly _tag: "Answered" },
     [bytes, from]: readonly [outcomes: Buffer, from: ReplicaId],
     nowMs: number,
   ): void {
-    if (pending.kind === "opening") this.#session.opened(pending, SessionId(reply.session))
+    if (pending.kind === "opening") this.#session.handleOpened(pending, SessionId(reply.session))
     else {
       const outcomes = decodeOutcomes(bytes, pending.calls.length)
       this.#answers.add(from)
-      this.#known = Math.max(this.#known, reply.position)
+      this.#lastSeenPosition = Math.max(this.#lastSeenPosition, reply.position)
       const answer = { outcomes, seq: reply.position }
-      this.#session.settle(pending, answer, { isOnlyCopy: pending.isOnlyIn(reply.term) })
+      this.#session.settle(pending, answer, { isOnlyCopy: pending.isOnlyCopyIn(reply.term) })
     }
     this.#dispatch(nowMs)
   }
 
-  #refused(pending: Pending<Call>, reply: Reply & { readonly _tag: "Refused" }, nowMs: number): void {
+  #handleRefused(
+    pending: InFlightBatch<Call>,
+    reply: Reply & { readonly _tag: "Refused" },
+    nowMs: number,
+  ): void {
     // a delayed refusal from another term does not apply to the copies sent since
-    if (pending.kind !== "query" && pending.sentIn !== reply.term) return
+    if (pending.kind !== "query" && pending.sentInTerm !== reply.term) return
     if (pending.isRetried) {
       const detail = `The primary refused the retry, and the outcome of the earlier attempt is unknown. ${reply.detail}.`
-      return this.#session.giveUp(pending, this.#unknown(detail))
+      return this.#session.giveUp(pending, this.#outcomeUnknown(detail))
     }
     const Refusal = reply.reason === "Overloaded" ? Overloaded : NotEnoughReplicas
     this.#session.refuse(pending, () => new Refusal(reply.detail))
@@ -252,11 +265,11 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
     for (const pending of this.#session.inFlight.values()) {
       const isOver = nowMs >= pending.deadlineMs
       if (isOver) this.#expire(pending)
-      if (!isOver && pending.sends >= LOST_SENDS) this.#seek(nowMs)
+      if (!isOver && pending.sends >= SENDS_BEFORE_LOCATE) this.#locateIfDue(nowMs)
       if (!isOver && nowMs >= pending.deadlineMs - this.#withdrawMs) this.#withdraw(pending)
-      if (!isOver && nowMs >= pending.againAtMs) this.#send(pending, nowMs)
+      if (!isOver && nowMs >= pending.retryAtMs) this.#send(pending, nowMs)
     }
-    this.#session.expireWaiting(nowMs, () => this.#locator.unreachable())
+    this.#session.expireWaiting(nowMs, () => this.#locator.unreachableError())
     this.#dispatch(nowMs)
   }
 
@@ -268,30 +281,36 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
    * Asks the primary to refuse a batch that it has not started, so that the caller gets a definite "not
    * executed" instead of an unknown outcome.
    */
-  #withdraw(pending: Pending<Call>): void {
+  #withdraw(pending: InFlightBatch<Call>): void {
     const { primary, term } = this.#locator
-    const { kind, sentIn, withdrawnMs, payload: envelope, deadlineMs } = pending
+    const { kind, sentInTerm: sentIn, withdrawnMs, payload: envelope, deadlineMs } = pending
     if (withdrawnMs === deadlineMs || primary === undefined || kind === "opening") return
     if (kind === "command" && sentIn !== term) return // the primary of another term may have started it
-    pending.withdrawnMs = pending.againAtMs = deadlineMs
-    this.#ask(primary, encodeQuestion({ _tag: "Withdraw", client: this.#options.client, term, envelope }))
+    pending.withdrawnMs = pending.retryAtMs = deadlineMs
+    this.#sendRequest(
+      primary,
+      encodeRequest({ _tag: "Withdraw", client: this.#options.client, term, envelope }),
+    )
   }
 
-  #expire(pending: Pending<Call>): void {
-    if (pending.mayBeExecuted) this.#session.giveUp(pending, this.#unknown(TOO_LATE))
-    else this.#session.abandon(pending, () => this.#locator.unreachable())
+  #expire(pending: InFlightBatch<Call>): void {
+    if (pending.mayBeExecuted) this.#session.giveUp(pending, this.#outcomeUnknown(TIMEOUT_DETAIL))
+    else this.#session.abandon(pending, () => this.#locator.unreachableError())
   }
 
   /**
    * Returns a factory of `OutcomeUnknown` errors for the commands of a batch that may or may not have
    * executed. The caller can retry them.
    */
-  #unknown(detail: string) {
-    return ({ session, number }: Pending<Call>, index: number): OutcomeUnknown => {
+  #outcomeUnknown(detail: string) {
+    return ({ session, number }: InFlightBatch<Call>, index: number): OutcomeUnknown => {
       const command = { partition: this.#options.partition, session, number: number + index }
       const { primary, voters } = this.#locator
       const missing = primary === undefined ? voters : [primary]
-      return new OutcomeUnknown({ needed: 1, testimonies: [], missing, command, detail }, ADVICE)
+      return new OutcomeUnknown(
+        { needed: 1, testimonies: [], missing, command, detail },
+        OUTCOME_UNKNOWN_ADVICE,
+      )
     }
   }
 
@@ -299,9 +318,9 @@ export class PrimaryBackupClient<Call extends Submission> implements ClientProto
    * Handles `retry(error)`: from now on the batch may be executed again if the primary has no record of it.
    */
   #retry(number: number, call: Call, nowMs: number): void {
-    const pending = this.#session.retry(number, call, nowMs, this.#unknown(ASKED_AGAIN))
+    const pending = this.#session.retry(number, call, nowMs, this.#outcomeUnknown(SUPERSEDED_DETAIL))
     if (pending === undefined) return
-    pending.renew()
+    pending.resetForRetry()
     this.#send(pending, nowMs)
   }
 }

@@ -1,13 +1,13 @@
 import type { ReplicaId } from "@lockstep/core"
-import type { Need } from "./backup.ts"
-import { leftBehind } from "../../replica/left-behind.ts"
+import type { CheckpointSource } from "./backup.ts"
+import { leftBehindMessage } from "../../replica/left-behind.ts"
 import type { ReplicaOutput } from "../../protocol/mode.ts"
-import { encodePlea, type Offer, type Ship } from "./message.ts"
+import { encodeCheckpointSearch, type CheckpointOffer, type ShipMessage } from "./message.ts"
 
 /** Interval between checkpoint searches, which is also how long offers are collected. */
-const PLEAD_MS = 300
+const SEARCH_INTERVAL_MS = 300
 /** Number of searches without an offer (about ten seconds) before operators are notified. */
-const VAIN_PLEAS = 33
+const SEARCHES_BEFORE_REPORT = 33
 
 const NOTHING: ReadonlyArray<never> = []
 
@@ -19,34 +19,34 @@ const NOTHING: ReadonlyArray<never> = []
 export class LaggingReplica {
   /** The first entry that the log still holds. */
   readonly #firstSeq: number
-  readonly #offers = new Map<ReplicaId, Offer>()
-  #askedAtMs = Number.NEGATIVE_INFINITY
-  #vain = 0
+  readonly #offers = new Map<ReplicaId, CheckpointOffer>()
+  #searchedAtMs = Number.NEGATIVE_INFINITY
+  #failedSearches = 0
 
   constructor(firstSeq: number) {
     this.#firstSeq = firstSeq
   }
 
   /** A message for operators once the search has failed for a long time, otherwise undefined. */
-  get waits(): string | undefined {
-    return this.#vain < VAIN_PLEAS ? undefined : leftBehind(this.#firstSeq)
+  get waitReason(): string | undefined {
+    return this.#failedSearches < SEARCHES_BEFORE_REPORT ? undefined : leftBehindMessage(this.#firstSeq)
   }
 
   /** Returns the best checkpoint offered since the last search, or the outputs that start another search. */
-  tick(nowMs: number): ReadonlyArray<ReplicaOutput> | Need {
-    if (nowMs - this.#askedAtMs < PLEAD_MS) return NOTHING
-    this.#askedAtMs = nowMs
+  tick(nowMs: number): ReadonlyArray<ReplicaOutput> | CheckpointSource {
+    if (nowMs - this.#searchedAtMs < SEARCH_INTERVAL_MS) return NOTHING
+    this.#searchedAtMs = nowMs
     const best = [...this.#offers].toSorted(([, a], [, b]) => b.log - a.log || b.checkpoint - a.checkpoint)[0]
     this.#offers.clear()
     if (best !== undefined) return { from: best[0], checkpoint: best[1].checkpoint }
-    const detail = ++this.#vain === VAIN_PLEAS ? this.waits : undefined
+    const detail = ++this.#failedSearches === SEARCHES_BEFORE_REPORT ? this.waitReason : undefined
     return [
-      { _tag: "Tell", bytes: encodePlea({ firstSeq: this.#firstSeq }) },
+      { _tag: "SendToPeer", bytes: encodeCheckpointSearch({ firstSeq: this.#firstSeq }) },
       ...(detail === undefined ? NOTHING : [{ _tag: "Report", event: { event: "waits", detail } } as const]),
     ]
   }
 
-  hear(from: ReplicaId, message: Offer | Ship): Need | undefined {
+  handleMessage(from: ReplicaId, message: CheckpointOffer | ShipMessage): CheckpointSource | undefined {
     if (message._tag === "Ship") return { from, checkpoint: message.checkpoint }
     if (message.log + 1 >= this.#firstSeq) this.#offers.set(from, message)
     return undefined

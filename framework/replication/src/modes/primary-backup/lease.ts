@@ -1,9 +1,9 @@
 import type { ReplicaId } from "@lockstep/core"
-import { acknowledged, type Followers, heldBy } from "./followers.ts"
+import { acknowledgedPosition, type Followers, durablePositionOf } from "./followers.ts"
 import type { ReplicaState } from "./replica-state.ts"
-import { InSync } from "./in-sync.ts"
-import type { Term } from "./terms.ts"
-import { encodeRenewal, type Life } from "./term-entry.ts"
+import { InSyncTracker } from "./in-sync-tracker.ts"
+import type { TermState } from "./term-tracker.ts"
+import { encodeRenewal, type Incarnation } from "./term-entry.ts"
 
 /**
  * Minimum number of positions by which a renewal sets the horizon ahead of the last record. An asynchronous
@@ -14,7 +14,7 @@ const HORIZON_MIN = 16
 const HORIZON_MS = 5
 
 /** A renewal that was sent but has not yet been read back from the log. */
-interface Proposal extends Pick<Term, "inSync" | "acknowledgements" | "horizon" | "number"> {
+interface Proposal extends Pick<TermState, "inSync" | "acknowledgements" | "horizon" | "number"> {
   readonly sentAtMs: number
   /**
    * Whether the renewal names a successor. Until it is read back, the next term may or may not have started.
@@ -29,7 +29,7 @@ interface Proposal extends Pick<Term, "inSync" | "acknowledgements" | "horizon" 
 export class Lease {
   readonly #state: ReplicaState
   readonly #followers: Followers
-  readonly #inSync: InSync
+  readonly #inSync: InSyncTracker
   #proposals: Array<Proposal> = []
   #number = 0
   #renewedAtMs = Number.NEGATIVE_INFINITY
@@ -55,8 +55,8 @@ export class Lease {
   constructor(state: ReplicaState, followers: Followers) {
     this.#state = state
     this.#followers = followers
-    this.#inSync = new InSync(state, followers)
-    this.#lastAtRenewal = state.ledger.history.last
+    this.#inSync = new InSyncTracker(state, followers)
+    this.#lastAtRenewal = state.store.history.last
     this.#sinceMs = state.nowMs
   }
 
@@ -105,24 +105,24 @@ export class Lease {
    * primary is also limited by its horizon in the log.
    */
   acknowledged(): number {
-    const { ledger, terms, options, rules } = this.#state
+    const { store: ledger, terms, options, rules } = this.#state
     const current = terms.current
     if (this.#mayHaveEnded) return ledger.committed
     const held = {
       here: ledger.durable,
       primary: options.replica,
-      at: (life: Life) => heldBy(this.#followers.get(life)),
+      at: (identity: Incarnation) => durablePositionOf(this.#followers.get(identity)),
     }
     const bound = rules.replication === "asynchronous" ? current.horizon : Number.POSITIVE_INFINITY
     const { inSync } = current
     // a removed replica takes no part in elections, so if this primary was removed, one more backup must hold
     // the write
-    const isAsked = inSync.some(({ replica }) => replica === options.replica)
-    const needed = isAsked ? current.acknowledgements : current.acknowledgements + 1
+    const isElector = inSync.some(({ replica }) => replica === options.replica)
+    const needed = isElector ? current.acknowledgements : current.acknowledgements + 1
     // a removal lowers `acknowledgements` in the log for elections only; a write still needs the configured
     // number
     const shown = { inSync, acknowledgements: Math.max(needed, terms.acknowledgementsFor(inSync.length)) }
-    const positions = [shown, ...this.#proposals].map((rule) => acknowledged(rule, held))
+    const positions = [shown, ...this.#proposals].map((rule) => acknowledgedPosition(rule, held))
     return Math.max(ledger.committed, Math.min(bound, ...positions))
   }
 
@@ -140,7 +140,7 @@ export class Lease {
    * Requests a hand-over, by default to the most up-to-date backup. The request expires after one lease, so
    * the caller must repeat it until the hand-over is done.
    */
-  handOver(to = this.#furthest): void {
+  handOver(to = this.#mostUpToDateBackup): void {
     const { options, rules, nowMs } = this.#state
     if (to === options.replica) return
     const untilMs = nowMs + rules.leaseMs
@@ -155,18 +155,18 @@ export class Lease {
     if (this.#successor !== undefined && nowMs > this.#successor.untilMs) this.#successor = undefined
     // a primary that was removed from the roster continues until a backup can take over
     const isRemoved = !terms.roster.voters.includes(options.replica)
-    if (isRemoved && !this.isEnding && this.#furthest !== undefined) this.handOver()
+    if (isRemoved && !this.isEnding && this.#mostUpToDateBackup !== undefined) this.handOver()
     const isTime = nowMs - this.#renewedAtMs >= rules.leaseMs / 4
     const latest = this.#proposals.at(-1) ?? this.#state.terms.current
-    if (this.isHealthy && (isTime || this.#inSync.isOther(latest))) this.#renew()
+    if (this.isHealthy && (isTime || this.#inSync.differsFrom(latest))) this.#renew()
   }
 
   /**
    * Extends the horizon or completes a hand-over if possible. Call whenever more records are written,
    * persisted or acknowledged.
    */
-  moveOn({ isBusy }: { readonly isBusy: boolean }): void {
-    const { ledger, nowMs } = this.#state
+  advance({ isBusy }: { readonly isBusy: boolean }): void {
+    const { store: ledger, nowMs } = this.#state
     if (ledger.durable >= ledger.history.last) this.#stuckSinceMs = undefined
     else this.#stuckSinceMs ??= nowMs
     if (this.#needsHorizon) this.#renew()
@@ -179,21 +179,23 @@ export class Lease {
    */
   get hasSuccessor(): boolean {
     const { terms, rules, options, nowMs } = this.#state
-    const followers = new Map([...this.#followers.all].map((follower) => [follower.life.replica, follower]))
+    const followers = new Map(
+      [...this.#followers.all].map((follower) => [follower.identity.replica, follower]),
+    )
     return terms.roster.voters.some((voter) => {
       if (voter === options.replica) return false
-      const { isLeaving = false, heardAtMs = this.#sinceMs } = followers.get(voter) ?? {}
+      const { isLeaving = false, lastMessageAtMs: heardAtMs = this.#sinceMs } = followers.get(voter) ?? {}
       return !isLeaving && nowMs - heardAtMs <= 2 * rules.backupTimeoutMs
     })
   }
 
-  get #furthest(): ReplicaId | undefined {
+  get #mostUpToDateBackup(): ReplicaId | undefined {
     const { terms, rules, nowMs } = this.#state
     const backups = [...this.#followers.all].filter(
-      ({ life, heardAtMs, isLeaving }) =>
-        terms.isInSync(life) && !isLeaving && nowMs - heardAtMs <= rules.backupTimeoutMs / 2,
+      ({ identity, lastMessageAtMs: heardAtMs, isLeaving }) =>
+        terms.isInSync(identity) && !isLeaving && nowMs - heardAtMs <= rules.backupTimeoutMs / 2,
     )
-    return backups.toSorted((a, b) => heldBy(b) - heldBy(a))[0]?.life.replica
+    return backups.toSorted((a, b) => durablePositionOf(b) - durablePositionOf(a))[0]?.identity.replica
   }
 
   get #mayHaveEnded(): boolean {
@@ -201,10 +203,10 @@ export class Lease {
   }
 
   get #needsHorizon(): boolean {
-    const { rules, ledger, terms, nowMs } = this.#state
+    const { rules, store: ledger, terms, nowMs } = this.#state
     if (rules.replication !== "asynchronous" || !this.isHealthy) return false
-    const said = Math.max(terms.current.horizon, ...this.#proposals.map(({ horizon }) => horizon))
-    return said - ledger.history.last < this.#stride / 2 && nowMs - this.#renewedAtMs >= HORIZON_MS
+    const proposedHorizon = Math.max(terms.current.horizon, ...this.#proposals.map(({ horizon }) => horizon))
+    return proposedHorizon - ledger.history.last < this.#stride / 2 && nowMs - this.#renewedAtMs >= HORIZON_MS
   }
 
   /**
@@ -212,18 +214,23 @@ export class Lease {
    * effect.
    */
   #stepDown(): void {
-    const { ledger, terms } = this.#state
+    const { store: ledger, terms } = this.#state
     const successor = this.#successor
     if (successor === undefined || successor.named) return
     const { last } = ledger.history
-    const life = terms.current.inSync.find(({ replica }) => replica === successor.replica)
-    if (life === undefined || heldBy(this.#followers.get(life)) < last || ledger.committed < last) return
+    const identity = terms.current.inSync.find(({ replica }) => replica === successor.replica)
+    if (
+      identity === undefined ||
+      durablePositionOf(this.#followers.get(identity)) < last ||
+      ledger.committed < last
+    )
+      return
     successor.named = true
     this.#renew(successor.replica)
   }
 
   #renew(successor?: ReplicaId): void {
-    const { ledger, life, terms, rules, nowMs, say } = this.#state
+    const { store: ledger, identity, terms, rules, nowMs, emit: say } = this.#state
     const { last } = ledger.history
     const inSync = this.#inSync.next()
     const acknowledgements = terms.acknowledgementsFor(inSync.length)
@@ -235,7 +242,7 @@ export class Lease {
     const endsTerm = successor !== undefined
     this.#proposals.push({ number, inSync, acknowledgements, horizon, sentAtMs: nowMs, endsTerm })
     const renewal = {
-      primary: life,
+      primary: identity,
       term: terms.current.term,
       number,
       leaseMs: rules.leaseMs,

@@ -4,7 +4,7 @@ import { ByteReader, ByteWriter, Malformed } from "@lockstep/core"
 // delayed.
 
 /** Carries the next records from the primary to a backup. Without records, it is a heartbeat. */
-export interface Ship {
+export interface ShipMessage {
   readonly _tag: "Ship"
   /**
    * The backup's incarnation as known to the primary. Empty if the backup has not yet contacted the primary.
@@ -26,7 +26,7 @@ export interface Ship {
    */
   readonly echo: number
   /** The terms of the primary's records, up to its last record. */
-  readonly spans: ReadonlyArray<Span>
+  readonly spans: ReadonlyArray<TermSpan>
   /**
    * The first position that the primary can still ship. A backup that is missing earlier records must fetch
    * the primary's checkpoint.
@@ -42,7 +42,7 @@ export interface Ship {
  * The positions of the records created in one term: from the end of the previous span up to and including
  * `last`.
  */
-export interface Span {
+export interface TermSpan {
   readonly term: number
   readonly last: number
 }
@@ -74,27 +74,27 @@ export interface Acknowledgement {
  * Broadcast by a replica that has fallen behind the truncated log. Peers with a recent enough checkpoint
  * reply with a {@link CheckpointOffer}.
  */
-export interface Plea {
+export interface CheckpointSearch {
   readonly _tag: "Plea"
   /** The first entry that the log still holds. */
   readonly firstSeq: number
 }
 
 /** Reply to a {@link CheckpointSearch} from a replica that has a persisted checkpoint. */
-export interface Offer {
+export interface CheckpointOffer {
   readonly _tag: "Offer"
   /** The checkpoint's record position. `log` is the last log entry that it covers. */
   readonly checkpoint: number
   readonly log: number
 }
 
-export type Message = Ship | Acknowledgement | Plea | Offer
+export type PeerMessage = ShipMessage | Acknowledgement | CheckpointSearch | CheckpointOffer
 
 /**
  * Decodes a peer message. Returns undefined for other traffic on the subject, such as status reports. Throws
  * `Malformed` if the message is invalid.
  */
-export function decodeMessage(bytes: Uint8Array): Message | undefined {
+export function decodeMessage(bytes: Uint8Array): PeerMessage | undefined {
   const reader = new ByteReader(bytes)
   const version = reader.byte()
   if (version !== VERSION) return undefined
@@ -103,7 +103,7 @@ export function decodeMessage(bytes: Uint8Array): Message | undefined {
   return message
 }
 
-export function encodePlea({ firstSeq }: Omit<Plea, "_tag">): Buffer {
+export function encodeCheckpointSearch({ firstSeq }: Omit<CheckpointSearch, "_tag">): Buffer {
   writer.reset()
   writer.byte(VERSION)
   writer.byte(2)
@@ -111,7 +111,7 @@ export function encodePlea({ firstSeq }: Omit<Plea, "_tag">): Buffer {
   return writer.take()
 }
 
-export function encodeOffer({ checkpoint, log }: Omit<Offer, "_tag">): Buffer {
+export function encodeCheckpointOffer({ checkpoint, log }: Omit<CheckpointOffer, "_tag">): Buffer {
   writer.reset()
   writer.byte(VERSION)
   writer.byte(3)
@@ -120,7 +120,7 @@ export function encodeOffer({ checkpoint, log }: Omit<Offer, "_tag">): Buffer {
   return writer.take()
 }
 
-export function encodeShip(ship: Omit<Ship, "_tag">): Buffer {
+export function encodeShip(ship: Omit<ShipMessage, "_tag">): Buffer {
   writer.reset()
   writer.byte(VERSION)
   writer.byte(0)
@@ -130,7 +130,7 @@ export function encodeShip(ship: Omit<Ship, "_tag">): Buffer {
   writer.varint(ship.committed)
   writer.byte(ship.fresh ? 1 : 0)
   writer.float64(ship.echo)
-  writeSpans(writer, ship.spans)
+  writeTermSpans(writer, ship.spans)
   writer.varint(ship.first)
   writer.varint(ship.checkpoint === undefined ? 0 : ship.checkpoint + 1)
   writer.varint(ship.from)
@@ -153,7 +153,7 @@ export function encodeAcknowledgement(acknowledgement: Omit<Acknowledgement, "_t
   return writer.take()
 }
 
-export function writeSpans(target: ByteWriter, spans: ReadonlyArray<Span>): void {
+export function writeTermSpans(target: ByteWriter, spans: ReadonlyArray<TermSpan>): void {
   target.varint(spans.length)
   for (const { term, last } of spans) {
     target.varint(term)
@@ -161,11 +161,11 @@ export function writeSpans(target: ByteWriter, spans: ReadonlyArray<Span>): void
   }
 }
 
-export function readSpans(reader: ByteReader): ReadonlyArray<Span> {
+export function readTermSpans(reader: ByteReader): ReadonlyArray<TermSpan> {
   return Array.from({ length: reader.count() }, () => ({ term: reader.varint(), last: reader.varint() }))
 }
 
-function readKind(kind: number, reader: ByteReader): Message {
+function readKind(kind: number, reader: ByteReader): PeerMessage {
   switch (kind) {
     case 0:
       return readShip(reader)
@@ -180,7 +180,7 @@ function readKind(kind: number, reader: ByteReader): Message {
   }
 }
 
-function readShip(reader: ByteReader): Ship {
+function readShip(reader: ByteReader): ShipMessage {
   return {
     _tag: "Ship",
     to: reader.string(),
@@ -189,7 +189,7 @@ function readShip(reader: ByteReader): Ship {
     committed: reader.varint(),
     fresh: reader.byte() === 1,
     echo: reader.float64(),
-    spans: readSpans(reader),
+    spans: readTermSpans(reader),
     first: reader.varint(),
     checkpoint: readCheckpoint(reader),
     from: reader.varint(),

@@ -1,8 +1,13 @@
-import type { Certificates, ClientOptions, ReplicationMode, Submission } from "../../protocol/mode.ts"
+import type {
+  CheckpointCertificates,
+  ClientOptions,
+  ReplicationMode,
+  SubmittedCall,
+} from "../../protocol/mode.ts"
 import { PrimaryBackupClient } from "./client.ts"
 import { PrimaryBackupReplica } from "./replica.ts"
-import { Renewals } from "./renewals.ts"
-import { type PrimaryBackupOptions, rulesOf } from "./rules.ts"
+import { RenewalCertificates } from "./renewal-certificates.ts"
+import { type PrimaryBackupOptions, primaryBackupRulesOf } from "./rules.ts"
 
 /**
  * Creates the primary-backup replication mode. One replica, the primary, executes commands and ships the
@@ -23,7 +28,7 @@ import { type PrimaryBackupOptions, rulesOf } from "./rules.ts"
  * ```
  */
 export function primaryBackup(options: PrimaryBackupOptions): PrimaryBackupMode {
-  const rules = rulesOf(options)
+  const rules = primaryBackupRulesOf(options)
   const { replicas, acknowledgements, inSyncMin, replication } = rules
   const quorum = replication === "synchronous" ? inSyncMin : acknowledgements + 1
   return Object.freeze({
@@ -38,9 +43,9 @@ export function primaryBackup(options: PrimaryBackupOptions): PrimaryBackupMode 
     uses: ["log", "journal", "checkpoints"],
     storage: "copies",
     tickMs: 50,
-    certificates: ({ roster }): Certificates => new Renewals(rules, roster),
+    certificates: ({ roster }): CheckpointCertificates => new RenewalCertificates(rules, roster),
     replica: (init) => new PrimaryBackupReplica(init, rules),
-    client: <Call extends Submission>(init: ClientOptions) => new PrimaryBackupClient<Call>(init),
+    client: <Call extends SubmittedCall>(init: ClientOptions) => new PrimaryBackupClient<Call>(init),
   } satisfies PrimaryBackupMode)
 }
 

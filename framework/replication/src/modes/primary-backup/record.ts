@@ -1,6 +1,6 @@
 import { ByteReader, ByteWriter, ClientId, Malformed, SessionId } from "@lockstep/core"
 import { type ChangedRow, readRows, writeRows } from "../../storage/changed-row.ts"
-import { keyOf } from "../../replica/work.ts"
+import { batchKeyOf } from "../../replica/batch-work.ts"
 
 /**
  * The result of one batch: its outcomes and the changed actors. The primary creates the record, and every
@@ -28,8 +28,8 @@ export interface JournalRecord {
  * Returns the batch key of the request that produced a record. A session opening uses session 0, because its
  * request had no session id yet.
  */
-export function keyIn(record: JournalRecord): string {
-  return keyOf(record.count === 0 ? { ...record, session: 0 } : record)
+export function batchKeyOfRecord(record: JournalRecord): string {
+  return batchKeyOf(record.count === 0 ? { ...record, session: 0 } : record)
 }
 
 export function encodeRecord(record: JournalRecord): Buffer {

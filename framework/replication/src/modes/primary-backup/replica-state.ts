@@ -1,18 +1,18 @@
 import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
-import type { Past } from "../../replica/past.ts"
-import type { Ledger } from "./ledger.ts"
-import type { Rules } from "./rules.ts"
-import type { Terms } from "./terms.ts"
-import type { Life } from "./term-entry.ts"
+import type { LogCursor } from "../../replica/log-cursor.ts"
+import type { ReplicaStore } from "./store.ts"
+import type { PrimaryBackupRules } from "./rules.ts"
+import type { TermTracker } from "./term-tracker.ts"
+import type { Incarnation } from "./term-entry.ts"
 
 /** State of a replica that is shared by its primary and backup roles. */
 export interface ReplicaState {
   readonly options: ReplicaOptions
-  readonly rules: Rules
-  readonly life: Life
-  readonly past: Past
-  readonly terms: Terms
-  readonly ledger: Ledger
+  readonly rules: PrimaryBackupRules
+  readonly identity: Incarnation
+  readonly logCursor: LogCursor
+  readonly terms: TermTracker
+  readonly store: ReplicaStore
   /** Whether the process is shutting down. */
   isLeaving: boolean
   /** Monotonic time of the current step. */
@@ -27,5 +27,5 @@ export interface ReplicaState {
   /** Number of elections caused by an unresponsive primary since this replica started. */
   failovers: number
   /** Adds outputs to the result of the current step. */
-  readonly say: (...outputs: ReadonlyArray<ReplicaOutput>) => void
+  readonly emit: (...outputs: ReadonlyArray<ReplicaOutput>) => void
 }

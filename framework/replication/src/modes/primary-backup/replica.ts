@@ -1,31 +1,31 @@
 import { type Entry, Malformed, ReplicaId, StateTree } from "@lockstep/core"
-import { Fetch } from "../../storage/fetch.ts"
+import { CheckpointDownload } from "../../storage/checkpoint-download.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
-import type { Attached } from "../../protocol/log.ts"
+import type { LogAttached } from "../../protocol/log.ts"
 import type {
-  Now,
+  ClockReading,
   ReplicaInput,
   ReplicaOptions,
   ReplicaOutput,
   ReplicaProtocol,
 } from "../../protocol/mode.ts"
 import type { ReplicaStatus } from "../../protocol/status.ts"
-import { type Broken, Past } from "../../replica/past.ts"
-import { envelopeOf } from "../../replica/work.ts"
-import { Backup, type Need } from "./backup.ts"
+import { type LogViolation, LogCursor } from "../../replica/log-cursor.ts"
+import { clientEnvelopeOf } from "../../replica/batch-work.ts"
+import { Backup, type CheckpointSource } from "./backup.ts"
 import type { ReplicaState } from "./replica-state.ts"
-import { Ledger } from "./ledger.ts"
-import { decodeMessage, encodeOffer } from "./message.ts"
-import type { Rules } from "./rules.ts"
-import type { Accession } from "./term-report.ts"
+import { ReplicaStore } from "./store.ts"
+import { decodeMessage, encodeCheckpointOffer } from "./message.ts"
+import type { PrimaryBackupRules } from "./rules.ts"
+import type { Promotion } from "./term-report.ts"
 import { Primary } from "./primary.ts"
 import { authenticTermEntry } from "./term-entry.ts"
-import { isSame, Terms } from "./terms.ts"
-import { begunReport } from "./term-report.ts"
-import { peerReport, termStatus, schemaOf, standingOf } from "./term-status.ts"
-import { tell } from "./reply.ts"
-import { decodeQuestion, type Question } from "./request.ts"
-import { OtherSettings } from "./setting.ts"
+import { isSameIncarnation, TermTracker } from "./term-tracker.ts"
+import { termStartReport } from "./term-report.ts"
+import { encodeOwnPeerReport, termStatus, supportedSchemaOf, rosterRoleOf } from "./term-status.ts"
+import { sendReply } from "./reply.ts"
+import { decodeRequest, type ClientRequest } from "./request.ts"
+import { SettingMismatches } from "./setting-mismatches.ts"
 import { decodeSnapshot, encodeSnapshot } from "./snapshot.ts"
 import { LaggingReplica } from "./lagging-replica.ts"
 
@@ -44,22 +44,22 @@ const IDLE_MS = 100
 export class PrimaryBackupReplica implements ReplicaProtocol {
   readonly #options: ReplicaOptions
   readonly #state: ReplicaState
-  readonly #past: Past
-  readonly #terms: Terms
-  readonly #ledger: Ledger
+  readonly #logCursor: LogCursor
+  readonly #terms: TermTracker
+  readonly #store: ReplicaStore
   #role: Primary | Backup
   /**
    * The primary role from this replica's last term as primary, kept to tell clients whether it started their
    * batches.
    */
-  #formerly: Primary | undefined
-  #fetch: Fetch | undefined
+  #formerPrimary: Primary | undefined
+  #fetch: CheckpointDownload | undefined
   /**
    * Set while the log is truncated past this replica's position, so that it needs a checkpoint to continue.
    */
   #lagging: LaggingReplica | undefined
   /** The first entry after a gap in the log, or 0 if no gap was found. */
-  #goesOnAt = 0
+  #firstSeqAfterGap = 0
   #outputs: Array<ReplicaOutput> = []
   /** The last entry that was already in the log when this replica started. */
   #replayUntil: number | undefined
@@ -67,22 +67,22 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   #isDone = false
   #malformed = 0
   #reportedAtMs = Number.NEGATIVE_INFINITY
-  readonly #otherSettings: OtherSettings
+  readonly #settingMismatches: SettingMismatches
 
-  constructor(options: ReplicaOptions, rules: Rules) {
+  constructor(options: ReplicaOptions, rules: PrimaryBackupRules) {
     this.#options = options
-    this.#past = new Past(options)
-    this.#terms = new Terms(rules, options.roster)
-    this.#ledger = new Ledger(options)
-    const log = this.#ledger.restore(options.restore, this.#terms)
-    if (log !== undefined) this.#past.restore(log)
+    this.#logCursor = new LogCursor(options)
+    this.#terms = new TermTracker(rules, options.roster)
+    this.#store = new ReplicaStore(options)
+    const log = this.#store.restore(options.restore, this.#terms)
+    if (log !== undefined) this.#logCursor.restore(log)
     this.#state = {
       options,
       rules,
-      life: { replica: options.replica, incarnation: options.incarnation ?? "only" },
-      past: this.#past,
+      identity: { replica: options.replica, incarnation: options.incarnation ?? "only" },
+      logCursor: this.#logCursor,
       terms: this.#terms,
-      ledger: this.#ledger,
+      store: this.#store,
       isLeaving: false,
       nowMs: 0,
       executions: 0,
@@ -90,15 +90,15 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       truncated: 0,
       degradedCommands: 0,
       failovers: 0,
-      say: (...outputs) => void this.#outputs.push(...outputs),
+      emit: (...outputs) => void this.#outputs.push(...outputs),
     }
     this.#role = new Backup(this.#state)
-    this.#otherSettings = new OtherSettings(this.#state)
+    this.#settingMismatches = new SettingMismatches(this.#state)
   }
 
   get status(): ReplicaStatus {
-    const { seq: applied, chain } = this.#past
-    const { shelved, actors, sessions } = this.#ledger
+    const { seq: applied, chain } = this.#logCursor
+    const { lastCheckpoint: shelved, actors, sessions } = this.#store
     return {
       applied,
       chain,
@@ -112,34 +112,36 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       stable: shelved.position,
       durable: shelved.position,
       roster: this.#terms.roster,
-      role: standingOf(this.#state),
+      role: rosterRoleOf(this.#state),
       onProbation: this.#options.probation === "open",
       probation: this.#options.probation,
-      schema: schemaOf(this.#state),
-      waits: this.#lagging?.waits,
+      schema: supportedSchemaOf(this.#state),
+      waits: this.#lagging?.waitReason,
       repeated: 0,
       malformed: this.#malformed,
       term: termStatus(this.#state, this.#role),
-      stateDigest: () => this.#ledger.digest(),
+      stateDigest: () => this.#store.digest(),
     }
   }
 
   /** Whether the replica has read all entries that were in the log when it started. */
   get #isCaughtUp(): boolean {
     return (
-      this.#lagging === undefined && this.#replayUntil !== undefined && this.#past.seq >= this.#replayUntil
+      this.#lagging === undefined &&
+      this.#replayUntil !== undefined &&
+      this.#logCursor.seq >= this.#replayUntil
     )
   }
 
-  step(input: ReplicaInput, now?: Now): ReadonlyArray<ReplicaOutput> {
+  step(input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput> {
     const beforeMs = this.#state.nowMs
     this.#state.nowMs = Math.max(beforeMs, now?.monotonicMs ?? beforeMs)
-    const deafMs = this.#state.nowMs - beforeMs - IDLE_MS
-    if (deafMs > 0 && this.#role instanceof Primary) this.#role.awoke(deafMs)
+    const stallMs = this.#state.nowMs - beforeMs - IDLE_MS
+    if (stallMs > 0 && this.#role instanceof Primary) this.#role.excludeStall(stallMs)
     this.#outputs = []
     if (this.#halted !== undefined || this.#isDone) return this.#outputs
     try {
-      this.#take(input)
+      this.#handleInput(input)
       if (this.#halted === undefined && !this.#isDone) this.#checkpoint()
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
@@ -148,7 +150,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     return this.#outputs
   }
 
-  #take(input: ReplicaInput): void {
+  #handleInput(input: ReplicaInput): void {
     const role = this.#role
     switch (input._tag) {
       case "Roster": // this mode reads rosters from the log
@@ -161,17 +163,17 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
         for (const entry of input.entries) if (!this.#follow(entry)) break
         return
       case "Message":
-        return this.#ask(input.bytes)
+        return this.#handleRequest(input.bytes)
       case "Peer":
-        return this.#hear(input.from, input.bytes)
+        return this.#handlePeerMessage(input.from, input.bytes)
       case "Answer":
-        return this.#fetched(input)
+        return this.#handleFetchReply(input)
       case "Continue":
-        return this.#ledger.proceed()
+        return this.#store.continueCheckpoint()
       case "Persisted":
-        return this.#state.say(...this.#ledger.persisted(input.seq, input.fetched))
+        return this.#state.emit(...this.#store.persisted(input.seq, input.fetched))
       case "Journaled":
-        this.#ledger.journaled(input.write)
+        this.#store.journaled(input.write)
         return this.#fetch === undefined ? role.journaled() : undefined
       case "Executed":
         return role.executed(input.executed)
@@ -185,32 +187,32 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     }
   }
 
-  #attach(log: Attached): void {
+  #attach(log: LogAttached): void {
     if (log.logId !== this.#options.logId)
       return this.#halt(
         "log-recreated",
         `the log was recreated: its id is ${log.logId}, but this replica expects ${this.#options.logId}`,
       )
-    const firstSeq = Math.max(log.firstSeq, this.#goesOnAt)
-    const isBehind = firstSeq > Math.max(1, this.#past.seq)
+    const firstSeq = Math.max(log.firstSeq, this.#firstSeqAfterGap)
+    const isBehind = firstSeq > Math.max(1, this.#logCursor.seq)
     this.#lagging = isBehind ? new LaggingReplica(firstSeq) : undefined
-    this.#replayUntil ??= this.#past.replayUntil(log)
-    if (!isBehind) this.#past.attached(log, this.#state.nowMs)
+    this.#replayUntil ??= this.#logCursor.replayUntil(log)
+    if (!isBehind) this.#logCursor.attached(log, this.#state.nowMs)
     else if (this.#role instanceof Primary) this.#resign(this.#role, "failover")
   }
 
   #tick(): void {
-    const standing = this.#past.tick(this.#state.nowMs)
-    if (standing === "reattach") this.#state.say({ _tag: "Reattach" })
-    else if (standing !== "wait") this.#complain(standing)
+    const standing = this.#logCursor.tick(this.#state.nowMs)
+    if (standing === "reattach") this.#state.emit({ _tag: "Reattach" })
+    else if (standing !== "wait") this.#handleBrokenLog(standing)
     if (this.#halted !== undefined) return
-    this.#ledger.tick()
+    this.#store.tick()
     if (this.#fetch?.isIdle(this.#state.nowMs) === true) this.#fetch = undefined
-    if (this.#fetch === undefined) this.#plead()
+    if (this.#fetch === undefined) this.#searchForCheckpoint()
     if (this.#fetch === undefined && (this.#role instanceof Primary || this.#isCaughtUp)) this.#role.tick()
     if (this.#state.nowMs - this.#reportedAtMs < REPORT_MS) return
     this.#reportedAtMs = this.#state.nowMs
-    this.#state.say({ _tag: "Tell", bytes: peerReport(this.#state) })
+    this.#state.emit({ _tag: "SendToPeer", bytes: encodeOwnPeerReport(this.#state) })
   }
 
   /**
@@ -219,37 +221,37 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    */
   #follow(entry: Entry): boolean {
     if (this.#lagging !== undefined) return false
-    const continuation = this.#past.follow(entry)
+    const continuation = this.#logCursor.follow(entry)
     if (continuation === "again") return true
     if (continuation === "reattach") {
-      this.#state.say({ _tag: "Reattach" })
+      this.#state.emit({ _tag: "Reattach" })
       return false
     }
     if (continuation !== "next") {
-      this.#complain(continuation)
+      this.#handleBrokenLog(continuation)
       return false
     }
-    this.#read(entry)
+    this.#applyEntry(entry)
     return true
   }
 
-  #read(entry: Entry): void {
-    this.#ledger.read(entry)
+  #applyEntry(entry: Entry): void {
+    this.#store.countLogEntry(entry)
     const envelope = authenticTermEntry(entry)
     const before = this.#terms.current
-    const change = envelope && this.#terms.take(envelope, entry.source, entry.timeNs)
+    const change = envelope && this.#terms.apply(envelope, entry.source, entry.timeNs)
     if (envelope === undefined || change === undefined) {
       this.#malformed++
       return
     }
     if (envelope._tag === "Reconfiguration") {
-      const role = standingOf(this.#state)
-      this.#state.say({ _tag: "Report", event: { event: "membership", ...envelope.roster, role } })
+      const role = rosterRoleOf(this.#state)
+      this.#state.emit({ _tag: "Report", event: { event: "membership", ...envelope.roster, role } })
     }
     if (change !== "elected" && change !== "renewed") return
     const byOffers = before.term === 0 ? "first" : "failover"
     const cause = envelope._tag === "Renewal" ? "hand-over" : byOffers
-    const isNew = this.#past.seq > (this.#replayUntil ?? Number.POSITIVE_INFINITY)
+    const isNew = this.#logCursor.seq > (this.#replayUntil ?? Number.POSITIVE_INFINITY)
     if (isNew && cause === "failover") this.#state.failovers++
     this.#termChanged(change, { before, cause })
   }
@@ -258,17 +260,17 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    * Handles an election or a renewal, and switches roles if this replica has become or ceased to be the
    * primary.
    */
-  #termChanged(change: "elected" | "renewed", how: Omit<Accession, "silentSinceMs">): void {
-    const { life } = this.#state
+  #termChanged(change: "elected" | "renewed", how: Omit<Promotion, "silentSinceMs">): void {
+    const { identity: life } = this.#state
     const { primary } = this.#terms.current
     const role = this.#role
-    const isPrimary = primary !== undefined && isSame(primary, life)
-    this.#state.say({ _tag: "Truncatable", below: this.#terms.current.logBelow })
+    const isPrimary = primary !== undefined && isSameIncarnation(primary, life)
+    this.#state.emit({ _tag: "Truncatable", below: this.#terms.current.logBelow })
     if (change === "renewed" && role instanceof Primary) return isPrimary ? role.renewed() : undefined
     if (change === "elected") {
-      this.#state.say({
+      this.#state.emit({
         _tag: "Report",
-        event: { event: "term", ...begunReport(this.#state, { ...how, isPrimary }) },
+        event: { event: "term", ...termStartReport(this.#state, { ...how, isPrimary }) },
       })
       const backup = role instanceof Primary ? this.#resign(role, how.cause) : role
       if (isPrimary) {
@@ -279,30 +281,30 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
     if (this.#role instanceof Backup) this.#role.termChanged(change)
   }
 
-  #resign(role: Primary, cause: Accession["cause"]): Backup {
+  #resign(role: Primary, cause: Promotion["cause"]): Backup {
     role.end(cause === "hand-over" ? cause : "failover")
-    this.#formerly = role
-    this.#ledger.hide()
+    this.#formerPrimary = role
+    this.#store.hideUncommitted()
     const backup = (this.#role = new Backup(this.#state))
-    for (const question of role.held) this.#elsewhere(question)
+    for (const request of role.held) this.#redirect(request)
     return backup
   }
 
-  #ask(bytes: Uint8Array): void {
-    const question = this.#understand(bytes)
-    if (question === undefined) return
-    if (question._tag === "Locate") return this.#elsewhere(question)
+  #handleRequest(bytes: Uint8Array): void {
+    const request = this.#tryDecodeRequest(bytes)
+    if (request === undefined) return
+    if (request._tag === "Locate") return this.#redirect(request)
     const { term } = this.#terms.current
     const role = this.#role
-    const isBounded = question._tag === "Read" && question.maxStalenessMs !== undefined
-    if (isBounded && role instanceof Backup && this.#fetch === undefined) return role.ask(question)
-    if (role instanceof Primary && question.term === term) return role.ask(question)
-    this.#elsewhere(question)
+    const isBounded = request._tag === "Read" && request.maxStalenessMs !== undefined
+    if (isBounded && role instanceof Backup && this.#fetch === undefined) return role.handleRequest(request)
+    if (role instanceof Primary && request.term === term) return role.handleRequest(request)
+    this.#redirect(request)
   }
 
-  #understand(bytes: Uint8Array): Question | undefined {
+  #tryDecodeRequest(bytes: Uint8Array): ClientRequest | undefined {
     try {
-      return decodeQuestion(bytes)
+      return decodeRequest(bytes)
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
       this.#malformed++
@@ -314,35 +316,35 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    * Replies `Elsewhere` with the current primary. Used for `Locate`, and for requests addressed to another
    * replica or term.
    */
-  #elsewhere(question: Question): void {
+  #redirect(request: ClientRequest): void {
     const { term, primary } = this.#terms.current
-    const former = this.#formerly
-    const isNamed = question._tag !== "Locate"
-    const wasMeant = isNamed && former?.term === question.term
-    const untouched = wasMeant && former.term < term && former.isUntouched(question.client, question.envelope)
-    const number = isNamed ? envelopeOf(question.client, question.envelope)?.number : undefined
-    const copy = "copy" in question && (!wasMeant || untouched) ? question.copy : undefined
+    const former = this.#formerPrimary
+    const isNamed = request._tag !== "Locate"
+    const wasMeant = isNamed && former?.term === request.term
+    const untouched = wasMeant && former.term < term && former.neverStarted(request.client, request.envelope)
+    const number = isNamed ? clientEnvelopeOf(request.client, request.envelope)?.number : undefined
+    const copy = "copy" in request && (!wasMeant || untouched) ? request.copy : undefined
     const about = { term, primary: primary?.replica, number, untouched, copy }
-    tell(this.#state, question.client, { _tag: "Elsewhere", ...about })
+    sendReply(this.#state, request.client, { _tag: "Elsewhere", ...about })
   }
 
-  #hear(from: string, bytes: Uint8Array): void {
+  #handlePeerMessage(from: string, bytes: Uint8Array): void {
     try {
       const message = decodeMessage(bytes)
-      if (message === undefined) return this.#compare(from, bytes)
+      if (message === undefined) return this.#checkPeerSetting(from, bytes)
       const peer = ReplicaId(from)
       const role = this.#role
       if (message._tag === "Acknowledgement")
-        return role instanceof Primary ? role.hear(peer, message) : undefined
-      if (message._tag === "Plea") return this.#offer(peer, message.firstSeq)
+        return role instanceof Primary ? role.handleAcknowledgement(peer, message) : undefined
+      if (message._tag === "Plea") return this.#offerCheckpoint(peer, message.firstSeq)
       if (role instanceof Primary || this.#fetch !== undefined) return
       // until the log is replayed, this replica's view of the primary may be outdated
       if (this.#lagging === undefined && !this.#isCaughtUp) return
       const isShip = message._tag === "Ship"
       const need =
-        this.#lagging?.hear(peer, message) ??
-        (isShip && !this.#lagging ? role.hear(peer, message) : undefined)
-      if (need !== undefined) this.#begin(need)
+        this.#lagging?.handleMessage(peer, message) ??
+        (isShip && !this.#lagging ? role.handleShip(peer, message) : undefined)
+      if (need !== undefined) this.#startFetch(need)
     } catch (cause) {
       if (!(cause instanceof Malformed || cause instanceof TypeError)) throw cause
       this.#malformed++
@@ -350,34 +352,35 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   }
 
   /** Handles a peer's status report, and halts if this replica's mode setting conflicts with the group's. */
-  #compare(from: string, bytes: Uint8Array): void {
+  #checkPeerSetting(from: string, bytes: Uint8Array): void {
     // report back immediately, so that the peer notices the change too
-    if (this.#otherSettings.hear(from, bytes)) this.#reportedAtMs = Number.NEGATIVE_INFINITY
-    const verdict = this.#isCaughtUp ? this.#otherSettings.verdict(this.#role) : undefined
+    if (this.#settingMismatches.handlePeerReport(from, bytes)) this.#reportedAtMs = Number.NEGATIVE_INFINITY
+    const verdict = this.#isCaughtUp ? this.#settingMismatches.haltReason(this.#role) : undefined
     if (verdict !== undefined) this.#halt("other-setting", verdict)
   }
 
-  #plead(): void {
+  #searchForCheckpoint(): void {
     const plea = this.#lagging?.tick(this.#state.nowMs) ?? []
-    if ("from" in plea) this.#begin(plea)
-    else this.#state.say(...plea)
+    if ("from" in plea) this.#startFetch(plea)
+    else this.#state.emit(...plea)
   }
 
-  #offer(to: ReplicaId, firstSeq: number): void {
-    const { position: checkpoint, log } = this.#ledger.shelved
+  #offerCheckpoint(to: ReplicaId, firstSeq: number): void {
+    const { position: checkpoint, log } = this.#store.lastCheckpoint
     if (this.#lagging !== undefined) return
-    if (log + 1 < firstSeq) this.#ledger.wantsCheckpoint = true
-    else this.#state.say({ _tag: "Tell", to, bytes: encodeOffer({ checkpoint, log }) })
+    if (log + 1 < firstSeq) this.#store.wantsCheckpoint = true
+    else this.#state.emit({ _tag: "SendToPeer", to, bytes: encodeCheckpointOffer({ checkpoint, log }) })
   }
 
   /**
    * Starts fetching a checkpoint. If the primary has none yet, a lagging replica waits, and any other replica
    * resets its state.
    */
-  #begin({ from, checkpoint }: Need): void {
-    if (checkpoint === undefined) return this.#lagging === undefined ? this.#beginAnew() : undefined
-    const { nowMs, say } = this.#state
-    this.#fetch = new Fetch(from, {
+  #startFetch({ from, checkpoint }: CheckpointSource): void {
+    if (checkpoint === undefined)
+      return this.#lagging === undefined ? this.#installEmptyCheckpoint() : undefined
+    const { nowMs, emit: say } = this.#state
+    this.#fetch = new CheckpointDownload(from, {
       seq: checkpoint,
       staged: this.#options.staged ?? [],
       read: (header) => decodeSnapshot(header),
@@ -390,48 +393,48 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    * Resets the replica by installing an empty checkpoint. Used when its history has diverged and the primary
    * still has all records.
    */
-  #beginAnew(): void {
-    const nothing = { position: 0, spans: [], log: this.#past.position, root: new StateTree().root() }
+  #installEmptyCheckpoint(): void {
+    const nothing = { position: 0, spans: [], log: this.#logCursor.position, root: new StateTree().root() }
     const checkpoint = { seq: 0, header: encodeSnapshot(nothing, this.#terms), buckets: new Map() }
     this.#isDone = true
-    this.#state.say({ _tag: "Install", checkpoint })
+    this.#state.emit({ _tag: "Install", checkpoint })
   }
 
-  #fetched(input: ReplicaInput & { readonly _tag: "Answer" }): void {
+  #handleFetchReply(input: ReplicaInput & { readonly _tag: "Answer" }): void {
     const fetch = this.#fetch
     if (fetch === undefined || input.from !== fetch.from) return
-    const outputs = fetch.answered(input.answer, this.#state.nowMs)
+    const outputs = fetch.handleReply(input.answer, this.#state.nowMs)
     if (outputs === "gone") {
       this.#fetch = undefined
       return
     }
-    this.#state.say(...outputs)
+    this.#state.emit(...outputs)
     const checkpoint = fetch.complete
     if (checkpoint === undefined) return
     this.#isDone = true
-    this.#state.say({ _tag: "Install", checkpoint })
+    this.#state.emit({ _tag: "Install", checkpoint })
   }
 
   #checkpoint(): void {
     if (this.#fetch !== undefined) return
     // the log may be truncated past this replica's checkpoint
-    if (this.#isCaughtUp && this.#ledger.shelved.log < this.#terms.current.logBelow)
-      this.#ledger.wantsCheckpoint = true
-    const changes = this.#ledger.checkpoint(this.#past.position, this.#terms)
-    if (changes !== undefined) this.#state.say({ _tag: "Persist", changes })
-    if (this.#ledger.asks()) this.#state.say({ _tag: "Continue" })
+    if (this.#isCaughtUp && this.#store.lastCheckpoint.log < this.#terms.current.logBelow)
+      this.#store.wantsCheckpoint = true
+    const changes = this.#store.checkpoint(this.#logCursor.position, this.#terms)
+    if (changes !== undefined) this.#state.emit({ _tag: "Persist", changes })
+    if (this.#store.needsContinue()) this.#state.emit({ _tag: "Continue" })
   }
 
   /**
    * Handles a log that contradicts the entries already read. Tries another server first, which may have an
    * intact copy. After that, fetches a checkpoint if the log only has a gap, and otherwise halts.
    */
-  #complain({ reason, detail, goesOnAt }: Broken): void {
-    const mayBeWhole = this.#past.suspect()
-    if (mayBeWhole) this.#state.say({ _tag: "Reattach", complaint: this.#haltReport(reason, detail) })
+  #handleBrokenLog({ reason, detail, goesOnAt }: LogViolation): void {
+    const mayBeWhole = this.#logCursor.suspect()
+    if (mayBeWhole) this.#state.emit({ _tag: "Reattach", complaint: this.#haltReport(reason, detail) })
     else if (goesOnAt === undefined) this.#halt(reason, detail)
     // a checkpoint from beyond the gap covers the missing entries
-    else this.#lagging = new LaggingReplica((this.#goesOnAt = goesOnAt))
+    else this.#lagging = new LaggingReplica((this.#firstSeqAfterGap = goesOnAt))
   }
 
   #rejoin(reason: HaltReport["reason"], detail: string): void {
@@ -441,10 +444,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
 
   #halt(reason: HaltReport["reason"], detail: string): void {
     this.#halted = this.#haltReport(reason, detail)
-    this.#state.say({ _tag: "Halt", report: this.#halted })
+    this.#state.emit({ _tag: "Halt", report: this.#halted })
   }
 
   #haltReport(reason: HaltReport["reason"], detail: string): HaltReport {
-    return { reason, detail, applied: this.#past.seq, chain: this.#past.chain }
+    return { reason, detail, applied: this.#logCursor.seq, chain: this.#logCursor.chain }
   }
 }

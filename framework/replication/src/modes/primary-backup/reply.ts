@@ -3,20 +3,20 @@ import type { ReplicaState } from "./replica-state.ts"
 import { encodeReply, type Reply } from "./request.ts"
 
 /** Sends a reply to a client, split into several messages if the outcomes are large. */
-export function tell(
-  { options, say }: Pick<ReplicaState, "options" | "say">,
+export function sendReply(
+  { options, emit: say }: Pick<ReplicaState, "options" | "emit">,
   client: ClientId,
   reply: Reply,
-  outcomes: Buffer = NOTHING,
+  outcomes: Buffer = NO_OUTCOMES,
 ): void {
   for (const bytes of encodeVote(options.replica, encodeReply(reply), outcomes))
     say({ _tag: "Send", to: client, bytes })
 }
 
 /** Creates the `Answered` reply for a batch whose outcomes are as of `position`. */
-export function answerTo(batch: Batch, term: number, position: number): Reply {
+export function answeredReplyFor(batch: Batch, term: number, position: number): Reply {
   const { session, number, commands } = batch
   return { _tag: "Answered", term, session, number, count: commands.length, position }
 }
 
-const NOTHING = Buffer.alloc(0)
+const NO_OUTCOMES = Buffer.alloc(0)

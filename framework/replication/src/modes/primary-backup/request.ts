@@ -4,7 +4,7 @@ import { ByteReader, ByteWriter, ClientId, Malformed, ReplicaId } from "@lockste
 // them may be lost.
 
 /** A request from a client to a primary-backup replica. */
-export type Question =
+export type ClientRequest =
   /** Asks the primary of `term` to execute the envelope, which is a batch or a session opening. */
   | {
       readonly _tag: "Execute"
@@ -104,27 +104,27 @@ export type Reply =
   /** The backup cannot serve the query within its staleness bound. */
   | { readonly _tag: "Stale"; readonly term: number; readonly number: number }
 
-export function encodeQuestion(question: Question): Buffer {
+export function encodeRequest(request: ClientRequest): Buffer {
   writer.reset()
   writer.byte(VERSION)
-  writer.byte(QUESTIONS.indexOf(question._tag))
-  writer.string(question.client)
-  if (question._tag === "Locate") return writer.take()
-  writer.varint(question.term)
-  if (question._tag === "Read") {
-    writer.varint(question.maxStalenessMs === undefined ? 0 : Math.ceil(question.maxStalenessMs) + 1)
-    writer.varint(question.atLeast)
+  writer.byte(REQUEST_TAGS.indexOf(request._tag))
+  writer.string(request.client)
+  if (request._tag === "Locate") return writer.take()
+  writer.varint(request.term)
+  if (request._tag === "Read") {
+    writer.varint(request.maxStalenessMs === undefined ? 0 : Math.ceil(request.maxStalenessMs) + 1)
+    writer.varint(request.atLeast)
   }
-  if ("copy" in question) writer.varint(question.copy)
-  writer.raw(question.envelope)
+  if ("copy" in request) writer.varint(request.copy)
+  writer.raw(request.envelope)
   return writer.take()
 }
 
 /** Decodes a client request. Throws {@link Malformed} if the bytes are invalid. */
-export function decodeQuestion(bytes: Uint8Array): Question {
+export function decodeRequest(bytes: Uint8Array): ClientRequest {
   const reader = new ByteReader(bytes)
   if (reader.byte() !== VERSION) throw new Malformed("unsupported request format version")
-  const _tag = QUESTIONS[reader.byte()]
+  const _tag = REQUEST_TAGS[reader.byte()]
   const client = reader.name(ClientId)
   if (_tag === undefined) throw new Malformed("unknown request type")
   if (_tag === "Locate") {
@@ -147,7 +147,7 @@ export function decodeQuestion(bytes: Uint8Array): Question {
 export function encodeReply(reply: Reply): Buffer {
   writer.reset()
   writer.byte(VERSION)
-  writer.byte(REPLIES.indexOf(reply._tag))
+  writer.byte(REPLY_TAGS.indexOf(reply._tag))
   writer.varint(reply.term)
   writer.varint(reply.number === undefined ? 0 : reply.number + 1)
   switch (reply._tag) {
@@ -176,7 +176,7 @@ export function encodeReply(reply: Reply): Buffer {
 export function decodeReply(bytes: Uint8Array): Reply {
   const reader = new ByteReader(bytes)
   if (reader.byte() !== VERSION) throw new Malformed("unsupported reply format version")
-  const _tag = REPLIES[reader.byte()]
+  const _tag = REPLY_TAGS[reader.byte()]
   const term = reader.varint()
   const named = reader.varint()
   const number = named - 1
@@ -187,7 +187,7 @@ export function decodeReply(bytes: Uint8Array): Reply {
     const next = reader.varint()
     const copy = next === 0 ? undefined : next - 1
     reader.end()
-    const primary = name === "" ? undefined : nameOf(name)
+    const primary = name === "" ? undefined : parseReplicaId(name)
     return { _tag, term, number: named === 0 ? undefined : number, primary, untouched, copy }
   }
   if (named === 0) throw new Malformed("reply has no batch number")
@@ -217,7 +217,7 @@ function readRest(
   }
 }
 
-function nameOf(name: string): ReplicaId {
+function parseReplicaId(name: string): ReplicaId {
   try {
     return ReplicaId(name)
   } catch {
@@ -226,6 +226,6 @@ function nameOf(name: string): ReplicaId {
 }
 
 const VERSION = 0x51
-const QUESTIONS = ["Execute", "LookUp", "Read", "Locate", "ExecuteAgain", "Withdraw"] as const
-const REPLIES = ["Answered", "Elsewhere", "Refused", "Unrecorded", "Stale"] as const
+const REQUEST_TAGS = ["Execute", "LookUp", "Read", "Locate", "ExecuteAgain", "Withdraw"] as const
+const REPLY_TAGS = ["Answered", "Elsewhere", "Refused", "Unrecorded", "Stale"] as const
 const writer = new ByteWriter(4096)

@@ -50,13 +50,13 @@ export interface Timing {
   readonly backupTimeoutMs: number
 }
 
-export const TIMING: Timing = { leaseMs: 1000, clockErrorMs: 100, backupTimeoutMs: 500 }
+export const DEFAULT_TIMING: Timing = { leaseMs: 1000, clockErrorMs: 100, backupTimeoutMs: 500 }
 
 /**
  * The validated primary-backup options with defaults applied. Shared by the primary, the backups, and other
  * readers of the log.
  */
-export interface Rules extends Timing {
+export interface PrimaryBackupRules extends Timing {
   readonly replication: PrimaryBackupOptions["replication"]
   readonly replicas: number
   readonly inSyncMin: number
@@ -65,9 +65,9 @@ export interface Rules extends Timing {
   readonly below: "refuse" | "degrade"
 }
 
-export function rulesOf(options: PrimaryBackupOptions): Rules {
+export function primaryBackupRulesOf(options: PrimaryBackupOptions): PrimaryBackupRules {
   const { replication, replicas = 3 } = options
-  const timing = { ...TIMING, ...options.timing }
+  const timing = { ...DEFAULT_TIMING, ...options.timing }
   const k = replication === "semi-synchronous" ? (options.acknowledgements ?? 1) : 0
   const inSyncMin = replication === "synchronous" ? (options.inSyncMin ?? 1) : 1
   if (!Number.isSafeInteger(replicas) || replicas < 1)

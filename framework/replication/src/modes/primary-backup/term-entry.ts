@@ -10,7 +10,7 @@ import {
   ReplicaId,
   ROSTER_NAMES_MAX,
 } from "@lockstep/core"
-import { authentic } from "../../replica/authentic.ts"
+import { authenticEnvelopeOf } from "../../replica/authentic-envelope.ts"
 
 // The entries that primary-backup replicas append to the log. The log's consensus thereby decides the primary
 // and the in-sync set, at the same position for all replicas.
@@ -19,7 +19,7 @@ import { authentic } from "../../replica/authentic.ts"
  * One process lifetime of a replica. A restarted replica may have lost data, so it counts as a different
  * participant.
  */
-export interface Life {
+export interface Incarnation {
   readonly replica: ReplicaId
   /** A random id that each process generates at startup. Empty if not yet known. */
   readonly incarnation: string
@@ -31,7 +31,7 @@ export interface Life {
  */
 export interface Renewal {
   readonly _tag: "Renewal"
-  readonly primary: Life
+  readonly primary: Incarnation
   readonly term: number
   /**
    * Sequence number of the renewal within its term, from 1. A renewal that is appended after a later one has
@@ -44,7 +44,7 @@ export interface Renewal {
    */
   readonly leaseMs: number
   /** The in-sync set, including the primary. Only these replicas can be elected. */
-  readonly inSync: ReadonlyArray<Life>
+  readonly inSync: ReadonlyArray<Incarnation>
   /** Number of in-sync backups that hold each write acknowledged from now on. */
   readonly acknowledgements: number
   /** The last acknowledged position. */
@@ -69,7 +69,7 @@ export interface Renewal {
  */
 export interface Candidacy {
   readonly _tag: "Candidacy"
-  readonly candidate: Life
+  readonly candidate: Incarnation
   /** The term that the candidate wants to lead: the current term + 1. */
   readonly term: number
   /**
@@ -93,12 +93,12 @@ const CANDIDACY = 6
  * it is malformed, forged, or belongs to another mode.
  */
 export function authenticTermEntry(entry: Entry): TermEntry | undefined {
-  const envelope = authentic(entry)
+  const envelope = authenticEnvelopeOf(entry)
   if (envelope?._tag !== "ModeEntry") return envelope
   try {
-    const said = readTermEntry(envelope)
-    const { replica } = said._tag === "Renewal" ? said.primary : said.candidate
-    return entry.source === `replica.${replica}` ? said : undefined
+    const decoded = readTermEntry(envelope)
+    const { replica } = decoded._tag === "Renewal" ? decoded.primary : decoded.candidate
+    return entry.source === `replica.${replica}` ? decoded : undefined
   } catch (cause) {
     if (cause instanceof Malformed) return undefined
     throw cause
@@ -123,18 +123,18 @@ function readTermEntry({ kind, body }: ModeEntry): Renewal | Candidacy {
   if (kind !== RENEWAL && kind !== CANDIDACY)
     throw new Malformed(`log entry of kind ${kind} belongs to another replication mode`)
   const reader = new ByteReader(body)
-  const said = kind === RENEWAL ? readRenewal(reader) : readCandidacy(reader)
+  const decoded = kind === RENEWAL ? readRenewal(reader) : readCandidacy(reader)
   reader.end()
-  return said
+  return decoded
 }
 
 function writeRenewal(writer: ByteWriter, renewal: Omit<Renewal, "_tag">): void {
-  writeLife(writer, renewal.primary)
+  writeIncarnation(writer, renewal.primary)
   writer.varint(renewal.term)
   writer.varint(renewal.number)
   writer.varint(renewal.leaseMs)
   writer.varint(renewal.inSync.length)
-  for (const life of renewal.inSync) writeLife(writer, life)
+  for (const identity of renewal.inSync) writeIncarnation(writer, identity)
   writer.varint(renewal.acknowledgements)
   writer.varint(renewal.committed)
   writer.varint(renewal.horizon)
@@ -143,16 +143,16 @@ function writeRenewal(writer: ByteWriter, renewal: Omit<Renewal, "_tag">): void 
 }
 
 function readRenewal(reader: ByteReader): Renewal {
-  const primary = readLife(reader)
+  const primary = readIncarnation(reader)
   const term = reader.varint()
   const number = reader.varint()
   const leaseMs = reader.varint()
-  const inSync = readLives(reader)
+  const inSync = readIncarnations(reader)
   const acknowledgements = reader.varint()
   const committed = reader.varint()
   const horizon = reader.varint()
   const name = reader.string()
-  const successor = name === "" ? undefined : toReplica(name)
+  const successor = name === "" ? undefined : parseReplicaId(name)
   const logBelow = reader.varint()
   return {
     _tag: "Renewal",
@@ -170,7 +170,7 @@ function readRenewal(reader: ByteReader): Renewal {
 }
 
 export function writeCandidacy(writer: ByteWriter, candidacy: Omit<Candidacy, "_tag">): void {
-  writeLife(writer, candidacy.candidate)
+  writeIncarnation(writer, candidacy.candidate)
   writer.varint(candidacy.term)
   writer.varint(candidacy.after)
   writer.varint(candidacy.lastTerm)
@@ -181,7 +181,7 @@ export function writeCandidacy(writer: ByteWriter, candidacy: Omit<Candidacy, "_
 export function readCandidacy(reader: ByteReader): Candidacy {
   return {
     _tag: "Candidacy",
-    candidate: readLife(reader),
+    candidate: readIncarnation(reader),
     term: reader.varint(),
     after: reader.varint(),
     lastTerm: reader.varint(),
@@ -189,13 +189,13 @@ export function readCandidacy(reader: ByteReader): Candidacy {
   }
 }
 
-export function writeLife(writer: ByteWriter, life: Life): void {
-  writer.string(life.replica)
-  writer.string(life.incarnation)
+export function writeIncarnation(writer: ByteWriter, identity: Incarnation): void {
+  writer.string(identity.replica)
+  writer.string(identity.incarnation)
 }
 
 /** Reads a replica id and its incarnation. Throws {@link Malformed} if the bytes are invalid. */
-export function readLife(reader: ByteReader): Life {
+export function readIncarnation(reader: ByteReader): Incarnation {
   const replica = reader.name(ReplicaId)
   const incarnation = reader.string()
   if (incarnation.length > INCARNATION_LENGTH_MAX)
@@ -204,15 +204,15 @@ export function readLife(reader: ByteReader): Life {
 }
 
 /** Reads a length-prefixed list of incarnations. Throws {@link Malformed} if the bytes are invalid. */
-export function readLives(reader: ByteReader): ReadonlyArray<Life> {
+export function readIncarnations(reader: ByteReader): ReadonlyArray<Incarnation> {
   const count = reader.count()
   if (count > ROSTER_NAMES_MAX) throw new Malformed(`in-sync set has more than ${ROSTER_NAMES_MAX} replicas`)
-  return Array.from({ length: count }, () => readLife(reader))
+  return Array.from({ length: count }, () => readIncarnation(reader))
 }
 
 const INCARNATION_LENGTH_MAX = 64
 
-function toReplica(name: string): ReplicaId {
+function parseReplicaId(name: string): ReplicaId {
   try {
     return ReplicaId(name)
   } catch {

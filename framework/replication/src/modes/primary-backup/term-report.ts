@@ -1,11 +1,11 @@
-import type { Succession, TermBegun, TermReport } from "../../protocol/term.ts"
+import type { PrimarySuccession, TermStarted, TermReport } from "../../protocol/term.ts"
 import type { ReplicaState } from "./replica-state.ts"
-import type { Term } from "./terms.ts"
+import type { TermState } from "./term-tracker.ts"
 
 /** Describes how a replica became the primary. */
-export interface Accession extends Pick<Succession, "cause"> {
+export interface Promotion extends Pick<PrimarySuccession, "cause"> {
   /** The state of the previous term. */
-  readonly before: Term
+  readonly before: TermState
   /** Local time since which this replica had received nothing from a primary. */
   readonly silentSinceMs: number
 }
@@ -25,9 +25,9 @@ export function termReport({ terms, rules }: ReplicaState): TermReport {
 }
 
 /** Builds the event that reports the start of a new term. */
-export function begunReport(
+export function termStartReport(
   state: ReplicaState,
-  { before, cause, isPrimary }: Omit<Accession, "silentSinceMs"> & Pick<TermBegun, "isPrimary">,
-): TermBegun {
+  { before, cause, isPrimary }: Omit<Promotion, "silentSinceMs"> & Pick<TermStarted, "isPrimary">,
+): TermStarted {
   return { ...termReport(state), cause, before: before.primary?.replica, isPrimary }
 }

@@ -5,8 +5,8 @@ import type { Backup } from "./backup.ts"
 import type { ReplicaState } from "./replica-state.ts"
 import { Primary } from "./primary.ts"
 import { termReport } from "./term-report.ts"
-import { VOTERS_MIN } from "./terms.ts"
-import { settingOf } from "./setting.ts"
+import { VOTERS_MIN } from "./term-tracker.ts"
+import { describeSetting } from "./setting-mismatches.ts"
 
 /** Returns the status of the current term, including this replica's role and counters. */
 export function termStatus(state: ReplicaState, role: Primary | Backup): TermStatus {
@@ -14,10 +14,10 @@ export function termStatus(state: ReplicaState, role: Primary | Backup): TermSta
   return {
     ...termReport(state),
     isPrimary: isPrimary,
-    mayLeave: isPrimary ? !role.hasSuccessor && role.isIdle : !state.terms.isInSync(state.life),
+    mayLeave: isPrimary ? !role.hasSuccessor && role.isIdle : !state.terms.isInSync(state.identity),
     executing: isPrimary ? role.executing : 0,
     leased: isPrimary && role.leased,
-    committed: state.ledger.committed,
+    committed: state.store.committed,
     lag: isPrimary ? role.lag : new Map(),
     truncated: state.truncated,
     degradedCommands: state.degradedCommands,
@@ -27,14 +27,14 @@ export function termStatus(state: ReplicaState, role: Primary | Backup): TermSta
 }
 
 /** Returns this replica's role in the current roster. */
-export function standingOf({ terms, options }: ReplicaState): ReplicaRole {
+export function rosterRoleOf({ terms, options }: ReplicaState): ReplicaRole {
   const { voters, standbys } = terms.roster
   if (voters.includes(options.replica)) return "voter"
   return standbys.includes(options.replica) ? "standby" : "unlisted"
 }
 
 /** Returns the class versions that this replica's build can execute. */
-export function schemaOf({ options }: ReplicaState): Schema {
+export function supportedSchemaOf({ options }: ReplicaState): Schema {
   const versions = new Map([...options.definitions].map(([type, { version }]) => [type, version]))
   return { number: 0, versions }
 }
@@ -43,9 +43,9 @@ export function schemaOf({ options }: ReplicaState): Schema {
  * Encodes this replica's periodic status report. Operators use it to check liveness and progress, and peers
  * use it to compare mode settings.
  */
-export function peerReport(state: ReplicaState): Uint8Array {
+export function encodeOwnPeerReport(state: ReplicaState): Uint8Array {
   const { group, partition, replica } = state.options
-  const { seq, chain } = state.past
+  const { seq, chain } = state.logCursor
   const { epoch } = state.terms.roster
   return encodePeerReport({
     group,
@@ -54,9 +54,9 @@ export function peerReport(state: ReplicaState): Uint8Array {
     replica,
     seq,
     chain,
-    schema: schemaOf(state),
+    schema: supportedSchemaOf(state),
     onProbation: false, // this mode does not verify results
-    setting: settingOf(state.rules),
+    setting: describeSetting(state.rules),
     votersMin: VOTERS_MIN,
   })
 }

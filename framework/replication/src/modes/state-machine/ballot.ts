@@ -5,15 +5,15 @@ import {
   type Outcome,
   type ReplicaId,
   splitOutcomes,
-  type Standing,
-  type Statement,
+  type TallyStatus,
+  type VoteStatement,
   Tally,
   type Testimony,
   type Vote,
   type VoteSpans,
 } from "@lockstep/core"
 import type { Decision } from "../../protocol/decision.ts"
-import type { Heard } from "./inbox.ts"
+import type { ReceivedVote } from "./vote-inbox.ts"
 
 /**
  * Collects the votes on one batch, and the outcome bytes sent with them. A vote's statement holds only a
@@ -24,8 +24,8 @@ export class Ballot {
   readonly #count: number
   readonly #tally: Tally
   /** Decoded statements, by their encoded text. */
-  readonly #statements = new Map<string, Statement>()
-  readonly #bodies = new Map<ReplicaId, Body>()
+  readonly #statements = new Map<string, VoteStatement>()
+  readonly #bodies = new Map<ReplicaId, OutcomeParts>()
   readonly #spans = new Map<ReplicaId, VoteSpans>()
   #outcomes: Buffer | undefined
   #firstVoteMs = 0
@@ -40,8 +40,8 @@ export class Ballot {
     this.#tally = new Tally(options)
   }
 
-  get standing(): Standing {
-    return this.#tally.standing
+  get standing(): TallyStatus {
+    return this.#tally.status
   }
 
   get missing(): ReadonlyArray<ReplicaId> {
@@ -53,7 +53,7 @@ export class Ballot {
     return this.#tally.votes.size >= this.#needed
   }
 
-  add({ vote, statement }: Heard, nowMs = 0): ReturnType<Tally["add"]> {
+  add({ vote, statement }: ReceivedVote, nowMs = 0): ReturnType<Tally["add"]> {
     if (this.#tally.votes.size === 0) this.#firstVoteMs = nowMs
     const result = this.#tally.add(vote.replica, vote.statement, statement.seq)
     if (result !== "counted" && result !== "repeated") return result
@@ -65,13 +65,13 @@ export class Ballot {
   }
 
   /** The statement that reached the quorum; undefined while undecided. */
-  get statement(): Statement | undefined {
-    const { standing } = this.#tally
+  get statement(): VoteStatement | undefined {
+    const { status: standing } = this.#tally
     return standing._tag === "Decided" ? this.#statements.get(standing.statement) : undefined
   }
 
   /** Returns the statement of this replica's latest vote. */
-  saidBy(replica: ReplicaId): Statement | undefined {
+  statementOf(replica: ReplicaId): VoteStatement | undefined {
     return this.#statements.get(this.#tally.votes.get(replica) ?? "")
   }
 
@@ -83,7 +83,7 @@ export class Ballot {
     const wanted = this.statement?.outcomes
     if (wanted === undefined) return undefined
     for (const [replica, body] of this.#bodies) {
-      if (this.saidBy(replica) !== this.statement) continue
+      if (this.statementOf(replica) !== this.statement) continue
       const bytes = body.whole()
       if (bytes === undefined) continue
       if (digest(bytes) === wanted) return (this.#outcomes = bytes)
@@ -101,10 +101,10 @@ export class Ballot {
 
   /** Replicas that voted for the decision, and so have its outcome bytes. */
   get holders(): ReadonlyArray<ReplicaId> {
-    const standing = this.#tally.standing
+    const standing = this.#tally.status
     if (standing._tag !== "Decided") return []
     const holders: Array<ReplicaId> = []
-    for (const [replica, said] of this.#tally.votes) if (said === standing.statement) holders.push(replica)
+    for (const [replica, voted] of this.#tally.votes) if (voted === standing.statement) holders.push(replica)
     return holders
   }
 
@@ -113,7 +113,7 @@ export class Ballot {
    */
   get decision(): Decision {
     const match = this.holders
-    const dissent = match.length === this.#tally.votes.size ? NOBODY : this.#dissenters(match)
+    const dissent = match.length === this.#tally.votes.size ? NO_REPLICAS : this.#dissenters(match)
     return { firstVoteMs: this.#firstVoteMs, match, dissent, missing: this.missing, spans: this.#spans }
   }
 
@@ -126,13 +126,13 @@ export class Ballot {
    * its bytes were not received.
    */
   differing(replica: ReplicaId): ReadonlyArray<number> {
-    const [said, decided] = [this.#bodies.get(replica)?.whole(), this.decided]
-    const statement = this.saidBy(replica)
-    if (said === undefined || decided === undefined || statement === undefined) return []
-    if (digest(said) !== statement.outcomes) return []
+    const [voted, decided] = [this.#bodies.get(replica)?.whole(), this.decided]
+    const statement = this.statementOf(replica)
+    if (voted === undefined || decided === undefined || statement === undefined) return []
+    if (digest(voted) !== statement.outcomes) return []
     try {
       const right = splitOutcomes(decided, this.#count)
-      return splitOutcomes(said, this.#count).flatMap((bytes, index) =>
+      return splitOutcomes(voted, this.#count).flatMap((bytes, index) =>
         right[index]?.equals(bytes) === true ? [] : [index],
       )
     } catch {
@@ -143,7 +143,7 @@ export class Ballot {
   /** Returns each replica's vote on the command at `index`, for error reports. */
   testimonies(index: number): ReadonlyArray<Testimony> {
     return [...this.#tally.votes.keys()].flatMap((replica) => {
-      const statement = this.saidBy(replica)
+      const statement = this.statementOf(replica)
       if (statement === undefined) return []
       const { seq, outcomes } = statement
       return [{ replica, seq, digest: outcomes, outcome: this.#outcomeOf(replica, outcomes, index) }]
@@ -163,15 +163,15 @@ export class Ballot {
   #collect(vote: Vote): void {
     let body = this.#bodies.get(vote.replica)
     if (body === undefined || body.parts !== vote.parts)
-      this.#bodies.set(vote.replica, (body = new Body(vote.parts)))
+      this.#bodies.set(vote.replica, (body = new OutcomeParts(vote.parts)))
     body.add(vote.part, vote.bytes)
   }
 }
 
-const NOBODY: ReadonlyArray<never> = []
+const NO_REPLICAS: ReadonlyArray<never> = []
 
 /** Reassembles the outcome bytes that one replica sent in one or more messages. */
-class Body {
+class OutcomeParts {
   readonly parts: number
   readonly #received: Array<Buffer | undefined> = []
   #missing: number

@@ -1,4 +1,4 @@
-import type { ActorRow, ActorShelf } from "@lockstep/actor"
+import type { ActorRow, ActorRowSource } from "@lockstep/actor"
 import {
   ByteReader,
   ByteWriter,
@@ -15,10 +15,10 @@ import {
   writeRoster,
   writeSchema,
 } from "@lockstep/core"
-import type { Checkpoint, CheckpointChanges, Shelf } from "../../protocol/checkpoint.ts"
+import type { Checkpoint, CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
-import { actorId, actorOf, damagedRow, sessionId, sessionOf } from "../../storage/row.ts"
-import { Shards } from "./shards.ts"
+import { actorRowId, actorOf, damagedRowError, sessionRowId, sessionOf } from "../../storage/row.ts"
+import { CheckpointShards } from "./shards.ts"
 
 /**
  * A checkpoint's metadata: its log position, the replicated configuration there, and the digest of its rows.
@@ -49,13 +49,13 @@ export interface CheckpointHeader {
 /** Collects the rows changed since the last checkpoint, and maintains the digest of the whole state. */
 export class Checkpointer {
   readonly #tree = new StateTree()
-  readonly #shards: Shards | undefined
+  readonly #shards: CheckpointShards | undefined
   /** Changed rows of the checkpoint in progress; undefined for a deleted row. */
   #rows = new Map<string, Uint8Array | undefined>()
 
   /** With a `coding`, checkpoints hold this replica's shards instead of rows. */
   constructor(coding?: Coding) {
-    this.#shards = coding && new Shards(coding)
+    this.#shards = coding && new CheckpointShards(coding)
   }
 
   /** Adds changed rows to the checkpoint in progress. They must be as of the checkpoint's position. */
@@ -64,11 +64,11 @@ export class Checkpointer {
     readonly sessions?: ReadonlyMap<SessionId, Buffer | undefined>
   }): void {
     for (const { type, key, bytes } of changes.actors ?? []) {
-      const id = actorId(type, key)
+      const id = actorRowId(type, key)
       if (this.#tree.set(id, bytes)) this.#rows.set(id, bytes)
     }
     for (const [session, bytes] of changes.sessions ?? []) {
-      const id = sessionId(session)
+      const id = sessionRowId(session)
       if (bytes === undefined ? this.#tree.delete(id) : this.#tree.set(id, bytes)) this.#rows.set(id, bytes)
     }
   }
@@ -86,7 +86,7 @@ export class Checkpointer {
     const rows = this.#rows
     this.#rows = new Map()
     const buckets = this.#tree.takeChanges()
-    const header = encodeHeader({ ...position, root: this.#tree.root() })
+    const header = encodeCheckpointHeader({ ...position, root: this.#tree.root() })
     const kept = this.#shards?.take(rows, slot) ?? rows
     return { seq: position.seq, header, state: digest(header), rows: kept, buckets }
   }
@@ -103,7 +103,7 @@ export class Checkpointer {
     readonly state: Digest
     readonly sessions: ReadonlyMap<SessionId, Uint8Array>
   } {
-    const header = decodeHeader(checkpoint.header)
+    const header = decodeCheckpointHeader(checkpoint.header)
     const sessions = new Map<SessionId, Uint8Array>()
     let refusal: unknown
     for (const [id, bytes] of checkpoint.rows) {
@@ -129,24 +129,24 @@ export class Checkpointer {
    * Returns this replica's shards of a restored checkpoint, to be persisted. Undefined if replicas store
    * whole copies.
    */
-  keep(checkpoint: Checkpoint, slot: number): CheckpointChanges | undefined {
+  initialShards(checkpoint: Checkpoint, slot: number): CheckpointChanges | undefined {
     if (this.#shards === undefined) return undefined
     const { header } = checkpoint
     const buckets = new Map(this.#tree.bucketDigests().entries())
     const rows = this.#shards.takeAll(slot)
-    return { seq: decodeHeader(header).seq, header, state: digest(header), rows, buckets }
+    return { seq: decodeCheckpointHeader(header).seq, header, state: digest(header), rows, buckets }
   }
 
   /**
    * Returns a reader for the last checkpoint's actors that are not in memory. Its `read` throws Malformed for
    * a damaged row.
    */
-  actorsOn(shelf: Shelf): ActorShelf {
+  actorsOn(shelf: CheckpointReader): ActorRowSource {
     const read = (type: string, key: string): Uint8Array | undefined => {
-      const id = actorId(type, key)
+      const id = actorRowId(type, key)
       if (!this.#tree.has(id)) return undefined
       const bytes = shelf.read(id)
-      if (bytes === undefined || !this.#tree.holds(id, bytes)) throw damagedRow(id)
+      if (bytes === undefined || !this.#tree.holds(id, bytes)) throw damagedRowError(id)
       return bytes
     }
     const rows = function* (): Generator<ActorRow> {
@@ -160,7 +160,7 @@ export class Checkpointer {
 }
 
 /** Decodes a checkpoint header. Throws Malformed. */
-export function decodeHeader(bytes: Uint8Array): CheckpointHeader {
+export function decodeCheckpointHeader(bytes: Uint8Array): CheckpointHeader {
   const reader = new ByteReader(bytes)
   const version = reader.byte()
   if (version !== VERSION && version !== VERSION_WITH_BUILDS)
@@ -181,7 +181,7 @@ export function decodeHeader(bytes: Uint8Array): CheckpointHeader {
 }
 
 /** Encodes a checkpoint header. Replicas attest the digest of these bytes. */
-export function encodeHeader(header: CheckpointHeader): Buffer {
+export function encodeCheckpointHeader(header: CheckpointHeader): Buffer {
   writer.reset()
   // The first release reads only `VERSION`, and its replicas may be present until a build is active.
   writer.byte(header.builds === undefined ? VERSION : VERSION_WITH_BUILDS)

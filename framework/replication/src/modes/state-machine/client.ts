@@ -1,6 +1,6 @@
 import {
-  type Ask,
-  encodeAsk,
+  type VoteRequest,
+  encodeVoteRequest,
   invariant,
   type LockstepError,
   Overloaded,
@@ -14,18 +14,18 @@ import type {
   ClientOptions,
   ClientOutput,
   ClientProtocol,
-  Submission,
+  SubmittedCall,
 } from "../../protocol/mode.ts"
-import { type Heard, Inbox } from "./inbox.ts"
-import { APPEND_AGAIN_MS, Pending, type Quorum, type Times } from "./pending.ts"
-import { RosterNews } from "../../client/roster-news.ts"
-import { Verdicts } from "./verdicts.ts"
+import { type ReceivedVote, VoteInbox } from "./vote-inbox.ts"
+import { APPEND_RETRY_MS, PendingBatch, type VoteQuorum, type TickTimes } from "./pending-batch.ts"
+import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
+import { VoteAudit } from "./vote-audit.ts"
 
 /**
  * Client protocol of the state machine mode, for one partition: appends commands to the log and counts the
  * votes. It trusts only f+1 equal votes from distinct replicas. Any other input can at worst delay a call.
  */
-export class StateMachineClient<Call extends Submission> implements ClientProtocol<Call> {
+export class StateMachineClient<Call extends SubmittedCall> implements ClientProtocol<Call> {
   readonly #options: ClientOptions
   /** The quorum in the caller's copy of the class: the group's contract may raise it. */
   readonly #neededMin: number
@@ -33,14 +33,14 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
   readonly #types = new Set<string>()
   /** The revision of the contracts that `#quorum` was computed from. */
   #revision: number | undefined
-  #quorum: Quorum
+  #quorum: VoteQuorum
   #epoch: number
-  readonly #rosterNews = new RosterNews()
-  readonly #inbox: Inbox
-  readonly #session: ClientSession<Call, Pending<Call>>
-  readonly #verdicts = new Verdicts()
+  readonly #rosterRefresh = new RosterRefreshBackoff()
+  readonly #inbox: VoteInbox
+  readonly #session: ClientSession<Call, PendingBatch<Call>>
+  readonly #audit = new VoteAudit()
   /** The last session opening that the log accepted but too few replicas confirmed in time. */
-  #unconfirmed: Pending<Call> | undefined
+  #unconfirmed: PendingBatch<Call> | undefined
   /** When a non-final part of a multi-part vote last arrived. */
   #partMs = Number.NEGATIVE_INFINITY
   /** Session openings sent since one was last decided; drives their backoff. */
@@ -52,8 +52,8 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     this.#neededMin = needed
     this.#quorum = { needed, replicas: options.roster.voters }
     this.#epoch = options.roster.epoch
-    this.#inbox = new Inbox(options)
-    this.#session = new ClientSession(options, (batch) => new Pending(batch, this.#quorum))
+    this.#inbox = new VoteInbox(options)
+    this.#session = new ClientSession(options, (batch) => new PendingBatch(batch, this.#quorum))
   }
 
   get busy(): boolean {
@@ -61,11 +61,11 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
   }
 
   get counts(): ClientCounts {
-    return { ...this.#counts, ...this.#session.counts, ...this.#verdicts.counts }
+    return { ...this.#counts, ...this.#session.counts, ...this.#audit.counts }
   }
 
   margin(nowMs: number): number | undefined {
-    return this.#verdicts.margin(this.#quorum, nowMs)
+    return this.#audit.margin(this.#quorum, nowMs)
   }
 
   step(input: ClientInput<Call>): ReadonlyArray<ClientOutput<Call>> {
@@ -78,8 +78,8 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
       case "Flush":
         this.#dispatch(input.nowMs)
         break
-      case "Vote":
-        this.#vote(input.from, input.bytes, input.nowMs)
+      case "Reply":
+        this.#handleVote(input.from, input.bytes, input.nowMs)
         break
       case "Appended":
         this.#appended(input.token, input.seq)
@@ -90,13 +90,13 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
       case "AppendUnknown":
         this.#appendUnknown(input.token, input.nowMs, input.detail)
         break
-      case "Unheard":
+      case "NoResponders":
         break // votes are requested again on a timer anyway
       case "Compare":
         break // every decision is final, so there is nothing to compare
       case "Reconnected":
         for (const pending of this.#session.inFlight.values())
-          pending.appendAtMs = pending.askAtMs = input.nowMs
+          pending.appendAtMs = pending.requestAtMs = input.nowMs
         this.#tick(input.nowMs)
         break
       case "Roster":
@@ -113,7 +113,7 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
         this.#tick(input.nowMs)
         break
     }
-    return this.#session.take()
+    return this.#session.takeOutputs()
   }
 
   #submit(call: Call, nowMs: number): void {
@@ -130,7 +130,7 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     if (quorum.needed !== this.#quorum.needed) this.#recount(quorum, nowMs)
   }
 
-  #quorumOf(replicas: ReadonlyArray<ReplicaId>): Quorum {
+  #quorumOf(replicas: ReadonlyArray<ReplicaId>): VoteQuorum {
     const stated = [...this.#types].map((type) => this.#options.contracts?.votesFor(type, replicas) ?? 1)
     return { needed: Math.max(this.#neededMin, ...stated), replicas }
   }
@@ -141,16 +141,16 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     for (let batch = session.next(nowMs); batch !== undefined; batch = session.next(nowMs)) {
       // A lost opening is not resent. A new one replaces it, and the first to be decided wins.
       if (batch.kind === "opening")
-        batch.deadlineMs = Math.min(batch.deadlineMs, nowMs + APPEND_AGAIN_MS * 2 ** this.#openings++)
+        batch.deadlineMs = Math.min(batch.deadlineMs, nowMs + APPEND_RETRY_MS * 2 ** this.#openings++)
       this.#append(batch, nowMs)
     }
   }
 
-  #append(pending: Pending<Call>, nowMs: number): void {
+  #append(pending: PendingBatch<Call>, nowMs: number): void {
     if (pending.appends++ > 0) this.#counts.appendedAgain++
     pending.sent(nowMs)
     const { number: token, payload: bytes, calls } = pending
-    this.#session.say({ _tag: "Append", token, bytes, calls })
+    this.#session.emit({ _tag: "Append", token, bytes, calls })
   }
 
   #appended(token: number, seq: number): void {
@@ -176,22 +176,22 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     if (pending?.unconfirmed) pending.appendSoon(nowMs, detail)
   }
 
-  #vote(from: string, bytes: Uint8Array, nowMs: number): void {
-    const heard = this.#inbox.read(from, bytes)
-    if (heard === "later") this.#refresh(nowMs)
-    if (heard === undefined || heard === "later") {
+  #handleVote(from: string, bytes: Uint8Array, nowMs: number): void {
+    const received = this.#inbox.read(from, bytes)
+    if (received === "later") this.#refresh(nowMs)
+    if (received === undefined || received === "later") {
       this.#counts.strangers++
       return
     }
-    const { statement } = heard
+    const { statement } = received
     const pending = this.#session.inFlight.get(statement.number)
-    if (pending === undefined) return this.#lateVote(heard)
+    if (pending === undefined) return this.#handleLateVote(received)
     if (!pending.isAnsweredBy(statement)) {
       this.#counts.strangers++
       return
     }
-    pending.ballot.add(heard, nowMs)
-    if (heard.vote.part + 1 < heard.vote.parts) this.#partMs = nowMs
+    pending.ballot.add(received, nowMs)
+    if (received.vote.part + 1 < received.vote.parts) this.#partMs = nowMs
     switch (pending.ballot.standing._tag) {
       case "Waiting":
         return
@@ -199,14 +199,14 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
         return this.#session.giveUp(pending, this.#diverged)
       case "Decided": {
         const outcomes = pending.ballot.decided
-        if (outcomes === undefined) pending.lacksBytes(nowMs)
+        if (outcomes === undefined) pending.requestBytesSoon(nowMs)
         else this.#decide(pending, outcomes, nowMs)
       }
     }
   }
 
   #refresh(nowMs: number): void {
-    if (this.#rosterNews.heard(nowMs)) this.#session.say({ _tag: "Refresh" })
+    if (this.#rosterRefresh.tryRefresh(nowMs)) this.#session.emit({ _tag: "Refresh" })
   }
 
   /**
@@ -217,14 +217,14 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     if (roster.epoch <= this.#epoch) return
     this.#epoch = roster.epoch
     this.#inbox.adopt(roster)
-    this.#rosterNews.confirmed()
-    this.#verdicts.adopt()
+    this.#rosterRefresh.reset()
+    this.#audit.adopt()
     this.#recount(this.#quorumOf(roster.voters), nowMs)
     this.#tick(nowMs)
   }
 
   /** Discards the votes on every undecided batch; the next tick requests them again. */
-  #recount(quorum: Quorum, nowMs: number): void {
+  #recount(quorum: VoteQuorum, nowMs: number): void {
     this.#quorum = quorum
     for (const batches of [this.#session.inFlight.values(), this.#session.undecided.all])
       for (const pending of batches) pending.adopt(this.#quorum, nowMs)
@@ -237,19 +237,19 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
    * Handles a vote on a batch whose callers already have a result or an error. If the batch is undecided, the
    * vote is kept for a retry.
    */
-  #lateVote(heard: Heard): void {
-    this.#session.undecided.get(heard.statement.number)?.ballot.add(heard)
-    for (const said of this.#verdicts.late(heard)) this.#session.say(said)
+  #handleLateVote(received: ReceivedVote): void {
+    this.#session.undecided.get(received.statement.number)?.ballot.add(received)
+    for (const output of this.#audit.late(received)) this.#session.emit(output)
   }
 
-  #decide(pending: Pending<Call>, bytes: Buffer, nowMs: number): void {
+  #decide(pending: PendingBatch<Call>, bytes: Buffer, nowMs: number): void {
     const outcomes = pending.outcomesIn(bytes)
-    if (outcomes === undefined) return pending.voteAgain()
+    if (outcomes === undefined) return pending.restartVote()
     const { decision, statement } = pending.ballot
     invariant(statement !== undefined, "a batch must be decided before it is settled")
-    for (const dissent of this.#verdicts.decided(pending, decision, nowMs)) this.#session.say(dissent)
+    for (const dissent of this.#audit.decided(pending, decision, nowMs)) this.#session.emit(dissent)
     if (pending.kind === "opening") {
-      this.#session.opened(pending, statement.session)
+      this.#session.handleOpened(pending, statement.session)
       this.#unconfirmed = undefined
       this.#openings = 0
     } else {
@@ -262,25 +262,27 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
   #tick(nowMs: number, heardMs = nowMs): void {
     for (const pending of this.#session.inFlight.values()) {
       if (nowMs >= pending.deadlineMs) this.#expire(pending, nowMs)
-      else if (heardMs >= pending.askAtMs || heardMs >= pending.appendAtMs)
-        this.#chase(pending, { nowMs, heardMs })
+      else if (heardMs >= pending.requestAtMs || heardMs >= pending.appendAtMs)
+        this.#retryMissing(pending, { nowMs, heardMs })
     }
-    this.#session.expireWaiting(nowMs, () => this.#unsent())
+    this.#session.expireWaiting(nowMs, () => this.#unsentError())
     this.#dispatch(nowMs)
   }
 
   /** Returns the error for a command that was still unsent at its deadline. */
-  #unsent(): LockstepError {
+  #unsentError(): LockstepError {
     if (this.#session.isOpen)
       return new Overloaded("The call's deadline passed while it was queued behind earlier commands")
     // An opening that was resent for a new quorum can outlive the call.
     const opening =
       this.#unconfirmed ??
       this.#session.inFlight.values().find(({ kind, isOrdered }) => kind === "opening" && isOrdered)
-    return opening?.unopened() ?? new Overloaded("The log accepted no new entries before the call's deadline")
+    return (
+      opening?.sessionError() ?? new Overloaded("The log accepted no new entries before the call's deadline")
+    )
   }
 
-  #expire(pending: Pending<Call>, nowMs: number): void {
+  #expire(pending: PendingBatch<Call>, nowMs: number): void {
     if (pending.kind !== "opening") return this.#session.giveUp(pending, this.#tooLate)
     this.#refresh(nowMs)
     if (pending.isOrdered) this.#unconfirmed = pending
@@ -291,35 +293,39 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
    * Resends a batch that the log has not confirmed, and requests missing votes or outcome bytes, unless they
    * may still be in transit. Bytes are requested from one replica at a time.
    */
-  #chase(pending: Pending<Call>, times: Times): void {
+  #retryMissing(pending: PendingBatch<Call>, times: TickTimes): void {
     const { ballot } = pending
     const { nowMs, heardMs } = times
     if (pending.unconfirmed && !ballot.ordered && heardMs >= pending.appendAtMs) this.#append(pending, nowMs)
-    if (pending.kind === "opening" || !pending.isToAsk(times, this.#partMs)) return
+    if (pending.kind === "opening" || !pending.shouldRequest(times, this.#partMs)) return
     if (pending.isLate) this.#refresh(nowMs)
     const { holders, missing } = ballot
     const isDecided = holders.length > 0
     const asked = isDecided ? holders : missing
-    const next = asked[pending.asks % Math.max(1, asked.length)]
-    if (isDecided && next !== undefined) this.#ask(pending, next, "bytes")
+    const next = asked[pending.requests % Math.max(1, asked.length)]
+    if (isDecided && next !== undefined) this.#requestVote(pending, next, "bytes")
     else
       for (const replica of missing)
         // Without a vote it is unknown whether there are bytes to fetch. Replicas of earlier releases always
         // send them.
-        this.#ask(pending, replica, pending.asks > 0 && replica === next ? "bytes" : "vote")
-    pending.asked(nowMs)
+        this.#requestVote(pending, replica, pending.requests > 0 && replica === next ? "bytes" : "vote")
+    pending.requestSent(nowMs)
   }
 
-  #ask({ session, number }: Pending<Call>, replica: ReplicaId, wants: Ask["wants"]): void {
+  #requestVote(
+    { session, number }: PendingBatch<Call>,
+    replica: ReplicaId,
+    wants: VoteRequest["wants"],
+  ): void {
     this.#counts.asked++
-    const bytes = encodeAsk({ client: this.#options.client, session, number, wants })
-    this.#session.say({ _tag: "Ask", replica, bytes })
+    const bytes = encodeVoteRequest({ client: this.#options.client, session, number, wants })
+    this.#session.emit({ _tag: "SendToReplica", replica, bytes })
   }
 
-  readonly #diverged = (pending: Pending<Call>, index: number): LockstepError =>
+  readonly #diverged = (pending: PendingBatch<Call>, index: number): LockstepError =>
     pending.error("diverged", index, this.#options.partition)
 
-  readonly #tooLate = (pending: Pending<Call>, index: number): LockstepError =>
+  readonly #tooLate = (pending: PendingBatch<Call>, index: number): LockstepError =>
     pending.error("too-late", index, this.#options.partition)
 
   #retry(number: number, call: Call, nowMs: number): void {
@@ -327,9 +333,9 @@ export class StateMachineClient<Call extends Submission> implements ClientProtoc
     if (pending === undefined) return
     const outcomes = pending.ballot.decided
     if (outcomes !== undefined) return this.#decide(pending, outcomes, nowMs)
-    pending.voteAgain()
-    pending.asks = 0
-    pending.askAtMs = pending.appendAtMs = nowMs
-    this.#chase(pending, { nowMs, heardMs: nowMs })
+    pending.restartVote()
+    pending.requests = 0
+    pending.requestAtMs = pending.appendAtMs = nowMs
+    this.#retryMissing(pending, { nowMs, heardMs: nowMs })
   }
 }

@@ -1,7 +1,7 @@
 import type { Digest, PeerReport, ReplicaId } from "@lockstep/core"
 
 /** Number of recent positions for which a replica remembers its chain digest. */
-const REMEMBERED = 1024
+const CHAIN_HISTORY_LENGTH = 1024
 
 /**
  * Detects a forked log by comparing this replica's hash chain with its peers' reports. One peer may lie. If
@@ -10,7 +10,7 @@ const REMEMBERED = 1024
 export class ForkDetector {
   readonly #needed: number
   /** Chain digests, indexed by position modulo {@link CHAIN_HISTORY_LENGTH}. */
-  readonly #chains: Array<Digest | undefined> = Array.from({ length: REMEMBERED })
+  readonly #chains: Array<Digest | undefined> = Array.from({ length: CHAIN_HISTORY_LENGTH })
   /** One report per peer about a position that this replica has not reached yet. */
   readonly #ahead = new Map<ReplicaId, PeerReport>()
   /** Peers whose chain differs, with the first position at which that was seen. */
@@ -26,7 +26,7 @@ export class ForkDetector {
   /** Records the chain after an entry, and checks the reports that were waiting for that position. */
   executed(seq: number, chain: Digest): void {
     this.#applied = seq
-    this.#chains[seq % REMEMBERED] = chain
+    this.#chains[seq % CHAIN_HISTORY_LENGTH] = chain
     if (this.#ahead.size === 0) return
     for (const [peer, report] of this.#ahead)
       if (report.seq === seq) {
@@ -39,7 +39,7 @@ export class ForkDetector {
    * Allows each peer to be contradicted again, because messages may be lost. Call it when this replica
    * broadcasts its own report.
    */
-  told(): void {
+  resetContradictions(): void {
     this.#contradicted.clear()
   }
 
@@ -48,14 +48,14 @@ export class ForkDetector {
    * chain to send back, since the peer may be the one that forked. Does so once per position until
    * `resetContradictions`.
    */
-  reported(report: PeerReport): { readonly seq: number; readonly chain: Digest } | undefined {
+  handleReport(report: PeerReport): { readonly seq: number; readonly chain: Digest } | undefined {
     const { replica, seq } = report
     if (seq > this.#applied) {
       // Keep the earliest report: if later ones replaced it, a lagging replica might never compare any.
       if (seq < (this.#ahead.get(replica)?.seq ?? Number.POSITIVE_INFINITY)) this.#ahead.set(replica, report)
       return undefined
     }
-    if (seq <= this.#applied - REMEMBERED) return undefined
+    if (seq <= this.#applied - CHAIN_HISTORY_LENGTH) return undefined
     const chain = this.#compare(report)
     if (chain === undefined || this.#contradicted.get(replica) === seq) return undefined
     this.#contradicted.set(replica, seq)
@@ -77,7 +77,7 @@ export class ForkDetector {
 
   /** Returns the local chain if it differs from the reported one. */
   #compare(report: PeerReport): Digest | undefined {
-    const own = this.#chains[report.seq % REMEMBERED]
+    const own = this.#chains[report.seq % CHAIN_HISTORY_LENGTH]
     if (own === undefined || own === report.chain) {
       this.#differing.delete(report.replica)
       return undefined

@@ -1,4 +1,4 @@
-export { type CheckpointHeader, decodeHeader } from "./checkpoint.ts"
+export { type CheckpointHeader, decodeCheckpointHeader } from "./checkpoint.ts"
 export * from "./client.ts"
 export * from "./mode.ts"
 export * from "./replica.ts"

@@ -1,7 +1,7 @@
-import { type FaultModel, quorum } from "@lockstep/core"
+import { type FaultModel, voteRequirementFor } from "@lockstep/core"
 import type { Coding } from "../../storage/erasure-coded.ts"
-import type { ReplicationMode, Submission } from "../../protocol/mode.ts"
-import { Certificates } from "./certificates.ts"
+import type { ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
+import { CertificateReader } from "./certificate-reader.ts"
 import { StateMachineClient } from "./client.ts"
 import { StateMachineReplica } from "./replica.ts"
 
@@ -46,7 +46,7 @@ export interface StateMachineOptions {
  * ```
  */
 export function stateMachine(options: StateMachineOptions): StateMachineMode {
-  const { replicas, votes } = quorum(options.faults, options.faultModel)
+  const { replicas, votes } = voteRequirementFor(options.faults, options.faultModel)
   const { checkpoints: coding, faults } = options
   if (coding !== undefined) checkCoding(coding, { faults, replicas })
   // To survive f failures in either fault model, a checkpoint needs f+1 copies, or `data` + f shards.
@@ -63,14 +63,14 @@ export function stateMachine(options: StateMachineOptions): StateMachineMode {
     traits: TRAITS,
     execution: "everywhere",
     tickMs: 500,
-    certificates: (log) => new Certificates({ ...log, quorum: holding }),
+    certificates: (log) => new CertificateReader({ ...log, quorum: holding }),
     replica: ({ caution, ...init }) =>
       new StateMachineReplica(init, {
         votes: caution?.quorum ?? votes,
         holders: caution?.holders ?? holding.holders,
         coding,
       }),
-    client: <Call extends Submission>(init: ConstructorParameters<typeof StateMachineClient>[0]) =>
+    client: <Call extends SubmittedCall>(init: ConstructorParameters<typeof StateMachineClient>[0]) =>
       new StateMachineClient<Call>(init, votes),
   } satisfies StateMachineMode)
 }

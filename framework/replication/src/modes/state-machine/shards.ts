@@ -1,12 +1,12 @@
 import { bucketDigest, type Digest, ErasureCode, Malformed } from "@lockstep/core"
-import { decodeBucket, encodeBucket, placeOf, shardId, slotOf } from "../../storage/bucket.ts"
+import { decodeBucket, encodeBucket, bucketOfRow, shardId, shardSlotOf } from "../../storage/bucket.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 
 /** The shard index of a replica that stores no shard. */
 const NO_SLOT = -1
 
 /** Erasure-codes checkpoints into one shard per voter, and reassembles them. */
-export class Shards {
+export class CheckpointShards {
   readonly #code: ErasureCode
   /**
    * All rows of the last checkpoint, by bucket. They stay in memory because a bucket is encoded as a whole.
@@ -25,7 +25,7 @@ export class Shards {
 
   /** Adds a row of the checkpoint that the replica starts from. */
   restore(id: string, bytes: Uint8Array): void {
-    this.#bucket(placeOf(id)).set(id, bytes)
+    this.#bucket(bucketOfRow(id)).set(id, bytes)
   }
 
   /**
@@ -38,7 +38,7 @@ export class Shards {
   ): ReadonlyMap<string, Uint8Array | undefined> {
     const changed = new Set<number>()
     for (const [id, bytes] of changes) {
-      const index = placeOf(id)
+      const index = bucketOfRow(id)
       changed.add(index)
       if (bytes === undefined) this.#bucket(index).delete(id)
       else this.#bucket(index).set(id, bytes)
@@ -115,7 +115,7 @@ function shardsOf(bytes: Uint8Array, index: number): ReadonlyArray<Shard> {
   try {
     // Take one shard per peer, which bounds the number of combinations.
     const [first] = decodeBucket(bytes, index)
-    const slot = first && slotOf(first[0])
+    const slot = first && shardSlotOf(first[0])
     return first === undefined || slot === undefined ? [] : [[slot, first[1]]]
   } catch (cause) {
     if (cause instanceof Malformed) return []

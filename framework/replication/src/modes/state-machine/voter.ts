@@ -1,12 +1,12 @@
 import {
-  type Answer,
-  type Ask,
+  type StoredBatchResult,
+  type VoteRequest,
   type ClientId,
   type Digest,
   digest,
   encodeStatement,
   encodeVote,
-  objectionTo,
+  rosterRejectionReason,
   type Roster,
   type VoteSpans,
 } from "@lockstep/core"
@@ -17,7 +17,7 @@ import type { Probation, ReplicaRole } from "../../protocol/status.ts"
  * Whether a vote includes large outcome bytes. `"bytes"`: yes. `"vote"`: no. `"designated"`: only if this
  * replica is the designated sender for that entry.
  */
-export type Send = "designated" | Ask["wants"]
+export type VotePayload = "designated" | VoteRequest["wants"]
 
 /**
  * Every replica sends outcomes up to this size with its vote. For larger ones, one replica sends the bytes
@@ -37,7 +37,7 @@ export class Voter {
   #held: Roster | undefined
   #probation: Probation | undefined
   /** Cached digests of large outcomes. */
-  readonly #digests = new WeakMap<Answer, Digest>()
+  readonly #digests = new WeakMap<StoredBatchResult, Digest>()
 
   constructor(options: ReplicaOptions, quorum: number) {
     this.#options = options
@@ -59,7 +59,7 @@ export class Voter {
   }
 
   /** Whether this replica may vote and attest: it is a voter, and not on probation. */
-  get maySpeak(): boolean {
+  get mayVote(): boolean {
     return this.isVoter && this.#probation !== "open"
   }
 
@@ -89,7 +89,8 @@ export class Voter {
 
   /** Applies a roster entry of the log. Returns false if the entry is rejected. */
   follow(next: Roster, source: string): boolean {
-    if (objectionTo(next, { source, current: this.#roster, quorum: this.quorum }) !== undefined) return false
+    if (rosterRejectionReason(next, { source, current: this.#roster, quorum: this.quorum }) !== undefined)
+      return false
     this.#roster = next
     return true
   }
@@ -104,8 +105,13 @@ export class Voter {
    * the current epoch, not the one in which the batch was executed, so a client can request all votes again
    * after a roster change.
    */
-  vote(client: ClientId, answer: Answer, send: Send, spans: VoteSpans | undefined): ReadonlyArray<Buffer> {
-    if (!this.maySpeak) return []
+  vote(
+    client: ClientId,
+    answer: StoredBatchResult,
+    send: VotePayload,
+    spans: VoteSpans | undefined,
+  ): ReadonlyArray<Buffer> {
+    if (!this.mayVote) return []
     const { group, partition, replica } = this.#options
     const { epoch, voters } = this.#roster
     const { seq, chain, session, number, count, outcomes } = answer
@@ -131,7 +137,7 @@ export class Voter {
   /**
    * Returns the digest of large outcomes. Cached, because a client may request the vote any number of times.
    */
-  #digestOf(answer: Answer): Digest {
+  #digestOf(answer: StoredBatchResult): Digest {
     const known = this.#digests.get(answer) ?? digest(answer.outcomes)
     this.#digests.set(answer, known)
     return known

@@ -1,4 +1,4 @@
-import { type ActorClass, Command, define, Query, Replicated } from "@lockstep/actor"
+import { type ActorClass, Command, defineActor, Query, Replicated } from "@lockstep/actor"
 import { Epoch, ReplicaId, type Roster } from "@lockstep/core"
 import {
   crdt,
@@ -10,10 +10,10 @@ import {
   type ReplicaOptions,
 } from "@lockstep/replication"
 import { decode } from "../../../src/wire/codec.ts"
-import { Message } from "../../../src/modes/leaderless/message.ts"
-import { Ring } from "../../../src/modes/leaderless/ring.ts"
-import { type Rules, rulesOf } from "../../../src/modes/leaderless/rules.ts"
-import { actorId } from "../../../src/storage/row.ts"
+import { LeaderlessPeerMessage } from "../../../src/modes/leaderless/message.ts"
+import { PlacementRing } from "../../../src/modes/leaderless/placement-ring.ts"
+import { type QuorumRules, quorumRulesOf } from "../../../src/modes/leaderless/rules.ts"
+import { actorRowId } from "../../../src/storage/row.ts"
 import { type Call, value } from "../../harness/call.ts"
 import { Cluster, type ClusterOptions } from "../../harness/cluster.ts"
 import type { Node } from "../../harness/node.ts"
@@ -71,15 +71,15 @@ export class Quorums extends Cluster {
   roster: Roster = this.membership.roster
   /** Extra options for the replica that is being started. */
   starting: Pick<ReplicaOptions, "disk" | "acceptsDataLoss"> | undefined
-  readonly #rules: Rules
+  readonly #rules: QuorumRules
   readonly #type: string
 
   constructor(actorClass: ActorClass, { replicas = 3, ...options }: Options = {}) {
     const conflicts = actorClass === Register ? lastWriteWins() : crdt()
-    const rules = rulesOf({ n: 3, r: 2, w: 2, conflicts, ...options })
+    const rules = quorumRulesOf({ n: 3, r: 2, w: 2, conflicts, ...options })
     super({ ...leaderless(rules), replicas }, { actors: [actorClass], ...options })
     this.#rules = rules
-    this.#type = define(actorClass).type
+    this.#type = defineActor(actorClass).type
     this.client.reads = "eventual"
     this.advance(300)
     this.asks("get", "nothing")
@@ -98,13 +98,17 @@ export class Quorums extends Cluster {
   }
 
   /** All such messages between replicas so far, lost ones included. */
-  sent(tag: Message["_tag"]): ReadonlyArray<Uint8Array> {
-    return this.seen.told.map(({ bytes }) => bytes).filter((bytes) => decode(Message, bytes)._tag === tag)
+  sent(tag: LeaderlessPeerMessage["_tag"]): ReadonlyArray<Uint8Array> {
+    return this.seen.told
+      .map(({ bytes }) => bytes)
+      .filter((bytes) => decode(LeaderlessPeerMessage, bytes)._tag === tag)
   }
 
   /** The preference list. */
   of(key: string) {
-    const { preferred } = new Ring(this.roster.voters, this.#rules).routeOf(actorId(this.#type, key))
+    const { preferred } = new PlacementRing(this.roster.voters, this.#rules).routeOf(
+      actorRowId(this.#type, key),
+    )
     return preferred as [ReplicaId, ReplicaId, ReplicaId, ReplicaId, ReplicaId]
   }
 
@@ -119,8 +123,9 @@ export class Quorums extends Cluster {
   }
 
   /** From here on such messages are lost, and no others. */
-  lose(tags: ReadonlyArray<Message["_tag"]>, to: ReadonlyArray<ReplicaId> = this.names): void {
-    this.network.isLost = (whom, bytes) => to.includes(whom) && tags.includes(decode(Message, bytes)._tag)
+  lose(tags: ReadonlyArray<LeaderlessPeerMessage["_tag"]>, to: ReadonlyArray<ReplicaId> = this.names): void {
+    this.network.isLost = (whom, bytes) =>
+      to.includes(whom) && tags.includes(decode(LeaderlessPeerMessage, bytes)._tag)
   }
 
   /** One of the voters hears of it. */

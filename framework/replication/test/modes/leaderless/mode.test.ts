@@ -1,8 +1,8 @@
 import { ReplicaId } from "@lockstep/core"
 import { crdt, leaderless, type ReadsOf } from "@lockstep/replication"
 import { describe, expect, expectTypeOf, it } from "vitest"
-import { rangeOf, RANGES, Ring } from "../../../src/modes/leaderless/ring.ts"
-import { rulesOf } from "../../../src/modes/leaderless/rules.ts"
+import { rangeOf, RANGE_COUNT, PlacementRing } from "../../../src/modes/leaderless/placement-ring.ts"
+import { quorumRulesOf } from "../../../src/modes/leaderless/rules.ts"
 
 const conflicts = crdt()
 
@@ -37,8 +37,8 @@ describe("the numbers of a class", () => {
 
 function owners(replicas: number) {
   const voters = Array.from({ length: replicas }, (_, i) => ReplicaId(`r${i}`))
-  const ring = new Ring(voters, rulesOf({ n: 3, r: 2, w: 2, conflicts }))
-  return Array.from({ length: RANGES }, (_, range) => ring.route(range).owners)
+  const ring = new PlacementRing(voters, quorumRulesOf({ n: 3, r: 2, w: 2, conflicts }))
+  return Array.from({ length: RANGE_COUNT }, (_, range) => ring.route(range).owners)
 }
 
 describe("the ring", () => {

@@ -1,8 +1,8 @@
 import { encodeReconfiguration, Epoch, OutcomeUnknown, ReplicaId } from "@lockstep/core"
 import { primaryBackup, type PrimaryBackupOptions } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { decodeMessage, encodePlea } from "../../../src/modes/primary-backup/message.ts"
-import { decodeQuestion } from "../../../src/modes/primary-backup/request.ts"
+import { decodeMessage, encodeCheckpointSearch } from "../../../src/modes/primary-backup/message.ts"
+import { decodeRequest } from "../../../src/modes/primary-backup/request.ts"
 import { decodeSnapshot } from "../../../src/modes/primary-backup/snapshot.ts"
 import { Checkpoints } from "../../harness/checkpoints.ts"
 import { Cluster } from "../../harness/cluster.ts"
@@ -151,7 +151,7 @@ describe("an acknowledged write", () => {
     expect(group.term()?.inSync.toSorted()).toEqual([primary, first].toSorted())
     // a renewal that lets the log go is under way
     group.log.late = []
-    const plea = encodePlea({ firstSeq: group.log.entries.length })
+    const plea = encodeCheckpointSearch({ firstSeq: group.log.entries.length })
     for (const name of [primary, first]) group.tell(name, { _tag: "Peer", from: second, bytes: plea })
     group.advance(300)
     const disk = new Checkpoints()
@@ -206,7 +206,7 @@ describe("a replica that is sure that it has not executed a batch", () => {
     const next = group.primary ?? ReplicaId("none")
     group.network.partition([[primary], [first, second, "log", "c"]])
     // the client's question is under way while the next primary hands over
-    group.network.isSlow = (to, bytes) => to === next && decodeQuestion(bytes)._tag === "LookUp"
+    group.network.isSlow = (to, bytes) => to === next && decodeRequest(bytes)._tag === "LookUp"
     group.advance(1000)
     expect(group.network.slow.length).toBeGreaterThan(0)
     group.tell(next, { _tag: "HandOver", to: next === first ? second : first })
@@ -221,7 +221,7 @@ describe("a replica that is sure that it has not executed a batch", () => {
     const { group, primary, first, second } = begun(SYNCHRONOUS)
     add(group, 2)
     group.advance(500)
-    group.network.isSlow = (to, bytes) => to === primary && decodeQuestion(bytes)._tag === "Execute"
+    group.network.isSlow = (to, bytes) => to === primary && decodeRequest(bytes)._tag === "Execute"
     const call = group.call("add", "a", 1)
     group.advance(300)
     const [soon, late] = group.network.slow

@@ -1,9 +1,9 @@
-import { define } from "@lockstep/actor"
+import { defineActor } from "@lockstep/actor"
 import { encodeReconfiguration, Epoch, ReplicaId } from "@lockstep/core"
 import { decodeTermEntry, primaryBackup, type PrimaryBackupOptions } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { decodeMessage, encodePlea } from "../../../src/modes/primary-backup/message.ts"
-import { TIMING } from "../../../src/modes/primary-backup/rules.ts"
+import { decodeMessage, encodeCheckpointSearch } from "../../../src/modes/primary-backup/message.ts"
+import { DEFAULT_TIMING } from "../../../src/modes/primary-backup/rules.ts"
 import { decodeSnapshot } from "../../../src/modes/primary-backup/snapshot.ts"
 import { Counter } from "../../counter.ts"
 import { Checkpoints } from "../../harness/checkpoints.ts"
@@ -31,7 +31,7 @@ const positionsOf = (group: Cluster, name: ReplicaId) =>
 /** When the log lets others be elected. */
 function leaseEndMs(group: Cluster): number {
   const renewals = group.log.entries.filter(({ payload }) => decodeTermEntry(payload)._tag === "Renewal")
-  return Number((renewals.at(-1)?.timeNs ?? 0n) / 1_000_000n) + TIMING.leaseMs
+  return Number((renewals.at(-1)?.timeNs ?? 0n) / 1_000_000n) + DEFAULT_TIMING.leaseMs
 }
 
 /** How far the newest checkpoint of this replica has read the log. */
@@ -113,7 +113,7 @@ describe("a replica that an operator has removed", () => {
 
 describe("a primary that an operator has removed", () => {
   it("executes asynchronous commands, too, while nobody is there who could follow it", () => {
-    const counter = define(Counter)
+    const counter = defineActor(Counter)
     const members = new Map([...counter.members].map(([name, of]) => [name, { ...of, isAsynchronous: true }]))
     const definitions = new Map([["Counter", { ...counter, members }]])
     const group = new Cluster(primaryBackup({ replication: "asynchronous" }), { definitions })
@@ -297,7 +297,7 @@ describe("a backup that was restarted", () => {
     group.tell(primary, {
       _tag: "Peer",
       from: second,
-      bytes: encodePlea({ firstSeq: group.log.entries.length }),
+      bytes: encodeCheckpointSearch({ firstSeq: group.log.entries.length }),
     })
     group.advance(500)
     const below = logRead(group, primary)

@@ -6,12 +6,12 @@ import {
   type ReplicaOutput,
 } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { Ledger } from "../../../src/modes/primary-backup/ledger.ts"
-import { Terms } from "../../../src/modes/primary-backup/terms.ts"
-import { actorId } from "../../../src/storage/row.ts"
+import { ReplicaStore } from "../../../src/modes/primary-backup/store.ts"
+import { TermTracker } from "../../../src/modes/primary-backup/term-tracker.ts"
+import { actorRowId } from "../../../src/storage/row.ts"
 
 const roster = genesisRoster([ReplicaId("r0")])
-const terms = new Terms(
+const terms = new TermTracker(
   {
     replication: "asynchronous",
     replicas: 1,
@@ -27,7 +27,7 @@ const terms = new Terms(
 const log = { seq: 1, chain: digest(""), chainBefore: digest(""), timeNs: 1n }
 
 const KEYS = ["a", "b", "c"]
-const [a = "", b = ""] = KEYS.map((key) => actorId("Counter", key))
+const [a = "", b = ""] = KEYS.map((key) => actorRowId("Counter", key))
 
 /** What a primary of this term makes at a position. */
 function recordOf(position: number, term: number, count: number, bytes: Uint8Array): JournalRecord {
@@ -41,7 +41,7 @@ function recordOf(position: number, term: number, count: number, bytes: Uint8Arr
     settledBelow: 0,
     traces: [],
     outcomes: Buffer.of(0),
-    rows: KEYS.map((key) => ({ type: "Counter", key, id: actorId("Counter", key), bytes })),
+    rows: KEYS.map((key) => ({ type: "Counter", key, id: actorRowId("Counter", key), bytes })),
   }
 }
 
@@ -53,7 +53,7 @@ function opened(options: Partial<ReplicaOptions> = {}) {
     reads++
     return rows.get(wanted)
   }
-  const ledger = new Ledger({
+  const ledger = new ReplicaStore({
     group: GroupName("g"),
     partition: Partition(0),
     logId: "log",
@@ -125,13 +125,13 @@ describe("a checkpoint of what a replica holds", () => {
     const { ledger, commit } = inParts
     expect(ledger.checkpoint(log, terms)).toBeUndefined()
     for (let row = 1; row < KEYS.length; row++) {
-      expect([ledger.asks(), ledger.asks()]).toEqual([true, false])
+      expect([ledger.needsContinue(), ledger.needsContinue()]).toEqual([true, false])
       commit(1, Buffer.of(2))
       expect(ledger.checkpoint(log, terms)).toBeUndefined()
-      ledger.proceed()
+      ledger.continueCheckpoint()
     }
     expect(ledger.checkpoint(log, terms)).toEqual(expected)
-    expect(ledger.asks()).toBe(false)
+    expect(ledger.needsContinue()).toBe(false)
     ledger.persisted(1)
     expect(ledger.row(a, "all")).toEqual(Buffer.of(2))
   })
@@ -143,7 +143,7 @@ describe("a checkpoint of what a replica holds", () => {
     expect(ledger.checkpoint(log, terms)).toBeUndefined()
     commit(1, Buffer.of(2))
     commit(1, Buffer.of(2))
-    ledger.proceed()
+    ledger.continueCheckpoint()
     expect(ledger.checkpoint(log, terms)).toMatchObject({ seq: 2 })
   })
 
@@ -169,7 +169,7 @@ describe("a checkpoint of what a replica holds", () => {
     expect(ledger.checkpoint(log, terms)).toBeUndefined()
     ledger.persisted(1)
     expect(ledger.checkpoint(log, terms)).toMatchObject({ seq: 1 })
-    expect(ledger.shelved.position).toBe(1)
+    expect(ledger.lastCheckpoint.position).toBe(1)
   })
 
   it("is on the disk although another one was taken meanwhile, because that took the disk long", () => {
@@ -181,11 +181,11 @@ describe("a checkpoint of what a replica holds", () => {
       for (let tick = 0; tick < 40; tick++) ledger.tick()
     }
     expect(ledger.persisted(1)).toEqual([{ _tag: "Trim", below: 1 }])
-    expect(ledger.shelved.position).toBe(1)
+    expect(ledger.lastCheckpoint.position).toBe(1)
     expect(ledger.row(a, "all")).toEqual(Buffer.of(3))
     expect(ledger.persisted(3)).toEqual([{ _tag: "Trim", below: 2 }])
     expect(ledger.persisted(2)).toEqual([])
-    expect(ledger.shelved.position).toBe(3)
+    expect(ledger.lastCheckpoint.position).toBe(3)
     expect(ledger.history.first).toBe(2)
   })
 })

@@ -4,7 +4,7 @@ import {
   ClientId,
   decodeVote,
   encode,
-  encodeOpening,
+  encodeSessionOpening,
   encodeShared,
   encodeVote,
   ReplicaId,
@@ -14,7 +14,7 @@ import {
 } from "@lockstep/core"
 import { primaryBackup } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { decodeReply, encodeQuestion, encodeReply } from "../../../src/modes/primary-backup/request.ts"
+import { decodeReply, encodeRequest, encodeReply } from "../../../src/modes/primary-backup/request.ts"
 import { Cluster } from "../../harness/cluster.ts"
 
 const UNKNOWN = { _tag: "OutcomeUnknown", tookEffect: "unknown" }
@@ -43,7 +43,7 @@ function lostOnce() {
 
 /** The client hears this, whoever sent it. */
 function hear(group: Cluster, from: ReplicaId, bytes: Uint8Array): void {
-  group.client.step({ _tag: "Vote", from, bytes, nowMs: group.nowMs })
+  group.client.step({ _tag: "Reply", from, bytes, nowMs: group.nowMs })
   group.run()
 }
 
@@ -157,20 +157,20 @@ describe("a command that was executed, and its answer lost", () => {
     group.advance(1000)
     const primary = group.primary ?? ReplicaId("none")
     const ask = (client: ClientId, envelope: Uint8Array) => {
-      const bytes = encodeQuestion({ _tag: "Execute", client, term: 1, copy: 0, envelope })
+      const bytes = encodeRequest({ _tag: "Execute", client, term: 1, copy: 0, envelope })
       group.tell(primary, { _tag: "Message", bytes })
       return decodeReply(
         Buffer.from(decodeVote(group.seen.sent.at(-1)?.bytes ?? Buffer.of()).statement, "latin1"),
       )
     }
     const [first, second] = [ClientId("first"), ClientId("second")]
-    const opened = ask(first, encodeOpening({ client: first, number: 0 }))
+    const opened = ask(first, encodeSessionOpening({ client: first, number: 0 }))
     const session = SessionId(opened._tag === "Answered" ? opened.session : 0)
     const writer = new BatchWriter()
     writer.add("Counter", "add", "a", encodeShared([1]), undefined)
     const batch = writer.seal({ client: first, session, number: 1, settledBelow: 0 })
     expect(ask(first, batch)).toMatchObject({ _tag: "Answered", number: 1 })
-    ask(second, encodeOpening({ client: second, number: 0 }))
+    ask(second, encodeSessionOpening({ client: second, number: 0 }))
     // nor can it write any more, or know whether it is still the primary
     group.network.partition([[primary, "c"], group.names.filter((name) => name !== primary)])
     group.advance(3000)

@@ -1,11 +1,16 @@
 import { ByteReader, ByteWriter, Epoch, genesisRoster, OPERATOR, ReplicaId } from "@lockstep/core"
-import { primaryBackup, type PrimaryBackupOptions, Terms, rulesOf } from "@lockstep/replication"
+import {
+  primaryBackup,
+  type PrimaryBackupOptions,
+  TermTracker,
+  primaryBackupRulesOf,
+} from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import {
   type Candidacy,
   encodeCandidacy,
   encodeRenewal,
-  type Life,
+  type Incarnation,
   type Renewal,
 } from "../../../src/modes/primary-backup/term-entry.ts"
 
@@ -14,11 +19,11 @@ const atMs = (ms: number): bigint => BigInt(ms) * 1_000_000n
 
 /** A group whose primary is the first one, and in which all are in sync and hold six positions, of which five are known to be acknowledged. */
 function group(options: PrimaryBackupOptions) {
-  const rules = rulesOf(options)
+  const rules = primaryBackupRulesOf(options)
   const names = Array.from({ length: rules.replicas }, (_, i) => ReplicaId(`r${i}`))
-  const lives = names.map((replica): Life => ({ replica, incarnation: "first" }))
-  const terms = new Terms(rules, genesisRoster(names))
-  const candidacy = (life: Life | undefined, position: number): Candidacy => {
+  const lives = names.map((replica): Incarnation => ({ replica, incarnation: "first" }))
+  const terms = new TermTracker(rules, genesisRoster(names))
+  const candidacy = (life: Incarnation | undefined, position: number): Candidacy => {
     const { term, number: after } = terms.current
     if (life === undefined) throw new Error("there are not so many")
     return { _tag: "Candidacy", candidate: life, term: term + 1, after, lastTerm: term, position }
@@ -42,7 +47,7 @@ function group(options: PrimaryBackupOptions) {
   expect(terms.renew(renewal, atMs(10))).toBe("renewed")
   const backups = lives.filter((life) => life !== primary)
   /** An operator leaves only these, after the lease. */
-  const leave = (staying: ReadonlyArray<Life>): void => {
+  const leave = (staying: ReadonlyArray<Incarnation>): void => {
     const roster = { epoch: Epoch(2), voters: staying.map(({ replica }) => replica), standbys: [] }
     expect(terms.reconfigure(roster, OPERATOR, atMs(5000))).toBe("membership")
   }
@@ -78,8 +83,8 @@ it("is the same for who begins with a checkpoint, also where his own rules have 
   const { terms, backups, candidacy } = group({ replication: "synchronous" })
   const writer = new ByteWriter()
   terms.encode(writer)
-  const hasty = rulesOf({ replication: "synchronous", timing: { leaseMs: LEASE_MS / 4 } })
-  const restored = new Terms(hasty, terms.roster)
+  const hasty = primaryBackupRulesOf({ replication: "synchronous", timing: { leaseMs: LEASE_MS / 4 } })
+  const restored = new TermTracker(hasty, terms.roster)
   restored.restore(new ByteReader(writer.take()))
   for (const ms of [500, 900]) {
     const offer = candidacy(backups[0], 6)
@@ -89,7 +94,7 @@ it("is the same for who begins with a checkpoint, also where his own rules have 
 })
 
 describe("what primaries say of the log that nobody needs any more", () => {
-  const [primary, backup] = ["r0", "r1"].map((name): Life => ({
+  const [primary, backup] = ["r0", "r1"].map((name): Incarnation => ({
     replica: ReplicaId(name),
     incarnation: "first",
   }))
@@ -110,7 +115,7 @@ describe("what primaries say of the log that nobody needs any more", () => {
     return certificates.durable?.seq
   }
 
-  function renewal(by: Life | undefined, about: Partial<Renewal>): Renewal {
+  function renewal(by: Incarnation | undefined, about: Partial<Renewal>): Renewal {
     if (by === undefined || primary === undefined || backup === undefined) throw new Error("there are two")
     const inSync = about.inSync ?? [primary, backup]
     const rest = { committed: 0, horizon: 0, successor: undefined, logBelow: 0, leaseMs: LEASE_MS }

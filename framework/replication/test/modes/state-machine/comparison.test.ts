@@ -13,12 +13,12 @@ import {
   writeReturned,
 } from "@lockstep/core"
 import { beforeEach, expect, it } from "vitest"
-import { Comparison } from "../../../src/modes/state-machine/comparison.ts"
+import { OutcomeComparator } from "../../../src/modes/state-machine/outcome-comparator.ts"
 
 const roster = genesisRoster(["r0", "r1", "r2"].map(ReplicaId))
 const call = { client: ClientId("c"), session: SessionId(1), number: 0 }
-let comparison: Comparison
-beforeEach(() => void (comparison = new Comparison({ partition: Partition(0), roster }, 2)))
+let comparison: OutcomeComparator
+beforeEach(() => void (comparison = new OutcomeComparator({ partition: Partition(0), roster }, 2)))
 const found = () => comparison.methods.get("Counter.add")
 
 function answerOf(seq: number, values: ReadonlyArray<number>) {
@@ -42,7 +42,7 @@ function vote(
   const { outcomes, ...answer } = answerOf(seq, values)
   const place = { group: GroupName("bank"), epoch: roster.epoch, partition: Partition(partition) }
   const statement = encodeStatement({ ...answer, ...place, outcomes: digest(outcomes) })
-  for (const bytes of encodeVote(ReplicaId(replica), statement, outcomes)) comparison.hear(from, bytes)
+  for (const bytes of encodeVote(ReplicaId(replica), statement, outcomes)) comparison.handleVote(from, bytes)
 }
 
 it("names the earliest call that differs, in whatever order votes and answers come", () => {
@@ -60,7 +60,7 @@ it("believes f+1 voters of its partition, and nobody else", () => {
   vote("r1", 5, [9], { from: "r0" })
   vote("r1", 5, [9], { partition: 1 })
   vote("r9", 5, [9])
-  comparison.hear("r1", Buffer.from("garbage"))
+  comparison.handleVote("r1", Buffer.from("garbage"))
   expect(found()).toBeUndefined()
   for (const replica of ["r1", "r2"]) vote(replica, 5, [1])
   expect(found()).toEqual({ compared: 1, differing: 0 })

@@ -1,10 +1,10 @@
-import { defineAll } from "@lockstep/actor"
+import { defineActors } from "@lockstep/actor"
 import {
   BatchWriter,
   ClientId,
   decodeEnvelope,
   encodeShared,
-  encodeOpening,
+  encodeSessionOpening,
   encodeReconfiguration,
   encodeUpgrade,
   type Entry,
@@ -44,7 +44,7 @@ function replica(mode: ReplicationMode, more: Partial<ReplicaOptions> = {}): Rep
     roster,
     logId: "log",
     replica: ReplicaId("r0"),
-    definitions: defineAll([Counter]),
+    definitions: defineActors([Counter]),
     determinism: "guarded",
     checkpointEveryBatches: 1,
     ...more,
@@ -63,7 +63,7 @@ function batch(number = 1): Uint8Array {
 
 /** A checkpoint after entry 2, as peers with whole copies have it. */
 function checkpoint() {
-  const entries = [entry(1, encodeOpening({ client, number: 0 })), entry(2, batch())]
+  const entries = [entry(1, encodeSessionOpening({ client, number: 0 })), entry(2, batch())]
   const outputs = step(replica(byzantine), entries)
   const kept = outputs.find((output) => output._tag === "Persist")
   if (kept === undefined) throw new Error("a checkpoint was due")
@@ -113,7 +113,7 @@ describe("a checkpoint at what an operator stated, which the disk does not take"
     const keptAgain = (): ReadonlyArray<number> =>
       [1, 2, 3, 4].flatMap((nowMs) => persisted(protocol.step({ _tag: "Tick" }, at(nowMs))))
     step(protocol, [
-      entry(1, encodeOpening({ client, number: 0 })),
+      entry(1, encodeSessionOpening({ client, number: 0 })),
       entry(2, encodeUpgrade(schema), OPERATOR),
     ])
     expect(keptAgain()).toEqual([2])

@@ -32,8 +32,8 @@ function told(w: Cluster, name: ReplicaId): Uint8Array {
   const output = w
     .replica(name)
     .step({ _tag: "Tick" }, at(1))
-    .find(({ _tag }) => _tag === "Tell")
-  if (output?._tag !== "Tell") throw new Error(`${name} told its peers nothing`)
+    .find(({ _tag }) => _tag === "SendToPeer")
+  if (output?._tag !== "SendToPeer") throw new Error(`${name} told its peers nothing`)
   return output.bytes
 }
 
@@ -90,12 +90,12 @@ describe("a log that forked between replicas", () => {
       w
         .replica(r0)
         .step({ _tag: "Peer", from: r1, bytes: other })
-        .filter(({ _tag }) => _tag === "Tell").length
+        .filter(({ _tag }) => _tag === "SendToPeer").length
     // two that contradict each other do not go on doing so
     expect([answers(), answers(), answers()]).toEqual([1, 0, 0])
     let ticks = 0
     const tick = () => w.replica(r0).step({ _tag: "Tick" }, at(++ticks))
-    while (!tick().some(({ _tag }) => _tag === "Tell")) expect(answers()).toBe(0)
+    while (!tick().some(({ _tag }) => _tag === "SendToPeer")) expect(answers()).toBe(0)
     expect([answers(), answers()]).toEqual([1, 0])
   })
 
@@ -136,13 +136,13 @@ describe("a peer that was wrong once", () => {
       }
     }
     execute(50)
-    fork.reported(report(r1, 50, digest("wrong")))
+    fork.handleReport(report(r1, 50, digest("wrong")))
     // it has begun anew; this replica lags behind by a little more than the peer executes between two reports
     for (let seq = 100; seq < 10_000; seq += 50) {
-      fork.reported(report(r1, seq, chainAt(seq)))
+      fork.handleReport(report(r1, seq, chainAt(seq)))
       execute(seq - 60)
     }
-    fork.reported(report(r2, applied, digest("wrong, too")))
+    fork.handleReport(report(r2, applied, digest("wrong, too")))
     expect(fork.verdict).toBeUndefined()
   })
 })

@@ -116,7 +116,7 @@ describe("a replica that follows a change of roster", () => {
     const w = world()
     const lie = (from: ReplicaId): void => {
       const [told] = w.replica(from).step({ _tag: "Tick" }, at(1))
-      if (told?._tag !== "Tell") throw new Error(`${from} told nothing`)
+      if (told?._tag !== "SendToPeer") throw new Error(`${from} told nothing`)
       const bytes = Buffer.from(told.bytes)
       bytes.fill("0", bytes.length - 64)
       w.step(r0, { _tag: "Peer", from, bytes })
@@ -171,7 +171,7 @@ describe("a client that follows a change of roster", () => {
     const again = w.network.toClient.find(({ from }) => from === r3)
     if (again === undefined) throw new Error("r3 was asked")
     const step = (from: ReplicaId, bytes: Uint8Array) =>
-      w.client.step({ _tag: "Vote", from, bytes, nowMs: w.nowMs })
+      w.client.step({ _tag: "Reply", from, bytes, nowMs: w.nowMs })
     // of one who was removed, in the epoch in which it voted, and in the one in which it does not; of a voter, in the old one
     step(r2, claimed(again.bytes, r2, 1))
     step(r2, claimed(again.bytes, r2, 2))
@@ -192,7 +192,7 @@ describe("a client that follows a change of roster", () => {
     if (vote === undefined) throw new Error("r0 voted")
     for (const name of [r0, r1, r2]) {
       const bytes = claimed(vote.bytes, name, 99)
-      w.client.step({ _tag: "Vote", from: name, bytes, nowMs: w.nowMs })
+      w.client.step({ _tag: "Reply", from: name, bytes, nowMs: w.nowMs })
     }
     expect(call.settled).toBe(0)
     expect(w.seen.refreshes).toBe(1)
@@ -210,7 +210,7 @@ describe("a client that follows a change of roster", () => {
     for (let ms = 0; ms < 10_000; ms += 20) {
       w.nowMs += 20
       const before = w.seen.refreshes
-      w.client.step({ _tag: "Vote", from: r0, bytes: vote.bytes, nowMs: w.nowMs })
+      w.client.step({ _tag: "Reply", from: r0, bytes: vote.bytes, nowMs: w.nowMs })
       if (w.seen.refreshes > before) refreshes.push(w.nowMs)
     }
     expect(refreshes.length).toBeLessThan(12)
@@ -219,7 +219,7 @@ describe("a client that follows a change of roster", () => {
     tell(w, second)
     const before = w.seen.refreshes
     const later = claimed(vote.bytes, r0, 3)
-    w.client.step({ _tag: "Vote", from: r0, bytes: later, nowMs: w.nowMs })
+    w.client.step({ _tag: "Reply", from: r0, bytes: later, nowMs: w.nowMs })
     expect(w.seen.refreshes).toBe(before + 1)
   })
 

@@ -1,27 +1,27 @@
 import { ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
-import { LATE_MS_MAX, Owed } from "../../../src/modes/state-machine/owed.ts"
+import { LATE_VOTE_MS_MAX, VoterHealth } from "../../../src/modes/state-machine/voter-health.ts"
 
 const third = ReplicaId("r2")
 const quorum = { needed: 2, replicas: [ReplicaId("r0"), ReplicaId("r1"), third] }
 
 describe("the margin of votes", () => {
   it("is unknown before anything was decided", () => {
-    expect(new Owed().margin(quorum, 0)).toBeUndefined()
+    expect(new VoterHealth().margin(quorum, 0)).toBeUndefined()
   })
 
   it("counts a voter for as long as its vote may only be late, and again once it comes", () => {
-    const owed = new Owed()
+    const owed = new VoterHealth()
     owed.decided([third], 100)
-    expect(owed.margin(quorum, 100 + LATE_MS_MAX)).toBe(1)
-    owed.decided([third], 100 + LATE_MS_MAX)
-    expect(owed.margin(quorum, 101 + LATE_MS_MAX)).toBe(0)
+    expect(owed.margin(quorum, 100 + LATE_VOTE_MS_MAX)).toBe(1)
+    owed.decided([third], 100 + LATE_VOTE_MS_MAX)
+    expect(owed.margin(quorum, 101 + LATE_VOTE_MS_MAX)).toBe(0)
     owed.matched(third)
-    expect(owed.margin(quorum, 101 + LATE_MS_MAX)).toBe(1)
+    expect(owed.margin(quorum, 101 + LATE_VOTE_MS_MAX)).toBe(1)
   })
 
   it("does not count a voter that said something else, until it is right again", () => {
-    const owed = new Owed()
+    const owed = new VoterHealth()
     owed.decided([], 0)
     owed.differed(third)
     expect(owed.margin(quorum, 0)).toBe(0)
@@ -30,7 +30,7 @@ describe("the margin of votes", () => {
   })
 
   it("forgets what it knew of others than those who vote now", () => {
-    const owed = new Owed()
+    const owed = new VoterHealth()
     owed.decided([], 0)
     owed.differed(third)
     owed.clear()

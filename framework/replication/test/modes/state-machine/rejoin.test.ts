@@ -1,4 +1,4 @@
-import { defineAll } from "@lockstep/actor"
+import { defineActors } from "@lockstep/actor"
 import {
   decodePeerReport,
   digest,
@@ -29,7 +29,7 @@ function fresh(name: ReplicaId, probation?: Probation): ReplicaProtocol {
     replica: name,
     roster: genesisRoster([r0, r1, r2]),
     logId: "log",
-    definitions: defineAll([Counter]),
+    definitions: defineActors([Counter]),
     determinism: "guarded",
     checkpointEveryBatches: 1,
     ...(probation && { probation }),
@@ -93,7 +93,7 @@ function hear(protocol: ReplicaProtocol, from: ReplicaId, bytes: Uint8Array): Re
 /** What a replica tells its peers of itself. */
 function told(protocol: ReplicaProtocol): Uint8Array {
   const ticks = Array.from({ length: 11 }, () => protocol.step({ _tag: "Tick" }, at(1)))
-  const tell = ticks.flat().find((output) => output._tag === "Tell")
+  const tell = ticks.flat().find((output) => output._tag === "SendToPeer")
   if (tell === undefined) throw new Error("it told its peers nothing")
   return tell.bytes
 }

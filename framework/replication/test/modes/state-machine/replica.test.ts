@@ -5,8 +5,8 @@ import {
   decodeStatement,
   decodeVote,
   encodeShared,
-  encodeAsk,
-  encodeOpening,
+  encodeVoteRequest,
+  encodeSessionOpening,
   type Entry,
   ReplicaId,
   SessionId,
@@ -36,7 +36,7 @@ const NO_ARGUMENTS = encodeShared([])
 
 function opened(): Cluster {
   const w = world()
-  w.put(encodeOpening({ client, number: 0 }))
+  w.put(encodeSessionOpening({ client, number: 0 }))
   w.read(r0)
   w.network.toClient.length = 0
   return w
@@ -118,7 +118,7 @@ describe("a replica of the state machine mode", () => {
     const ask = (from: ClientId) =>
       w.step(r0, {
         _tag: "Message",
-        bytes: encodeAsk({ client: from, session: SessionId(1), number: 1, wants: "bytes" }),
+        bytes: encodeVoteRequest({ client: from, session: SessionId(1), number: 1, wants: "bytes" }),
       })
     ask(ClientId("mallory"))
     expect(w.network.toClient).toHaveLength(0)
@@ -147,7 +147,7 @@ describe("a replica of the state machine mode", () => {
     for (let i = 0; i < 100_000; i++) writer.add("Nobody", "x".repeat(120), "a", NO_ARGUMENTS, undefined)
     w.put(writer.seal({ client, session: SessionId(1), number: 1, settledBelow: 0 }))
     w.read(r0)
-    const asked = encodeAsk({ client, session: SessionId(1), number: 1, wants: "bytes" })
+    const asked = encodeVoteRequest({ client, session: SessionId(1), number: 1, wants: "bytes" })
     w.step(r0, { _tag: "Message", bytes: asked })
     const bytes = w.network.toClient.reduce((sum, message) => sum + message.bytes.length, 0)
     expect(bytes).toBeGreaterThan(1_000_000)

@@ -1,4 +1,4 @@
-import { defineAll } from "@lockstep/actor"
+import { defineActors } from "@lockstep/actor"
 import {
   type Attestation,
   BatchWriter,
@@ -8,12 +8,12 @@ import {
   decodeEnvelope,
   digest,
   encodeAttestation,
-  encodeOpening,
+  encodeSessionOpening,
   encodeReconfiguration,
   encodeShared,
   type Entry,
   Epoch,
-  genesis,
+  genesisChain,
   genesisRoster,
   GroupName,
   OPERATOR,
@@ -23,7 +23,7 @@ import {
   SessionId,
 } from "@lockstep/core"
 import {
-  encodeHeader,
+  encodeCheckpointHeader,
   erasureCoded,
   type ReplicaInput,
   type ReplicaOptions,
@@ -34,7 +34,7 @@ import {
 import { describe, expect, it } from "vitest"
 import { encodeBucket } from "../../../src/storage/bucket.ts"
 import { Checkpointer } from "../../../src/modes/state-machine/checkpoint.ts"
-import { Shards } from "../../../src/modes/state-machine/shards.ts"
+import { CheckpointShards } from "../../../src/modes/state-machine/shards.ts"
 import { Counter } from "../../counter.ts"
 import { at } from "../../harness/now.ts"
 
@@ -51,7 +51,7 @@ function replica(more: Partial<ReplicaOptions> = {}): ReplicaProtocol {
     roster: first,
     logId: "log",
     replica: r0,
-    definitions: defineAll([Counter]),
+    definitions: defineActors([Counter]),
     determinism: "guarded",
     checkpointEveryBatches: 1,
     ...more,
@@ -94,7 +94,15 @@ function attestations(outputs: ReadonlyArray<ReplicaOutput>): ReadonlyArray<Atte
 /** Where a checkpoint is taken. */
 function position(seq: number, roster: Roster, versions: ReadonlyMap<string, number> = new Map()) {
   const schema = { number: 0, versions }
-  return { seq, chain: digest("chain"), chainBefore: genesis("log"), timeNs: 1n, roster, schema, since: 0 }
+  return {
+    seq,
+    chain: digest("chain"),
+    chainBefore: genesisChain("log"),
+    timeNs: 1n,
+    roster,
+    schema,
+    since: 0,
+  }
 }
 
 describe("shards of replicas whose place has changed", () => {
@@ -102,7 +110,7 @@ describe("shards of replicas whose place has changed", () => {
     const second: Roster = { epoch: Epoch(2), voters: [r0, r1, r3], standbys: [] }
     const protocol = replica({ replica: r3 })
     attach(protocol)
-    const outputs = read(protocol, entry(1, encodeOpening({ client, number: 0 })), entry(2, batch(1)))
+    const outputs = read(protocol, entry(1, encodeSessionOpening({ client, number: 0 })), entry(2, batch(1)))
     const kept = outputs.filter((output) => output._tag === "Persist")
     expect(kept.map(({ changes }) => changes.rows.size)).toEqual([0]) // it is no voter: it keeps no shard
     // the roster changes while the disk writes
@@ -115,7 +123,7 @@ describe("shards of replicas whose place has changed", () => {
     const second: Roster = { epoch: Epoch(2), voters: [r0, r1, r3], standbys: [r2] }
     const third: Roster = { epoch: Epoch(3), voters: [r0, r1, r3], standbys: [] }
     const taken = position(100, second, new Map([["Counter", 1]]))
-    const header = encodeHeader({ ...taken, root: digest("root") })
+    const header = encodeCheckpointHeader({ ...taken, root: digest("root") })
     const word = (who: ReplicaId, seq: number): Entry => {
       const { chain } = taken
       const said = { replica: who, epoch: Epoch(2), seq: 100, chain, state: digest(header), durable: true }
@@ -155,7 +163,7 @@ describe("shards of replicas whose place has changed", () => {
         }
       }
       // first life: a checkpoint in the first roster
-      write(new Shards(coding).take(rowsOf("old"), first.voters.indexOf(name)))
+      write(new CheckpointShards(coding).take(rowsOf("old"), first.voters.indexOf(name)))
       // second life: it has fetched a checkpoint that was taken in the second roster
       const reference = new Checkpointer()
       reference.gather({ actors: [{ type: "T", key: "a", bytes: Buffer.from("new") }] })
@@ -163,13 +171,15 @@ describe("shards of replicas whose place has changed", () => {
       const checkpoint = { header, rows: [...rowsOf("new")] }
       const checkpointer = new Checkpointer(coding)
       checkpointer.restore(checkpoint, () => undefined)
-      write(checkpointer.keep(checkpoint, second.voters.indexOf(name))?.rows ?? new Map())
+      write(checkpointer.initialShards(checkpoint, second.voters.indexOf(name))?.rows ?? new Map())
       return encodeBucket(disk)
     })
     // all disks are whole: any two of them restore it
     const wanted = bucketDigest(rowsOf("new"))
     for (const lost of [0, 1, 2])
-      expect(new Shards(coding).restoreBucket(index, wanted, sent.toSpliced(lost, 1))).toEqual(rowsOf("new"))
-    expect(new Shards(coding).restoreBucket(index, wanted, sent)).toEqual(rowsOf("new"))
+      expect(new CheckpointShards(coding).restoreBucket(index, wanted, sent.toSpliced(lost, 1))).toEqual(
+        rowsOf("new"),
+      )
+    expect(new CheckpointShards(coding).restoreBucket(index, wanted, sent)).toEqual(rowsOf("new"))
   })
 })

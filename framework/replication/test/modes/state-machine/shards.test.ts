@@ -2,20 +2,20 @@ import { bucketDigest, bucketOf } from "@lockstep/core"
 import { erasureCoded, stateMachine } from "@lockstep/replication"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { encodeBucket, placeOf } from "../../../src/storage/bucket.ts"
-import { Shards } from "../../../src/modes/state-machine/shards.ts"
+import { encodeBucket, bucketOfRow } from "../../../src/storage/bucket.ts"
+import { CheckpointShards } from "../../../src/modes/state-machine/shards.ts"
 
 type Rows = ReadonlyMap<string, Uint8Array | undefined>
 
 /** What replicas keep of one sequence of checkpoints, each on its own disk. */
 class Disks {
   readonly #coding: { readonly data: number; readonly parity: number }
-  readonly #replicas: ReadonlyArray<Shards>
+  readonly #replicas: ReadonlyArray<CheckpointShards>
   readonly disks: ReadonlyArray<Map<string, Uint8Array>>
 
   constructor(coding: { readonly data: number; readonly parity: number }) {
     this.#coding = coding
-    this.#replicas = Array.from({ length: coding.data + coding.parity }, () => new Shards(coding))
+    this.#replicas = Array.from({ length: coding.data + coding.parity }, () => new CheckpointShards(coding))
     this.disks = this.#replicas.map(() => new Map<string, Uint8Array>())
   }
 
@@ -31,12 +31,12 @@ class Disks {
   /** What these replicas keep of a bucket, as they send it. */
   kept(index: number, replicas: ReadonlyArray<number>): ReadonlyArray<Buffer> {
     return replicas.map((i) =>
-      encodeBucket(new Map([...(this.disks[i] ?? [])].filter(([id]) => placeOf(id) === index))),
+      encodeBucket(new Map([...(this.disks[i] ?? [])].filter(([id]) => bucketOfRow(id) === index))),
     )
   }
 
   restored(index: number, rows: ReadonlyMap<string, Uint8Array>, kept: ReadonlyArray<Uint8Array>) {
-    return new Shards(this.#coding).restoreBucket(index, bucketDigest(rows), kept)
+    return new CheckpointShards(this.#coding).restoreBucket(index, bucketDigest(rows), kept)
   }
 }
 

@@ -9,7 +9,7 @@ import {
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { StatedBuild } from "../../../src/modes/state-machine/stated-build.ts"
+import { ActiveBuildTracker } from "../../../src/modes/state-machine/active-build-tracker.ts"
 
 const [r0, r1, r2] = ["r0", "r1", "r2"].map((name) => ReplicaId(name)) as [ReplicaId, ReplicaId, ReplicaId]
 const roster = genesisRoster([r0, r1, r2])
@@ -22,7 +22,7 @@ const [A, B] = [built("A"), built("B")]
 
 /** A log that a test writes, and what it states. */
 class Told {
-  readonly stated = new StatedBuild(2, roster)
+  readonly stated = new ActiveBuildTracker(2, roster)
   seq = 0
 
   say(envelope: object): this {
@@ -90,8 +90,8 @@ describe("which build executes", () => {
     const answered = log.seq
     log.runs(r0, B).runs(r1, B).runs(r2, B)
     expect(log.build).toBe(A.digest)
-    expect(log.stated.unvouched).toEqual({ from: 4, to: answered })
-    expect(log.stated.forsaken).toBe(answered)
+    expect(log.stated.uncertified).toEqual({ from: 4, to: answered })
+    expect(log.stated.abandonedUpTo).toBe(answered)
     log.stated.read(++log.seq, BigInt(log.seq), { _tag: "Waiver", answered }, "operator")
     expect(log.stated.statement).toMatchObject({ build: B, since: 3 })
   })
@@ -144,7 +144,7 @@ describe("a replica", () => {
   it("is believed by its later life, whatever of the earlier one comes late", () => {
     const log = settled().runs(r0, B)
     log.runs(r0, A, { isLeaving: true, seen: 1 })
-    expect(log.stated.wordOf(r0)).toMatchObject({ build: B, isLeaving: false })
+    expect(log.stated.announcementOf(r0)).toMatchObject({ build: B, isLeaving: false })
   })
 })
 

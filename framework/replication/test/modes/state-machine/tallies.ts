@@ -6,14 +6,14 @@ import {
   decodeOutcomes,
   decodeStatement,
   decodeVote,
-  encodeAsk,
-  encodeOpening,
+  encodeVoteRequest,
+  encodeSessionOpening,
   encodeShared,
   encodeUpgrade,
   type ReplicaId,
   SessionId,
 } from "@lockstep/core"
-import { decodeHeader, type ReplicationMode } from "@lockstep/replication"
+import { decodeCheckpointHeader, type ReplicationMode } from "@lockstep/replication"
 import { Cluster } from "../../harness/cluster.ts"
 import type { Node } from "../../harness/node.ts"
 import { at } from "../../harness/now.ts"
@@ -36,7 +36,7 @@ export class Tallies extends Cluster {
 
   constructor(mode: ReplicationMode, actor: ActorClass, how?: { readonly checkpoints: "none" }) {
     super(mode, { actors: [actor], ...(how === undefined && { checkpointEveryBatches: 3 }) })
-    this.#session = SessionId(this.put(encodeOpening({ client, number: 0 })))
+    this.#session = SessionId(this.put(encodeSessionOpening({ client, number: 0 })))
   }
 
   get members(): ReadonlyArray<Node> {
@@ -83,7 +83,7 @@ export class Tallies extends Cluster {
   inquire(member: Node, number: number): void {
     member.step({
       _tag: "Message",
-      bytes: encodeAsk({ client, session: this.#session, number, wants: "bytes" }),
+      bytes: encodeVoteRequest({ client, session: this.#session, number, wants: "bytes" }),
     })
   }
 
@@ -131,6 +131,6 @@ export class Tallies extends Cluster {
 export function keptSchema({ disk }: Node): unknown {
   const { newest } = disk.checkpoints
   if (newest === undefined) return undefined
-  const { seq, schema, since } = decodeHeader(newest.header)
+  const { seq, schema, since } = decodeCheckpointHeader(newest.header)
   return { seq, since, number: schema.number, versions: Object.fromEntries(schema.versions) }
 }

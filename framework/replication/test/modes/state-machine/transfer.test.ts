@@ -1,26 +1,26 @@
 import {
   bucketDigest,
   bucketOf,
-  BUCKETS,
+  BUCKET_COUNT,
   type Digest,
   digest,
   encodeAttestation,
   Epoch,
   type Entry,
   ReplicaId,
-  rootOf,
+  rootDigestOf,
 } from "@lockstep/core"
 import {
-  answersTo,
-  encodeHeader,
-  type Library,
-  Stage,
-  type TransferAnswer,
+  transferRepliesTo,
+  encodeCheckpointHeader,
+  type TransferSource,
+  InMemoryStaging,
+  type TransferReply,
   type TransferRequest,
 } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
-import { Build } from "../../../src/modes/state-machine/build.ts"
-import { type Asked, Transfer } from "../../../src/modes/state-machine/transfer.ts"
+import { SchemaTracker } from "../../../src/modes/state-machine/schema-tracker.ts"
+import { type TransferRequestOutput, StateTransfer } from "../../../src/modes/state-machine/state-transfer.ts"
 
 const [r0, r1, r2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId] // three of them
 const roster = { epoch: Epoch(1), voters: [r0, r1, r2], standbys: [] }
@@ -28,7 +28,7 @@ const schema = { number: 0, versions: new Map() }
 const CHAIN = digest("chain")
 
 /** The checkpoints of one peer, in memory. */
-class Shelves implements Library {
+class Shelves implements TransferSource {
   readonly #checkpoints = new Map<number, ReadonlyMap<number, ReadonlyMap<string, Uint8Array>>>()
 
   add(seq: number, rows: ReadonlyMap<string, Uint8Array>): this {
@@ -40,9 +40,9 @@ class Shelves implements Library {
   manifest(seq: number): { readonly header: Buffer; readonly buckets: ReadonlyArray<Digest> } | undefined {
     const rows = this.#checkpoints.get(seq)
     if (rows === undefined) return undefined
-    const buckets = Array.from({ length: BUCKETS }, () => EMPTY_BUCKET)
+    const buckets = Array.from({ length: BUCKET_COUNT }, () => EMPTY_BUCKET)
     for (const [index, bucket] of rows) buckets[index] = bucketDigest(bucket)
-    const header = encodeHeader({
+    const header = encodeCheckpointHeader({
       seq,
       chain: CHAIN,
       chainBefore: CHAIN,
@@ -50,7 +50,7 @@ class Shelves implements Library {
       roster,
       schema,
       since: 0,
-      root: rootOf(buckets),
+      root: rootDigestOf(buckets),
     })
     return { header, buckets }
   }
@@ -68,7 +68,7 @@ function rowsOf(count: number, text: string): ReadonlyMap<string, Uint8Array> {
 
 /** What these replicas attest of a checkpoint, as the log holds it. */
 function attested(
-  library: Library,
+  library: TransferSource,
   seq: number,
   replicas: ReadonlyArray<ReplicaId>,
   how?: "not durable",
@@ -91,22 +91,22 @@ function attested(
 
 /** A replica that fetches, and the peers that it asks; `distort` is what becomes of their answers. */
 class Fetching {
-  readonly transfer = new Transfer({
+  readonly transfer = new StateTransfer({
     from: 1,
     replica: r2,
     roster,
-    build: new Build(new Map()),
+    build: new SchemaTracker(new Map()),
     holding: { votes: 2, holders: 2, coding: undefined },
     staged: [],
   })
-  readonly stage = new Stage()
+  readonly stage = new InMemoryStaging()
   readonly asked: Array<TransferRequest & { readonly to: ReplicaId }> = []
-  readonly #peers: ReadonlyMap<ReplicaId, Library>
-  readonly #distort: (from: ReplicaId, answer: TransferAnswer) => ReadonlyArray<TransferAnswer>
+  readonly #peers: ReadonlyMap<ReplicaId, TransferSource>
+  readonly #distort: (from: ReplicaId, answer: TransferReply) => ReadonlyArray<TransferReply>
 
   constructor(
-    peers: ReadonlyMap<ReplicaId, Library>,
-    distort: (from: ReplicaId, answer: TransferAnswer) => ReadonlyArray<TransferAnswer> = (_, answer) => [
+    peers: ReadonlyMap<ReplicaId, TransferSource>,
+    distort: (from: ReplicaId, answer: TransferReply) => ReadonlyArray<TransferReply> = (_, answer) => [
       answer,
     ],
   ) {
@@ -122,14 +122,14 @@ class Fetching {
     return complete && this.stage.take(complete)
   }
 
-  #ask(asks: ReadonlyArray<Asked>): void {
+  #ask(asks: ReadonlyArray<TransferRequestOutput>): void {
     const queue = [...asks]
     for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
       this.asked.push({ ...next.request, to: next.to })
       const library = this.#peers.get(next.to)
-      for (const right of library === undefined ? [] : answersTo(library, next.request))
+      for (const right of library === undefined ? [] : transferRepliesTo(library, next.request))
         for (const answer of this.#distort(next.to, right)) {
-          const { staged, asks: more } = this.transfer.answered(next.to, answer)
+          const { staged, asks: more } = this.transfer.handleReply(next.to, answer)
           if (staged !== undefined) this.stage.add(staged)
           queue.push(...more)
         }
@@ -153,12 +153,12 @@ describe("a replica that fetches a checkpoint", () => {
   it("says after a while that the log offers no checkpoint, and no longer once it does", () => {
     const fetching = new Fetching(new Map([[r0, library]]))
     fetching.run(19)
-    expect(fetching.transfer.waits).toBeUndefined()
+    expect(fetching.transfer.waitReason).toBeUndefined()
     fetching.run(1)
-    expect(fetching.transfer.waits).toMatch(/^the log begins at entry 1, .* entries were deleted/)
+    expect(fetching.transfer.waitReason).toMatch(/^the log begins at entry 1, .* entries were deleted/)
     fetching.transfer.read(attested(library, 7, [r0, r1]))
     expect(fetching.run(10)).toEqual(rows)
-    expect(fetching.transfer.waits).toBeUndefined()
+    expect(fetching.transfer.waitReason).toBeUndefined()
   })
 
   it("gets a row that no message can hold, piece by piece, and goes on where an answer broke off", () => {
@@ -177,13 +177,13 @@ describe("a replica that fetches a checkpoint", () => {
 
   it("asks another peer where one has no such checkpoint, sends nothing, or lies", () => {
     const forged = new Shelves().add(7, rowsOf(500, "forged"))
-    const damaging = (from: ReplicaId, answer: TransferAnswer): ReadonlyArray<TransferAnswer> =>
+    const damaging = (from: ReplicaId, answer: TransferReply): ReadonlyArray<TransferReply> =>
       from === r0 && answer._tag === "Piece"
         ? [{ ...answer, bytes: Buffer.from(answer.bytes).fill(1) }]
         : [answer]
-    const garbage = (from: ReplicaId, answer: TransferAnswer): ReadonlyArray<TransferAnswer> =>
+    const garbage = (from: ReplicaId, answer: TransferReply): ReadonlyArray<TransferReply> =>
       from === r0 && answer._tag === "Piece" ? [{ ...answer, bytes: Buffer.from([0xff]) }] : [answer]
-    const silent = (from: ReplicaId, answer: TransferAnswer): ReadonlyArray<TransferAnswer> =>
+    const silent = (from: ReplicaId, answer: TransferReply): ReadonlyArray<TransferReply> =>
       from === r0 && answer._tag === "Piece" ? [] : [answer]
     for (const [peer, distort] of [
       [new Shelves(), undefined],
@@ -192,7 +192,7 @@ describe("a replica that fetches a checkpoint", () => {
       [library, garbage],
       [library, silent],
     ] as const) {
-      const peers = new Map<ReplicaId, Library>([
+      const peers = new Map<ReplicaId, TransferSource>([
         [r0, peer],
         [r1, library],
       ])

@@ -1,4 +1,4 @@
-import { defineAll } from "@lockstep/actor"
+import { defineActors } from "@lockstep/actor"
 import {
   BatchWriter,
   ClientId,
@@ -6,7 +6,7 @@ import {
   digest,
   encodeShared,
   encodeAttestation,
-  encodeOpening,
+  encodeSessionOpening,
   encodeUpgrade,
   type Entry,
   Epoch,
@@ -30,7 +30,7 @@ const OPTIONS = {
   roster: genesisRoster(["r0", "r1", "r2"].map(ReplicaId)),
   logId: "log",
   replica: ReplicaId("r0"),
-  definitions: defineAll([Counter]),
+  definitions: defineActors([Counter]),
   determinism: "guarded",
 } as const
 
@@ -47,7 +47,7 @@ function replica(
     ...more,
   })
   protocol.step({ _tag: "Attached", logId: "log", firstSeq: 1, lastSeq: 0 })
-  read(protocol, entry(1, encodeOpening({ client, number: 0 })))
+  read(protocol, entry(1, encodeSessionOpening({ client, number: 0 })))
   return protocol
 }
 

@@ -13,14 +13,14 @@ import {
 } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { Ballot } from "../../../src/modes/state-machine/ballot.ts"
-import type { Heard } from "../../../src/modes/state-machine/inbox.ts"
-import { Verdicts } from "../../../src/modes/state-machine/verdicts.ts"
+import type { ReceivedVote } from "../../../src/modes/state-machine/vote-inbox.ts"
+import { VoteAudit } from "../../../src/modes/state-machine/vote-audit.ts"
 
 const replicas = ["r0", "r1", "r2"].map(ReplicaId)
 const [r0, r1, r2] = replicas as [ReplicaId, ReplicaId, ReplicaId] // as they stand above
 
 /** A vote as it is read from its bytes, each time anew. */
-function vote(replica: ReplicaId, outcomes: string, number = 1): Heard {
+function vote(replica: ReplicaId, outcomes: string, number = 1): ReceivedVote {
   const bytes = Buffer.from(outcomes)
   const statement = encodeStatement({
     group: GroupName("g"),
@@ -46,7 +46,7 @@ describe("a vote that comes late", () => {
   ] as const)("%s", (_, says, isMatch) => {
     const ballot = new Ballot({ needed: 2, replicas, count: 1 })
     for (const replica of [r0, r1]) ballot.add(vote(replica, "right"))
-    const verdicts = new Verdicts()
+    const verdicts = new VoteAudit()
     verdicts.decided({ number: 1, ballot }, ballot.decision, 0)
     const told = verdicts.late(vote(r2, says))
     expect(told[0]).toMatchObject({ _tag: "Late", replica: r2, seq: 7, isMatch })
@@ -56,7 +56,7 @@ describe("a vote that comes late", () => {
 
   it("is not waited for with more than some bytes of what was decided", () => {
     const large = "x".repeat(500_000)
-    const verdicts = new Verdicts()
+    const verdicts = new VoteAudit()
     for (let number = 0; number < 100; number++) {
       const ballot = new Ballot({ needed: 2, replicas, count: 1 })
       for (const replica of [r0, r1]) ballot.add(vote(replica, large, number))

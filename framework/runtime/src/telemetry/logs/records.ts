@@ -1,29 +1,29 @@
 import { FifoMap, type GroupName, type Partition } from "@lockstep/core"
 import { type Attributes, type Context, logs, ROOT_CONTEXT, SeverityNumber } from "@opentelemetry/api"
-import type { Departure, PrimaryNotice } from "@lockstep/replication"
+import type { DepartureReason, PrimaryNotice } from "@lockstep/replication"
 import type { HostEvent } from "../../host/events.ts"
 import type { ClientOutput } from "@lockstep/replication"
-import { ATTRIBUTES, EVENTS, SCOPE } from "../names.ts"
-import { aboutPlace, type Place } from "../place.ts"
+import { ATTRIBUTES, EVENTS, INSTRUMENTATION_SCOPE } from "../names.ts"
+import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
 
 /** Number of recent trace contexts to retain, because a dissenting vote may arrive after the decision. */
 const CONTEXTS_MAX = 128
 
 /** The client protocol's report that a replica's vote differs from the decision. */
-export type Heard = ClientOutput<never> & { readonly _tag: "Dissent" }
+export type DissentOutput = ClientOutput<never> & { readonly _tag: "Dissent" }
 
 /**
  * Emits an OpenTelemetry log record for each dissenting vote, attached to the trace of an affected call if
  * there is one.
  */
-export class Dissents {
-  readonly #about: Attributes
+export class DissentLogger {
+  readonly #attributes: Attributes
   /** Trace contexts of the most recent traced calls, by log position. */
   readonly #contexts = new FifoMap<Context>()
-  #heard: Array<Heard> = []
+  #pending: Array<DissentOutput> = []
 
   constructor({ group, partition }: { readonly group: GroupName; readonly partition: Partition }) {
-    this.#about = { [ATTRIBUTES.group]: group, [ATTRIBUTES.partition]: partition }
+    this.#attributes = { [ATTRIBUTES.group]: group, [ATTRIBUTES.partition]: partition }
   }
 
   /** Remembers the trace context of a call that was decided at `seq`. */
@@ -32,74 +32,74 @@ export class Dissents {
     if (this.#contexts.size > CONTEXTS_MAX) this.#contexts.shift()
   }
 
-  heard(dissent: Heard): void {
-    this.#heard.push(dissent)
+  add(dissent: DissentOutput): void {
+    this.#pending.push(dissent)
   }
 
   /**
    * Emits the queued dissents. Call this after all calls decided together have settled. `traceRetroactively`
    * creates spans for the affected unsampled calls and returns the context of one.
    */
-  tell(keep: (dissent: Heard) => Context | undefined): void {
-    if (this.#heard.length === 0) return
-    const heard = this.#heard
-    this.#heard = []
-    for (const dissent of heard) {
+  flush(traceRetroactively: (dissent: DissentOutput) => Context | undefined): void {
+    if (this.#pending.length === 0) return
+    const pending = this.#pending
+    this.#pending = []
+    for (const dissent of pending) {
       const { replica, seq, expected, actual } = dissent
-      const kept = keep(dissent)
-      logs.getLogger(SCOPE).emit({
+      const retroactiveContext = traceRetroactively(dissent)
+      logs.getLogger(INSTRUMENTATION_SCOPE).emit({
         eventName: EVENTS.dissent,
         severityNumber: SeverityNumber.WARN,
         severityText: "WARN",
         body: `Replica ${replica} voted differently from the decision at log position ${seq}`,
         attributes: {
-          ...this.#about,
+          ...this.#attributes,
           [ATTRIBUTES.replica]: replica,
           [ATTRIBUTES.logSeq]: seq,
           [ATTRIBUTES.outputExpected]: expected,
           [ATTRIBUTES.outputActual]: actual,
         },
-        context: this.#contexts.get(seq) ?? kept ?? ROOT_CONTEXT,
+        context: this.#contexts.get(seq) ?? retroactiveContext ?? ROOT_CONTEXT,
       })
     }
   }
 }
 
 /** Emits OpenTelemetry log records for the replica events that operators need to see. */
-export class Records {
-  readonly #about: Attributes
+export class HostEventLogger {
+  readonly #attributes: Attributes
   /**
    * Whether, as of the last event, this replica was the primary and had fewer acknowledging backups than the
    * class requires.
    */
   #isDegraded = false
 
-  constructor(place: Place) {
-    this.#about = aboutPlace(place)
+  constructor(location: ReplicaLocation) {
+    this.#attributes = locationAttributes(location)
   }
 
   event(event: HostEvent): void {
     for (const { eventName, severityNumber, body, attributes } of this.#recordsOf(event))
-      logs.getLogger(SCOPE).emit({
+      logs.getLogger(INSTRUMENTATION_SCOPE).emit({
         eventName,
         severityNumber,
         severityText: SeverityNumber[severityNumber],
         body,
-        attributes: { ...this.#about, ...attributes },
+        attributes: { ...this.#attributes, ...attributes },
         context: ROOT_CONTEXT,
       })
   }
 
-  #recordsOf(event: HostEvent): ReadonlyArray<Told> {
+  #recordsOf(event: HostEvent): ReadonlyArray<LogRecordFields> {
     switch (event.event) {
       case "reign":
         // Only the new primary logs the change, once. Backups, and replicas replaying the log, do not.
         return [
-          ...(event.isPrimary ? successionOf(event) : []),
+          ...(event.isPrimary ? successionRecordsOf(event) : []),
           ...this.#degraded(event.isPrimary && event.degraded, event),
         ]
       case "in-sync":
-        return [...changesOf(event), ...this.#degraded(event.degraded, event)]
+        return [...inSyncRecordsOf(event), ...this.#degraded(event.degraded, event)]
       default: // events about this replica alone
         return [recordOf(event) ?? []].flat()
     }
@@ -109,7 +109,10 @@ export class Records {
    * Returns a record if the degraded state changed. Losing the primary role resets the state without a
    * record.
    */
-  #degraded(isDegraded: boolean, event: HostEvent & { event: "reign" | "in-sync" }): ReadonlyArray<Told> {
+  #degraded(
+    isDegraded: boolean,
+    event: HostEvent & { event: "reign" | "in-sync" },
+  ): ReadonlyArray<LogRecordFields> {
     const wasDegraded = this.#isDegraded
     this.#isDegraded = isDegraded
     if (wasDegraded === isDegraded || (event.event === "reign" && !event.isPrimary)) return []
@@ -135,7 +138,7 @@ export class Records {
   }
 }
 
-interface Told {
+interface LogRecordFields {
   readonly eventName: string
   readonly severityNumber: SeverityNumber
   readonly body: string
@@ -143,13 +146,13 @@ interface Told {
 }
 
 /** Returns the log records that a new primary emits after a failover or hand-over. */
-function successionOf({
+function successionRecordsOf({
   cause,
   primary,
   before,
   term,
   lossWindow,
-}: HostEvent & { event: "reign" }): ReadonlyArray<Told> {
+}: HostEvent & { event: "reign" }): ReadonlyArray<LogRecordFields> {
   const { WARN, INFO } = SeverityNumber
   const attributes = {
     [ATTRIBUTES.epoch]: term,
@@ -184,18 +187,18 @@ function successionOf({
 }
 
 /** Returns one log record for each backup that joined or left the in-sync set. */
-function changesOf({
+function inSyncRecordsOf({
   term,
   inSync,
   joined,
   left,
-}: PrimaryNotice & { event: "in-sync" }): ReadonlyArray<Told> {
+}: PrimaryNotice & { event: "in-sync" }): ReadonlyArray<LogRecordFields> {
   const { WARN, INFO } = SeverityNumber
   const about = { [ATTRIBUTES.epoch]: term, [ATTRIBUTES.inSync]: inSync.length }
   return [
     ...left.map(({ replica, reason }) => ({
       eventName: EVENTS.outOfSync,
-      severityNumber: EXPECTED.has(reason) ? INFO : WARN,
+      severityNumber: PLANNED_DEPARTURES.has(reason) ? INFO : WARN,
       body: `Backup ${replica} left the in-sync set (reason: ${reason})`,
       attributes: { ...about, [ATTRIBUTES.backup]: replica, [ATTRIBUTES.reason]: reason },
     })),
@@ -209,9 +212,9 @@ function changesOf({
 }
 
 /** Intentional reasons for leaving the in-sync set. They are logged at INFO instead of WARN. */
-const EXPECTED: ReadonlySet<Departure> = new Set(["leaving", "removed", "hand-over"])
+const PLANNED_DEPARTURES: ReadonlySet<DepartureReason> = new Set(["leaving", "removed", "hand-over"])
 
-function recordOf(event: HostEvent): Told | undefined {
+function recordOf(event: HostEvent): LogRecordFields | undefined {
   const { ERROR, INFO } = SeverityNumber
   switch (event.event) {
     case "rejoining": {

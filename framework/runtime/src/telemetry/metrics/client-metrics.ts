@@ -2,9 +2,14 @@ import type { Callee } from "@lockstep/actor"
 import type { GroupName, LockstepError, Outcome, Partition, ReplicaId } from "@lockstep/core"
 import type { ClientCounts, Decision } from "@lockstep/replication"
 import type { Attributes, Histogram, Meter } from "@opentelemetry/api"
-import { totalOf } from "../../client/counts.ts"
-import { durations, observe, type Observe, registeredMeter } from "./instruments.ts"
-import { errorOf, Methods } from "../methods.ts"
+import { sumClientCounts } from "../../client/counts.ts"
+import {
+  createDurationHistogram,
+  registerMetricCollector,
+  type ReportMetric,
+  registeredMeter,
+} from "./instruments.ts"
+import { errorTypeOf, CallAttributeCache } from "../call-attributes.ts"
 import { ATTRIBUTES } from "../names.ts"
 
 /** Maximum number of batches tracked while they await the log's acknowledgement, which may never come. */
@@ -21,25 +26,25 @@ interface WatchedClient {
 
 /** Metrics of the calls that one client makes to one partition. */
 export class ClientMetrics {
-  readonly #about: Attributes
-  readonly #methods: Methods
+  readonly #attributes: Attributes
+  readonly #methods: CallAttributeCache
   readonly #durations: Histogram
   readonly #votes: Histogram
   readonly #appends: Histogram
   /** First send time of each batch that the log has not acknowledged, by token. */
   readonly #sentMs = new Map<number, number>()
   /** The last decision recorded. All calls of a batch share one decision, which must be counted once. */
-  #told: Decision | undefined
-  readonly #end: () => void
+  #lastDecision: Decision | undefined
+  readonly #unregister: () => void
 
   private constructor(meter: Meter, partitionClient: WatchedClient) {
     const { group, partition } = partitionClient
-    this.#methods = new Methods({ [ATTRIBUTES.group]: group })
-    this.#about = { [ATTRIBUTES.group]: group, [ATTRIBUTES.partition]: partition }
-    this.#durations = durations(meter, "callDuration", "coarse")
-    this.#votes = durations(meter, "voteDuration", "coarse")
-    this.#appends = durations(meter, "appendDuration", "coarse")
-    this.#end = watch(meter, partitionClient)
+    this.#methods = new CallAttributeCache({ [ATTRIBUTES.group]: group })
+    this.#attributes = { [ATTRIBUTES.group]: group, [ATTRIBUTES.partition]: partition }
+    this.#durations = createDurationHistogram(meter, "callDuration", "coarse")
+    this.#votes = createDurationHistogram(meter, "voteDuration", "coarse")
+    this.#appends = createDurationHistogram(meter, "appendDuration", "coarse")
+    this.#unregister = watch(meter, partitionClient)
   }
 
   /** Returns undefined if the application has not registered a meter provider. */
@@ -62,10 +67,10 @@ export class ClientMetrics {
       readonly nowMs: number
     },
   ): void {
-    this.#record(callee, errorOf(outcome), nowMs - sinceMs)
-    if (decision === undefined || decision === this.#told) return
-    this.#told = decision
-    this.#votes.record(seconds(nowMs - decision.firstVoteMs), this.#about)
+    this.#record(callee, errorTypeOf(outcome), nowMs - sinceMs)
+    if (decision === undefined || decision === this.#lastDecision) return
+    this.#lastDecision = decision
+    this.#votes.record(seconds(nowMs - decision.firstVoteMs), this.#attributes)
   }
 
   failed(callee: Callee, error: LockstepError, durationMs: number): void {
@@ -88,11 +93,11 @@ export class ClientMetrics {
     const sentMs = this.#sentMs.get(token)
     if (sentMs === undefined) return
     this.#sentMs.delete(token)
-    this.#appends.record(seconds(nowMs - sentMs), this.#about)
+    this.#appends.record(seconds(nowMs - sentMs), this.#attributes)
   }
 
   close(): void {
-    this.#end()
+    this.#unregister()
   }
 
   #record({ definition, member }: Callee, errorType: string | undefined, durationMs: number): void {
@@ -109,17 +114,17 @@ function seconds(durationMs: number): number {
  * Counts of closed clients stay included while any client is open, since a decreasing counter would look like
  * a reset.
  */
-class Clients {
+class PartitionClientTotals {
   readonly #open = new Set<WatchedClient>()
-  readonly #about: Readonly<Record<string, string | number>>
+  readonly #attributes: Readonly<Record<string, string | number>>
   readonly #voters: ReadonlyArray<ReplicaId>
-  readonly #end: () => void
-  #closed = totalOf([])
+  readonly #unregister: () => void
+  #closed = sumClientCounts([])
 
   constructor(meter: Meter, { group, partition, voters }: WatchedClient) {
-    this.#about = { [ATTRIBUTES.group]: group, [ATTRIBUTES.partition]: partition }
+    this.#attributes = { [ATTRIBUTES.group]: group, [ATTRIBUTES.partition]: partition }
     this.#voters = voters
-    this.#end = observe(meter, (tell) => this.#tell(tell))
+    this.#unregister = registerMetricCollector(meter, (report) => this.#collect(report))
   }
 
   open(partitionClient: WatchedClient): void {
@@ -128,43 +133,44 @@ class Clients {
 
   /** Removes a client. Returns true if it was the last open one. */
   close(partitionClient: WatchedClient): boolean {
-    if (this.#open.delete(partitionClient)) this.#closed = totalOf([this.#closed, partitionClient.counts()])
+    if (this.#open.delete(partitionClient))
+      this.#closed = sumClientCounts([this.#closed, partitionClient.counts()])
     if (this.#open.size > 0) return false
-    this.#end()
+    this.#unregister()
     return true
   }
 
-  #tell(tell: Observe): void {
-    const counts = totalOf([
+  #collect(report: ReportMetric): void {
+    const counts = sumClientCounts([
       this.#closed,
       ...[...this.#open].map((partitionClient) => partitionClient.counts()),
     ])
-    tell("batches", counts.batches, this.#about)
-    tell("commands", counts.commands, this.#about)
-    tell("votesStrange", counts.strangers, this.#about)
-    tell("appendsRepeated", counts.appendedAgain, this.#about)
-    tell("votesAsked", counts.asked, this.#about)
+    report("batches", counts.batches, this.#attributes)
+    report("commands", counts.commands, this.#attributes)
+    report("votesStrange", counts.strangers, this.#attributes)
+    report("appendsRepeated", counts.appendedAgain, this.#attributes)
+    report("votesAsked", counts.asked, this.#attributes)
     // Report zeros too, or a rate query would miss the first dissent.
     for (const replica of new Set([...this.#voters, ...counts.matches.keys(), ...counts.dissents.keys()])) {
-      const about = { ...this.#about, [ATTRIBUTES.replica]: replica }
-      tell("votesMatched", counts.matches.get(replica) ?? 0, about)
-      tell("votesDissented", counts.dissents.get(replica) ?? 0, about)
+      const about = { ...this.#attributes, [ATTRIBUTES.replica]: replica }
+      report("votesMatched", counts.matches.get(replica) ?? 0, about)
+      report("votesDissented", counts.dissents.get(replica) ?? 0, about)
     }
-    tell("waiting", counts.waiting, this.#about)
-    tell("unsent", counts.unsent, this.#about)
+    report("waiting", counts.waiting, this.#attributes)
+    report("unsent", counts.unsent, this.#attributes)
     // Clients may have different views of the margin. Report the lowest.
     const margins = [...this.#open].flatMap((partitionClient) => partitionClient.margin() ?? [])
-    if (margins.length > 0) tell("margin", Math.min(...margins), this.#about)
+    if (margins.length > 0) report("margin", Math.min(...margins), this.#attributes)
   }
 }
 
-const watched = new WeakMap<Meter, Map<string, Clients>>()
+const watched = new WeakMap<Meter, Map<string, PartitionClientTotals>>()
 
 function watch(meter: Meter, partitionClient: WatchedClient): () => void {
-  const byPartition = watched.get(meter) ?? new Map<string, Clients>()
+  const byPartition = watched.get(meter) ?? new Map<string, PartitionClientTotals>()
   watched.set(meter, byPartition)
   const id = `${partitionClient.group}/${partitionClient.partition}`
-  const partitionClients = byPartition.get(id) ?? new Clients(meter, partitionClient)
+  const partitionClients = byPartition.get(id) ?? new PartitionClientTotals(meter, partitionClient)
   byPartition.set(id, partitionClients)
   partitionClients.open(partitionClient)
   return () => {

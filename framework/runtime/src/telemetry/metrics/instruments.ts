@@ -1,15 +1,15 @@
 import { createNoopMeter, type Histogram, type Meter, metrics, type Observable } from "@opentelemetry/api"
-import { type Metric, METRICS } from "./metrics.ts"
-import { SCOPE } from "../names.ts"
+import { type MetricDefinition, METRICS } from "./metrics.ts"
+import { INSTRUMENTATION_SCOPE } from "../names.ts"
 
-type Key = keyof typeof METRICS
+type MetricKey = keyof typeof METRICS
 
 /**
  * Returns Lockstep's OpenTelemetry meter, or undefined if the application has not registered a meter
  * provider.
  */
 export function registeredMeter(): Meter | undefined {
-  const meter = metrics.getMeter(SCOPE)
+  const meter = metrics.getMeter(INSTRUMENTATION_SCOPE)
   return meter === createNoopMeter() ? undefined : meter
 }
 
@@ -24,7 +24,7 @@ const BOUNDARIES_S = [
 const FINE_BOUNDARIES_S = [0.000_01, 0.000_025, 0.000_05, 0.0001, 0.000_25, ...BOUNDARIES_S]
 
 /** Creates the histogram for a duration metric. Use `"fine"` for operations that take microseconds. */
-export function durations(meter: Meter, key: Key, grain: "fine" | "coarse"): Histogram {
+export function createDurationHistogram(meter: Meter, key: MetricKey, grain: "fine" | "coarse"): Histogram {
   const { name, unit, meaning: description } = METRICS[key]
   const advice = { explicitBucketBoundaries: grain === "fine" ? FINE_BOUNDARIES_S : BOUNDARIES_S }
   return meter.createHistogram(name, { unit, description, advice })
@@ -34,10 +34,10 @@ export function durations(meter: Meter, key: Key, grain: "fine" | "coarse"): His
  * Registers a callback that reports counter and gauge values on every metric collection. Returns a function
  * that unregisters it.
  */
-export function observe(meter: Meter, tell: (observe: Observe) => void): () => void {
+export function registerMetricCollector(meter: Meter, collect: (report: ReportMetric) => void): () => void {
   const observables = observablesOf(meter)
   const callback: Parameters<Meter["addBatchObservableCallback"]>[0] = (result) =>
-    tell((key, value, attributes) => {
+    collect((key, value, attributes) => {
       const observable = observables.get(key)
       if (observable !== undefined) result.observe(observable, value, attributes)
     })
@@ -46,23 +46,27 @@ export function observe(meter: Meter, tell: (observe: Observe) => void): () => v
   return () => meter.removeBatchObservableCallback(callback, all)
 }
 
-export type Observe = (key: Key, value: number, attributes: Readonly<Record<string, string | number>>) => void
+export type ReportMetric = (
+  key: MetricKey,
+  value: number,
+  attributes: Readonly<Record<string, string | number>>,
+) => void
 
-const known = new WeakMap<Meter, ReadonlyMap<Key, Observable>>()
+const observablesByMeter = new WeakMap<Meter, ReadonlyMap<MetricKey, Observable>>()
 
-function observablesOf(meter: Meter): ReadonlyMap<Key, Observable> {
-  let observables = known.get(meter)
+function observablesOf(meter: Meter): ReadonlyMap<MetricKey, Observable> {
+  let observables = observablesByMeter.get(meter)
   if (observables === undefined) {
-    const made = new Map<Key, Observable>()
+    const made = new Map<MetricKey, Observable>()
     for (const [key, { name, kind, unit, meaning: description }] of entries())
       if (kind === "counter") made.set(key, meter.createObservableCounter(name, { unit, description }))
       else if (kind === "gauge") made.set(key, meter.createObservableGauge(name, { unit, description }))
     observables = made
-    known.set(meter, observables)
+    observablesByMeter.set(meter, observables)
   }
   return observables
 }
 
-function entries(): ReadonlyArray<[Key, Metric]> {
-  return Object.entries(METRICS) as Array<[Key, Metric]> // `Object.entries` loses the key type
+function entries(): ReadonlyArray<[MetricKey, MetricDefinition]> {
+  return Object.entries(METRICS) as Array<[MetricKey, MetricDefinition]> // `Object.entries` loses the key type
 }

@@ -4,7 +4,7 @@ import { ATTRIBUTES } from "../names.ts"
  * The definition of one OpenTelemetry metric. Units use UCUM notation: a unit in braces names what is
  * counted, and is not added to the Prometheus name.
  */
-export interface Metric {
+export interface MetricDefinition {
   readonly name: string
   /** Counters and gauges are read only at collection time, so they cost nothing in between. */
   readonly kind: "histogram" | "counter" | "gauge"
@@ -438,7 +438,7 @@ export const METRICS = {
     meaning: "Upper bound on the acknowledged positions lost in the last failover.",
     attributes: REPLICA,
   },
-} as const satisfies Readonly<Record<string, Metric>>
+} as const satisfies Readonly<Record<string, MetricDefinition>>
 
 /** The values of the `lockstep.state` attribute, from most to least severe. */
 export const REPLICA_STATES = [

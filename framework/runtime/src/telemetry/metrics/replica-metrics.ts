@@ -3,18 +3,18 @@ import type {
   QuorumStatus,
   ReplicaRole,
   ReplicaStatus,
-  Spread,
+  ReplicationLag,
   TermStatus,
 } from "@lockstep/replication"
 import type { HostEvent } from "../../host/events.ts"
 import type { LogStatus } from "../../host/log-watch.ts"
-import { observe, type Observe, registeredMeter } from "./instruments.ts"
+import { registerMetricCollector, type ReportMetric, registeredMeter } from "./instruments.ts"
 import { REPLICA_STATES } from "./metrics.ts"
 import { ATTRIBUTES } from "../names.ts"
-import { aboutPlace, type Place } from "../place.ts"
-import { ReplicaTimes } from "./replica-times.ts"
+import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
+import { ReplicaTimings } from "./replica-timings.ts"
 
-type About = Readonly<Record<string, string | number>>
+type MetricAttributes = Readonly<Record<string, string | number>>
 
 /** The parts of a replica host that metrics are read from. */
 interface WatchedReplica {
@@ -29,21 +29,21 @@ interface WatchedReplica {
  * collection time.
  */
 export class ReplicaMetrics {
-  readonly #about: About
+  readonly #attributes: MetricAttributes
   // Start every counter at 0, or a rate query would miss the first increment.
-  readonly #events: Record<HostEvent["event"], number> = { ...NO_EVENTS }
-  readonly #rejoins: Record<HaltReport["reason"], number> = { ...NO_REJOINS }
+  readonly #events: Record<HostEvent["event"], number> = { ...ZERO_EVENT_COUNTS }
+  readonly #rejoins: Record<HaltReport["reason"], number> = { ...ZERO_REJOIN_COUNTS }
   /** Undefined if no meter provider is registered. */
-  readonly times: ReplicaTimes | undefined
-  #end: (() => void) | undefined
+  readonly times: ReplicaTimings | undefined
+  #unregister: (() => void) | undefined
 
-  constructor(place: Place) {
-    this.#about = aboutPlace(place)
-    this.times = ReplicaTimes.of(place)
+  constructor(location: ReplicaLocation) {
+    this.#attributes = locationAttributes(location)
+    this.times = ReplicaTimings.of(location)
   }
 
   /** Returns an event listener that counts each event and then forwards it to `listener`. */
-  hearing(listener: ((event: HostEvent) => void) | undefined): (event: HostEvent) => void {
+  countingListener(listener: ((event: HostEvent) => void) | undefined): (event: HostEvent) => void {
     return (event) => {
       this.#events[event.event]++
       if (event.event === "rejoining") this.#rejoins[event.reason]++
@@ -55,95 +55,99 @@ export class ReplicaMetrics {
   begin(replicaHost: WatchedReplica, log: () => LogStatus | undefined = () => undefined): void {
     const meter = registeredMeter()
     if (meter === undefined) return
-    this.#end = observe(meter, (tell) => {
-      this.#tell(tell, replicaHost)
-      this.#tellLog(tell, log())
+    this.#unregister = registerMetricCollector(meter, (report) => {
+      this.#collect(report, replicaHost)
+      this.#collectLog(report, log())
     })
   }
 
   end(): void {
-    this.#end?.()
-    this.#end = undefined
+    this.#unregister?.()
+    this.#unregister = undefined
   }
 
-  #tell(tell: Observe, replicaHost: WatchedReplica): void {
+  #collect(report: ReportMetric, replicaHost: WatchedReplica): void {
     const { status } = replicaHost
-    const about = this.#about
-    tell("applied", status.applied, about)
-    tell("executed", status.executed, about)
-    tell("repeated", status.repeated, about)
-    tell("malformed", status.malformed, about)
-    tell("actors", status.actors, about)
-    tell("resident", status.resident, about)
-    tell("sessions", status.sessions, about)
-    tell("checkpointStable", status.stable, about)
-    tell("checkpointDurable", status.durable, about)
-    tell("pending", replicaHost.pending, about)
-    this.#tellKept(tell, replicaHost.keptBytes)
+    const attributes = this.#attributes
+    report("applied", status.applied, attributes)
+    report("executed", status.executed, attributes)
+    report("repeated", status.repeated, attributes)
+    report("malformed", status.malformed, attributes)
+    report("actors", status.actors, attributes)
+    report("resident", status.resident, attributes)
+    report("sessions", status.sessions, attributes)
+    report("checkpointStable", status.stable, attributes)
+    report("checkpointDurable", status.durable, attributes)
+    report("pending", replicaHost.pending, attributes)
+    this.#collectCheckpoints(report, replicaHost.keptBytes)
     const state = stateOf(replicaHost)
     for (const each of REPLICA_STATES)
-      tell("state", each === state ? 1 : 0, { ...about, [ATTRIBUTES.state]: each })
-    for (const role of ROLES)
-      tell("role", role === status.role ? 1 : 0, { ...about, [ATTRIBUTES.role]: role })
+      report("state", each === state ? 1 : 0, { ...attributes, [ATTRIBUTES.state]: each })
+    for (const role of REPLICA_ROLES)
+      report("role", role === status.role ? 1 : 0, { ...attributes, [ATTRIBUTES.role]: role })
     for (const [event, count] of Object.entries(this.#events))
-      tell("events", count, { ...about, [ATTRIBUTES.event]: event })
+      report("events", count, { ...attributes, [ATTRIBUTES.event]: event })
     for (const [reason, count] of Object.entries(this.#rejoins))
-      tell("rejoins", count, { ...about, [ATTRIBUTES.reason]: reason })
-    if (status.term !== undefined) tellTerm(tell, about, status.term)
-    if (status.spread !== undefined) tellSpread(tell, about, status.spread())
-    if (status.quorums !== undefined) tellQuorums(tell, about, status.quorums())
+      report("rejoins", count, { ...attributes, [ATTRIBUTES.reason]: reason })
+    if (status.term !== undefined) collectTerm(report, attributes, status.term)
+    if (status.spread !== undefined) collectReplicationLag(report, attributes, status.spread())
+    if (status.quorums !== undefined) collectQuorums(report, attributes, status.quorums())
   }
 
   /** Reports the log's size and lost entries, as last read from the NATS servers. */
-  #tellLog(tell: Observe, log: LogStatus | undefined): void {
+  #collectLog(report: ReportMetric, log: LogStatus | undefined): void {
     if (log === undefined) return
-    tell("logSize", log.bytes, this.#about)
-    if (log.bytesMax < Number.POSITIVE_INFINITY) tell("logLimit", log.bytesMax, this.#about)
+    report("logSize", log.bytes, this.#attributes)
+    if (log.bytesMax < Number.POSITIVE_INFINITY) report("logLimit", log.bytesMax, this.#attributes)
     for (const { server, missing } of log.copies)
-      tell("logMissing", missing, { ...this.#about, [ATTRIBUTES.server]: server })
+      report("logMissing", missing, { ...this.#attributes, [ATTRIBUTES.server]: server })
   }
 
   /** Reports the size, bytes written and age of the checkpoints on disk. */
-  #tellKept(tell: Observe, bytes: number | undefined): void {
+  #collectCheckpoints(report: ReportMetric, bytes: number | undefined): void {
     if (bytes === undefined || this.times === undefined) return
-    tell("checkpointSize", bytes, this.#about)
-    tell("checkpointWritten", this.times.writtenBytes, this.#about)
-    tell("checkpointAge", this.times.checkpointAge, this.#about)
+    report("checkpointSize", bytes, this.#attributes)
+    report("checkpointWritten", this.times.writtenBytes, this.#attributes)
+    report("checkpointAge", this.times.checkpointAge, this.#attributes)
   }
 }
 
-function tellTerm(tell: Observe, about: About, term: TermStatus): void {
-  tell("termNumber", term.term, about)
-  tell("termIsPrimary", term.isPrimary ? 1 : 0, about)
-  tell("termInSync", term.inSync.length, about)
-  tell("termAcknowledgements", term.acknowledgements, about)
-  tell("termCommitted", term.committed, about)
-  tell("termTruncated", term.truncated, about)
-  tell("termDegraded", term.degraded ? 1 : 0, about)
-  tell("termDegradedCommands", term.degradedCommands, about)
-  if (term.margin !== undefined) tell("termMargin", term.margin, about)
-  tell("termFailovers", term.failovers, about)
-  tell("termLossWindow", term.lossWindow, about)
-  for (const [backup, lag] of term.lag) tell("termLag", lag, { ...about, [ATTRIBUTES.backup]: backup })
+function collectTerm(report: ReportMetric, attributes: MetricAttributes, term: TermStatus): void {
+  report("termNumber", term.term, attributes)
+  report("termIsPrimary", term.isPrimary ? 1 : 0, attributes)
+  report("termInSync", term.inSync.length, attributes)
+  report("termAcknowledgements", term.acknowledgements, attributes)
+  report("termCommitted", term.committed, attributes)
+  report("termTruncated", term.truncated, attributes)
+  report("termDegraded", term.degraded ? 1 : 0, attributes)
+  report("termDegradedCommands", term.degradedCommands, attributes)
+  if (term.margin !== undefined) report("termMargin", term.margin, attributes)
+  report("termFailovers", term.failovers, attributes)
+  report("termLossWindow", term.lossWindow, attributes)
+  for (const [backup, lag] of term.lag) report("termLag", lag, { ...attributes, [ATTRIBUTES.backup]: backup })
 }
 
-function tellSpread(tell: Observe, about: About, { peers, repairedBytes, retained }: Spread): void {
-  tell("peerRepaired", repairedBytes, about)
-  tell("peerRetained", retained, about)
+function collectReplicationLag(
+  report: ReportMetric,
+  attributes: MetricAttributes,
+  { peers, repairedBytes, retained }: ReplicationLag,
+): void {
+  report("peerRepaired", repairedBytes, attributes)
+  report("peerRetained", retained, attributes)
   for (const [peer, { records, ms }] of peers) {
-    tell("peerMissing", records, { ...about, [ATTRIBUTES.peer]: peer })
-    tell("peerLag", ms / 1000, { ...about, [ATTRIBUTES.peer]: peer })
+    report("peerMissing", records, { ...attributes, [ATTRIBUTES.peer]: peer })
+    report("peerLag", ms / 1000, { ...attributes, [ATTRIBUTES.peer]: peer })
   }
 }
 
-function tellQuorums(tell: Observe, about: About, quorums: QuorumStatus): void {
-  tell("quorumStale", quorums.stale, about)
-  tell("quorumHints", quorums.hints, about)
-  tell("quorumForeign", quorums.foreign, about)
-  tell("quorumDiverged", quorums.divergedMs / 1000, about)
-  tell("quorumConverged", quorums.convergedMs / 1000, about)
+function collectQuorums(report: ReportMetric, attributes: MetricAttributes, quorums: QuorumStatus): void {
+  report("quorumStale", quorums.stale, attributes)
+  report("quorumHints", quorums.hints, attributes)
+  report("quorumForeign", quorums.foreign, attributes)
+  report("quorumDiverged", quorums.divergedMs / 1000, attributes)
+  report("quorumConverged", quorums.convergedMs / 1000, attributes)
   for (const [cause, count] of Object.entries(quorums.repaired))
-    tell("quorumRepaired", count, { ...about, [ATTRIBUTES.repair]: cause })
+    report("quorumRepaired", count, { ...attributes, [ATTRIBUTES.repair]: cause })
 }
 
 /** Returns the most severe state that applies to the replica. */
@@ -155,10 +159,10 @@ function stateOf({ status, live }: WatchedReplica): (typeof REPLICA_STATES)[numb
   return status.caughtUp ? "following" : "catching-up"
 }
 
-export const ROLES: ReadonlyArray<ReplicaRole> = ["voter", "standby", "unlisted"]
+export const REPLICA_ROLES: ReadonlyArray<ReplicaRole> = ["voter", "standby", "unlisted"]
 
 /** A zero count for every host event. The type forces new events to be listed here. */
-export const NO_EVENTS: Readonly<Record<HostEvent["event"], number>> = {
+export const ZERO_EVENT_COUNTS: Readonly<Record<HostEvent["event"], number>> = {
   attached: 0,
   "caught-up": 0,
   "log-away": 0,
@@ -197,7 +201,7 @@ export const NO_EVENTS: Readonly<Record<HostEvent["event"], number>> = {
 }
 
 /** A zero count for every reason a replica may rejoin. */
-export const NO_REJOINS: Readonly<Record<HaltReport["reason"], number>> = {
+export const ZERO_REJOIN_COUNTS: Readonly<Record<HaltReport["reason"], number>> = {
   "log-recreated": 0,
   "log-gap": 0,
   "log-regression": 0,

@@ -17,7 +17,7 @@ const MEMBER = /^([!#$%&'*+.^_`|~0-9A-Za-z-]+)=([!#-+\--:<-[\]-~]*)(?:;([ -+\--~
 const METADATA = /^[ -+\--~]+$/
 
 /** Throws a TypeError if a name is not a valid W3C Baggage key, or if there are too many names. */
-export function checkBaggage(names: ReadonlyArray<string>): void {
+export function checkBaggageNames(names: ReadonlyArray<string>): void {
   for (const name of names)
     if (!NAME.test(name))
       throw new TypeError(
@@ -33,7 +33,7 @@ export function checkBaggage(names: ReadonlyArray<string>): void {
  * Encodes the named baggage entries in W3C header format. Entries that would exceed the length limit are
  * omitted; earlier names take priority.
  */
-export function baggageText(context: Context, names: ReadonlyArray<string>): string {
+export function encodeBaggage(context: Context, names: ReadonlyArray<string>): string {
   const baggage = names.length === 0 ? undefined : propagation.getBaggage(context)
   if (baggage === undefined) return ""
   let text = ""

@@ -9,35 +9,35 @@ import {
   SpanStatusCode,
   type Tracer,
 } from "@opentelemetry/api"
-import { wallMs } from "./clock.ts"
+import { toWallClockMs } from "./clock.ts"
 import { ATTRIBUTES } from "../names.ts"
-import { OpenVote, type OpenVotes } from "./unsampled/open-votes.ts"
-import type { Dissents } from "../logs/records.ts"
-import { traceOf } from "./traceparent.ts"
+import { OpenVoteSpan, type OpenVoteSpans } from "./unsampled/open-vote-spans.ts"
+import type { DissentLogger } from "../logs/records.ts"
+import { encodeTraceContext } from "./traceparent.ts"
 
 /** Span names and attributes shared by all calls of one actor method. */
-export interface Method {
+export interface TracedMethod {
   readonly type: string
   readonly member: string
   readonly name: string
   readonly options: SpanOptions
   /** Attributes that are added only to sampled calls. */
-  readonly about: Attributes
-  readonly vote: string
+  readonly sampledAttributes: Attributes
+  readonly voteSpanName: string
   /** Cached for the most recently used tracer. */
-  spanning: Spanning | undefined
+  spanSetup: CallSpanSetup | undefined
 }
 
 /** The tracer and precomputed options used to create the spans for one method's calls. */
-export interface Spanning {
+export interface CallSpanSetup {
   readonly tracer: Tracer
-  readonly method: Method
+  readonly method: TracedMethod
   readonly sending: { readonly name: string; readonly options: SpanOptions }
-  readonly votes: OpenVotes
+  readonly votes: OpenVoteSpans
 }
 
 /** The outcome of a completed call, with its log position and voting decision if the mode has them. */
-export interface Settled {
+export interface CallResult {
   readonly outcome: Outcome
   /** Set only in modes that order commands. */
   readonly seq?: number | undefined
@@ -51,35 +51,35 @@ export class CallSpan {
    * The encoded context of the send span. It is sent with the call, and becomes the parent of the replicas'
    * spans.
    */
-  readonly travels: string | undefined
-  readonly #with: Spanning
+  readonly traceContext: string | undefined
+  readonly #setup: CallSpanSetup
   readonly #call: Span
   readonly #send: Span
-  readonly #within: Context
-  readonly #dissents: Dissents
+  readonly #context: Context
+  readonly #dissents: DissentLogger
   #isSent = false
 
   /**
    * `within` is the context in which the call span is active. `baggage` is the encoded baggage to propagate.
    */
   constructor(
-    spanning: Spanning,
+    spanSetup: CallSpanSetup,
     { call, within, baggage }: { readonly call: Span; readonly within: Context; readonly baggage: string },
-    dissents: Dissents,
+    dissents: DissentLogger,
   ) {
-    this.#with = spanning
+    this.#setup = spanSetup
     this.#call = call
-    this.#within = within
+    this.#context = within
     this.#dissents = dissents
-    call.setAttributes(spanning.method.about)
-    const { name, options } = spanning.sending
-    this.#send = spanning.tracer.startSpan(name, options, within)
-    this.travels = traceOf(this.#send, baggage)
+    call.setAttributes(spanSetup.method.sampledAttributes)
+    const { name, options } = spanSetup.sending
+    this.#send = spanSetup.tracer.startSpan(name, options, within)
+    this.traceContext = encodeTraceContext(this.#send, baggage)
   }
 
   /** The context for log records and spans that belong to this call. */
   get context(): Context {
-    return this.#within
+    return this.#context
   }
 
   /** Ends the send span when the call is first sent to the log or the primary. Resends are ignored. */
@@ -88,30 +88,30 @@ export class CallSpan {
     this.#isSent = true
   }
 
-  settled(settled: Settled): void {
+  settled(settled: CallResult): void {
     this.sent()
     const { outcome, seq, decision, index = 0 } = settled
     if (seq !== undefined) this.#call.setAttribute(ATTRIBUTES.logSeq, seq)
     if (decision !== undefined && seq !== undefined) {
-      const { tracer, method, votes } = this.#with
-      const attributes = attributesOf(decision)
-      const startTime = wallMs(decision.firstVoteMs)
+      const { tracer, method, votes } = this.#setup
+      const attributes = voteAttributesOf(decision)
+      const startTime = toWallClockMs(decision.firstVoteMs)
       const span = tracer.startSpan(
-        method.vote,
+        method.voteSpanName,
         { kind: SpanKind.INTERNAL, startTime, attributes },
-        this.#within,
+        this.#context,
       )
-      votes.add(new OpenVote({ span, seq, index, decision, endTime: wallMs(performance.now()) }))
+      votes.add(new OpenVoteSpan({ span, seq, index, decision, endTime: toWallClockMs(performance.now()) }))
       this.#call.setAttributes(attributes)
-      this.#dissents.decided(seq, this.#within)
+      this.#dissents.decided(seq, this.#context)
     }
-    sayOutcome(this.#call, outcome)
+    setSpanOutcome(this.#call, outcome)
     this.#call.end()
   }
 
   failed(error: LockstepError): void {
     this.sent()
-    sayFailure(this.#call, error)
+    setSpanFailure(this.#call, error)
     this.#call.end()
   }
 }
@@ -120,7 +120,7 @@ export class CallSpan {
  * Returns a decision's vote counts as span attributes. An outvoted dissent is counted, but is not an error of
  * the call.
  */
-export function attributesOf({ match, dissent, missing }: Decision): Attributes {
+export function voteAttributesOf({ match, dissent, missing }: Decision): Attributes {
   return {
     [ATTRIBUTES.votesMatch]: match.length,
     [ATTRIBUTES.votesDissent]: dissent.length,
@@ -132,13 +132,13 @@ export function attributesOf({ match, dissent, missing }: Decision): Attributes 
  * Records an outcome on a call's span. An error thrown by the actor is a valid result and only sets
  * `error.type`; a refusal also sets the error status.
  */
-export function sayOutcome(call: Span, outcome: Outcome): void {
+export function setSpanOutcome(call: Span, outcome: Outcome): void {
   if (outcome._tag === "Threw") call.setAttribute(ATTRIBUTES.errorType, outcome.code)
   if (outcome._tag === "Refused") fail(call, outcome.reason, outcome.detail)
 }
 
 /** Marks the span of a call that ended without a result as failed. */
-export function sayFailure(call: Span, { _tag, message }: LockstepError): void {
+export function setSpanFailure(call: Span, { _tag, message }: LockstepError): void {
   fail(call, _tag, message)
 }
 

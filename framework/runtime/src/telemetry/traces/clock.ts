@@ -10,7 +10,7 @@ let originMs = performance.timeOrigin
  * Converts a `performance.now()` reading to Unix epoch milliseconds, preserving the intervals between
  * readings.
  */
-export function wallMs(monotonicMs: number): number {
+export function toWallClockMs(monotonicMs: number): number {
   const driftMs = Date.now() - (originMs + performance.now())
   if (Math.abs(driftMs) > DRIFT_MS_MAX) originMs += driftMs
   return originMs + monotonicMs

@@ -1,4 +1,4 @@
-import { type Admitted, guard } from "@lockstep/actor"
+import { type ExemptCallHandler, determinismGuard } from "@lockstep/actor"
 import {
   context,
   type Context,
@@ -15,7 +15,7 @@ import {
   trace,
   type Tracer,
 } from "@opentelemetry/api"
-import { PROBE_SCOPE, SCOPE } from "../names.ts"
+import { PROBE_SCOPE, INSTRUMENTATION_SCOPE } from "../names.ts"
 
 /**
  * Lets commands use the registered OpenTelemetry SDK, which reads clocks and random numbers that the
@@ -23,22 +23,22 @@ import { PROBE_SCOPE, SCOPE } from "../names.ts"
  * run outside the guard, and their errors never fail the command, because other replicas may have a different
  * SDK or none.
  */
-export function admitTelemetry(): void {
+export function allowTelemetryInCommands(): void {
   const tracer = registeredTracer()
-  if (tracer !== undefined) admitTracer(tracer)
+  if (tracer !== undefined) allowTracerInCommands(tracer)
   const starting = trace.getActiveSpan()
-  if (starting !== undefined) admitSpan(starting) // it stays active afterwards, including in commands
-  const logger = logs.getLogger(SCOPE)
-  guard.admit(logger, ["emit"], emitInCommand)
-  guard.admit(logger, ["enabled"], quietly(true))
+  if (starting !== undefined) allowSpanInCommands(starting) // it stays active afterwards, including in commands
+  const logger = logs.getLogger(INSTRUMENTATION_SCOPE)
+  determinismGuard.admit(logger, ["emit"], emitInCommand)
+  determinismGuard.admit(logger, ["enabled"], quietly(true))
   const meter = metrics.getMeter(PROBE_SCOPE)
   if (meter === createNoopMeter()) return
   // Creating instruments is the only way to reach their classes. Instruments that record nothing are not
   // exported.
-  guard.admit(meter.createCounter("counter"), ["add"], quietly(undefined))
-  guard.admit(meter.createUpDownCounter("up-down-counter"), ["add"], quietly(undefined))
-  guard.admit(meter.createHistogram("histogram"), ["record"], quietly(undefined))
-  guard.admit(meter.createGauge("gauge"), ["record"], quietly(undefined))
+  determinismGuard.admit(meter.createCounter("counter"), ["add"], quietly(undefined))
+  determinismGuard.admit(meter.createUpDownCounter("up-down-counter"), ["add"], quietly(undefined))
+  determinismGuard.admit(meter.createHistogram("histogram"), ["record"], quietly(undefined))
+  determinismGuard.admit(meter.createGauge("gauge"), ["record"], quietly(undefined))
 }
 
 /**
@@ -48,37 +48,37 @@ export function admitTelemetry(): void {
 export function registeredTracer(): Tracer | undefined {
   const provider = trace.getTracerProvider()
   return provider instanceof ProxyTracerProvider
-    ? provider.getDelegateTracer(SCOPE)
-    : provider.getTracer(SCOPE)
+    ? provider.getDelegateTracer(INSTRUMENTATION_SCOPE)
+    : provider.getTracer(INSTRUMENTATION_SCOPE)
 }
 
 /**
  * Runs a function so that the spans it starts become children of `parent`, even if no context manager is
  * registered.
  */
-export function within<Result>(parent: Context, run: () => Result): Result {
-  const before = surrounding
-  surrounding = parent
+export function runInCommandContext<Result>(parent: Context, run: () => Result): Result {
+  const before = commandContext
+  commandContext = parent
   try {
     return context.with(parent, run)
   } finally {
-    surrounding = before
+    commandContext = before
   }
 }
 
 /** The parent context for spans created by the running command. Undefined if the command is not traced. */
-let surrounding: Context | undefined
+let commandContext: Context | undefined
 
-export function admitTracer(tracer: Tracer): void {
-  if (!isNew(tracer)) return
-  guard.admit(tracer, ["startSpan"], startSpan)
-  guard.admit(tracer, ["startActiveSpan"], startActiveSpan)
+export function allowTracerInCommands(tracer: Tracer): void {
+  if (!needsWrapping(tracer)) return
+  determinismGuard.admit(tracer, ["startSpan"], startSpan)
+  determinismGuard.admit(tracer, ["startActiveSpan"], startActiveSpan)
 }
 
-export function admitSpan<Some extends Span>(span: Some): Some {
-  if (!isNew(span)) return span
-  guard.admit(span, SPAN_METHODS, ({ self, isSilent, original }) =>
-    isSilent || surrounding === undefined ? self : (attempt(original) ?? self),
+export function allowSpanInCommands<Some extends Span>(span: Some): Some {
+  if (!needsWrapping(span)) return span
+  determinismGuard.admit(span, SPAN_METHODS, ({ self, isSilent, original }) =>
+    isSilent || commandContext === undefined ? self : (tryTelemetry(original) ?? self),
   )
   return span
 }
@@ -87,15 +87,15 @@ export function admitSpan<Some extends Span>(span: Some): Some {
  * Whether an object's methods may still need wrapping. Instances of a class share their methods, so each
  * prototype is wrapped once.
  */
-function isNew(owner: object): boolean {
+function needsWrapping(owner: object): boolean {
   const ofClass: unknown = Object.getPrototypeOf(owner)
   if (typeof ofClass !== "object" || ofClass === null || ofClass === Object.prototype) return true
-  if (classes.has(ofClass)) return false
-  classes.add(ofClass)
+  if (wrappedPrototypes.has(ofClass)) return false
+  wrappedPrototypes.add(ofClass)
   return true
 }
 
-const classes = new WeakSet<object>()
+const wrappedPrototypes = new WeakSet<object>()
 
 const SPAN_METHODS: ReadonlyArray<keyof Span> = [
   "setAttribute",
@@ -115,32 +115,37 @@ const NO_SPAN = trace.wrapSpanContext(INVALID_SPAN_CONTEXT)
  * Wraps `startSpan` to force new spans under the command's span, even if `root` is requested. Otherwise each
  * replica would start a separate trace.
  */
-const startSpan: Admitted = ({ args, isSilent, original }) => {
+const startSpan: ExemptCallHandler = ({ args, isSilent, original }) => {
   const [name, options, given] = args as Parameters<Tracer["startSpan"]> // wraps Tracer.startSpan
   const parent = parentOf(given)
   if (isSilent || parent === undefined) return NO_SPAN
-  const span = attempt(() => original([name, { ...options, root: false }, parent]) as Span | undefined) // startSpan returns a Span
-  return span === undefined ? NO_SPAN : admitSpan(span)
+  const span = tryTelemetry(() => original([name, { ...options, root: false }, parent]) as Span | undefined) // startSpan returns a Span
+  return span === undefined ? NO_SPAN : allowSpanInCommands(span)
 }
 
-const startActiveSpan: Admitted = ({ self, args, isSilent }) => {
+const startActiveSpan: ExemptCallHandler = ({ self, args, isSilent }) => {
   const run = args.at(-1)
   if (typeof run !== "function") return undefined
   const [name, options, given] = args.slice(0, -1) as [string, SpanOptions?, Context?] // the arguments before the callback
   const parent = parentOf(given)
   if (isSilent || parent === undefined) return Reflect.apply(run, undefined, [NO_SPAN]) as unknown // avoids `any`
   const span = (self as Tracer).startSpan(name, options, parent) // wraps a Tracer method
-  return within(trace.setSpan(parent, span), () => Reflect.apply(run, undefined, [span]) as unknown) // avoids `any`
+  return runInCommandContext(
+    trace.setSpan(parent, span),
+    () => Reflect.apply(run, undefined, [span]) as unknown,
+  ) // avoids `any`
 }
 
-const emitInCommand: Admitted = ({ args, isSilent, original }) => {
+const emitInCommand: ExemptCallHandler = ({ args, isSilent, original }) => {
   if (isSilent) return
   const [record] = args as Parameters<ReturnType<typeof logs.getLogger>["emit"]> // wraps Logger.emit
-  attempt(() => original([{ ...record, context: record.context ?? parentOf(undefined) ?? ROOT_CONTEXT }]))
+  tryTelemetry(() =>
+    original([{ ...record, context: record.context ?? parentOf(undefined) ?? ROOT_CONTEXT }]),
+  )
 }
 
-function quietly(silent: unknown): Admitted {
-  return ({ isSilent, original }) => (isSilent ? silent : attempt(original))
+function quietly(silent: unknown): ExemptCallHandler {
+  return ({ isSilent, original }) => (isSilent ? silent : tryTelemetry(original))
 }
 
 /**
@@ -148,13 +153,13 @@ function quietly(silent: unknown): Admitted {
  * outside a traced command.
  */
 function parentOf(given: Context | undefined): Context | undefined {
-  if (surrounding === undefined) return undefined
+  if (commandContext === undefined) return undefined
   const parent = given ?? context.active()
   const above = trace.getSpanContext(parent)
-  return above !== undefined && isSpanContextValid(above) ? parent : surrounding
+  return above !== undefined && isSpanContextValid(above) ? parent : commandContext
 }
 
-function attempt<Result>(call: () => Result): Result | undefined {
+function tryTelemetry<Result>(call: () => Result): Result | undefined {
   try {
     return call()
   } catch (cause) {

@@ -23,7 +23,7 @@ const TRACE_LENGTH_MAX = TRACEPARENT_LENGTH + 1 + TRACESTATE_LENGTH_MAX + 1 + BA
  * Encodes the trace context that is sent in a call's envelope: the W3C traceparent, optionally followed by
  * tracestate and baggage on separate lines. Returns undefined if the span is invalid.
  */
-export function traceOf(span: Span, baggage = ""): string | undefined {
+export function encodeTraceContext(span: Span, baggage = ""): string | undefined {
   const traceparent = traceparentOf(span)
   if (traceparent === undefined) return undefined
   const tracestate = tracestateOf(span.spanContext().traceState)
@@ -42,23 +42,23 @@ export function traceparentOf(span: Span | undefined): string | undefined {
  * Decodes a received trace context for use as a parent. Returns undefined if the traceparent is invalid. A
  * malformed or oversized tracestate or baggage is ignored.
  */
-export function contextOf(text: string): Context | undefined {
+export function decodeTraceContext(text: string): Context | undefined {
   // Fast path for the common case of a bare traceparent. Parsing tracestate and baggage costs more than
   // everything else here.
   if (text.length === TRACEPARENT_LENGTH) {
-    const parent = parentOf(text)
+    const parent = parseTraceparent(text)
     return parent && trace.setSpanContext(ROOT_CONTEXT, parent)
   }
   if (text.length > TRACE_LENGTH_MAX) return undefined
   const [traceparent = "", tracestate = "", baggage = "", ...others] = text.split("\n")
-  const parent = parentOf(traceparent)
+  const parent = parseTraceparent(traceparent)
   if (parent === undefined || others.length > 0) return undefined
   const traceState = createTraceState(isTracestate(tracestate) ? tracestate : "")
   const spanContext = traceState.serialize() === "" ? parent : { ...parent, traceState }
   return withBaggage(trace.setSpanContext(ROOT_CONTEXT, spanContext), baggage)
 }
 
-function parentOf(traceparent: string): SpanContext | undefined {
+function parseTraceparent(traceparent: string): SpanContext | undefined {
   const [, traceId, spanId, flags] = TRACEPARENT.exec(traceparent) ?? []
   if (traceId === undefined || spanId === undefined || flags === undefined) return undefined
   const parent = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true }

@@ -1,5 +1,5 @@
 import type { CallRecord } from "../../cluster/caller.ts"
-import { type Fault, OTHER_FAULTS } from "../../faults/faults.ts"
+import { type Fault, LOG_AND_CLIENT_FAULTS } from "../../faults/faults.ts"
 import type { Findings } from "../../checkers/findings.ts"
 import type { World } from "../../simulator/world.ts"
 import type { LeaderlessScenario } from "./scenario.ts"
@@ -9,7 +9,7 @@ const SETTLE_MS = 2500
 const SAMPLE_MS = 250
 /** Executions longer than this count as a cause of errors, because they delay other calls. */
 const SLOW_EXECUTION_MS = 100
-const SLOWING: ReadonlySet<string> = new Set(["slow", "disk-slow"])
+const SLOWING_FAULTS: ReadonlySet<string> = new Set(["slow", "disk-slow"])
 
 /** The causes for which the leaderless documentation allows a call to fail. */
 const CAUSES = [
@@ -42,7 +42,7 @@ interface Placement {
  * Checks that a fault explains every call error. A replica that is down is no explanation while a quorum is
  * up.
  */
-export class AvailabilityChecker {
+export class LeaderlessAvailabilityChecker {
   readonly #world: World<LeaderlessScenario>
   readonly #placement: Placement
   readonly #periods: Array<Period> = []
@@ -54,21 +54,21 @@ export class AvailabilityChecker {
   }
 
   start(): void {
-    this.#world.network.onMishap = (_from, _to, delayMs) => this.#note("lost messages", delayMs)
+    this.#world.network.onLossOrDelay = (_from, _to, delayMs) => this.#addPeriod("lost messages", delayMs)
     this.#sample()
   }
 
-  struck({ kind, durationMs }: Fault): void {
-    if (kind !== "client-isolated" && OTHER_FAULTS.some((other) => other === kind)) return // no call needs the log
+  onFault({ kind, durationMs }: Fault): void {
+    if (kind !== "client-isolated" && LOG_AND_CLIENT_FAULTS.some((other) => other === kind)) return // no call needs the log
     const endMs = Math.min(this.#world.schedule.nowMs + durationMs, this.#world.scenario.durationMs)
-    this.#note("failover")
+    this.#addPeriod("failover")
     this.#periods.push({ cause: "failover", fromMs: endMs, untilMs: endMs })
-    if (SLOWING.has(kind)) this.#note("slow or half-connected replica", durationMs)
+    if (SLOWING_FAULTS.has(kind)) this.#addPeriod("slow or half-connected replica", durationMs)
     // to a replica with a slow clock, the other clocks appear to be ahead
-    if (kind.startsWith("clock")) this.#note("too few owners", durationMs)
+    if (kind.startsWith("clock")) this.#addPeriod("too few owners", durationMs)
   }
 
-  executed(fromMs: number): void {
+  onExecuted(fromMs: number): void {
     const untilMs = this.#world.schedule.nowMs
     if (untilMs - fromMs > SLOW_EXECUTION_MS) this.#periods.push({ cause: "slow command", fromMs, untilMs })
   }
@@ -77,17 +77,17 @@ export class AvailabilityChecker {
    * Reports each unexplained error. `stranded` holds the ids of calls that lost their coordinator and a
    * witness.
    */
-  judge(findings: Findings, stranded: ReadonlySet<string>): void {
+  check(findings: Findings, stranded: ReadonlySet<string>): void {
     const unexplained: Array<string> = []
     for (const cause of CAUSES) findings.excuse(`error: ${cause}`, 0)
     for (const record of this.#world.records)
       for (const [index, { message }] of record.errors.entries()) {
         const atMs = record.failedAtMs[index] ?? 0
-        const cause = this.#faultBefore(record, atMs) ?? this.#limitOf(record, index, stranded)
+        const cause = this.#faultBefore(record, atMs) ?? this.#documentedLimitFor(record, index, stranded)
         if (cause === undefined) unexplained.push(`${record.id} at ${Math.round(atMs)} ms: ${message}`)
         else findings.excuse(`error: ${cause}`)
       }
-    findings.found("every error is explained by a fault", unexplained)
+    findings.report("every error is explained by a fault", unexplained)
   }
 
   #faultBefore({ caller }: CallRecord, atMs: number): Cause | undefined {
@@ -100,7 +100,7 @@ export class AvailabilityChecker {
     return CAUSES.find((wanted) => periods.some(({ cause }) => cause === wanted))
   }
 
-  #limitOf(record: CallRecord, index: number, stranded: ReadonlySet<string>): Cause | undefined {
+  #documentedLimitFor(record: CallRecord, index: number, stranded: ReadonlySet<string>): Cause | undefined {
     const { records, scenario } = this.#world
     if (index > 0 && stranded.has(record.id)) return "outcome stays unknown"
     const { limits } = scenario.setting
@@ -127,18 +127,18 @@ export class AvailabilityChecker {
       isUp && disks[i]?.state !== "lost" && disks[i]?.isFull === false ? replica : [],
     )
     const running = `${this.#placement.epoch()} ${up.join()} ${sound.join()}`
-    if (running !== this.#running || this.#isMoving()) this.#note("failover")
+    if (running !== this.#running || this.#isRebalancing()) this.#addPeriod("failover")
     this.#running = running
     const routes = Array.from(new Set(records.map(({ call }) => call.key)), this.#placement.ownersOf)
     for (const client of clients.map((_, i) => `c${i}`)) {
       // blocked calls to one actor delay the client's other calls
       const causes = new Set(routes.map((owners) => this.#obstacle(client, { owners, up, sound })))
-      for (const cause of causes) if (cause !== undefined) this.#note(cause, SAMPLE_MS, client)
+      for (const cause of causes) if (cause !== undefined) this.#addPeriod(cause, SAMPLE_MS, client)
     }
     schedule.after(SAMPLE_MS, "a look at who can serve", () => this.#sample())
   }
 
-  #isMoving(): boolean {
+  #isRebalancing(): boolean {
     const epoch = this.#placement.epoch()
     if (epoch === this.#world.genesis.epoch) return false
     return this.#world.replicas.some(({ isUp, protocol }) => {
@@ -165,7 +165,7 @@ export class AvailabilityChecker {
     return isWhole ? undefined : "slow or half-connected replica"
   }
 
-  #note(cause: Cause, durationMs = 0, client?: string): void {
+  #addPeriod(cause: Cause, durationMs = 0, client?: string): void {
     const { nowMs } = this.#world.schedule
     this.#periods.push({ cause, fromMs: nowMs, untilMs: nowMs + durationMs, client })
   }

@@ -1,26 +1,26 @@
-import { rowsOn } from "./rows.ts"
+import { rowsOnDisk } from "./rows.ts"
 import type { LeaderlessRun } from "./run.ts"
 
 /** Virtual time in which anti-entropy reaches every peer twice. */
-const CONVERGING_MS = 45_000
-const LOOK_MS = 1000
+const CONVERGENCE_TIMEOUT_MS = 45_000
+const POLL_MS = 1000
 
 /**
  * Advances time without calls until each actor is on its owners' disks and on no others. Returns the problems
  * that remain at the timeout.
  */
-export function converge(run: LeaderlessRun): ReadonlyArray<string> {
+export function runUntilConverged(run: LeaderlessRun): ReadonlyArray<string> {
   const { schedule } = run.world
-  const untilMs = schedule.nowMs + CONVERGING_MS
+  const untilMs = schedule.nowMs + CONVERGENCE_TIMEOUT_MS
   for (;;) {
-    schedule.run(schedule.nowMs + LOOK_MS)
-    const waiting = unsettled(run)
-    const amiss = waiting.length > 0 ? waiting : misplaced(run)
-    if (amiss.length === 0 || schedule.nowMs >= untilMs + run.graceMs) return amiss
+    schedule.run(schedule.nowMs + POLL_MS)
+    const waiting = unsettledReplicas(run)
+    const problems = waiting.length > 0 ? waiting : misplacedRows(run)
+    if (problems.length === 0 || schedule.nowMs >= untilMs + run.graceMs) return problems
   }
 }
 
-function unsettled({ world, operator }: LeaderlessRun): ReadonlyArray<string> {
+function unsettledReplicas({ world, operator }: LeaderlessRun): ReadonlyArray<string> {
   return world.replicas.flatMap(({ replica, protocol, isRetired }) => {
     if (protocol === undefined) return isRetired ? [] : `${replica} is down`
     const { roster, caughtUp, quorums } = protocol.status
@@ -30,10 +30,10 @@ function unsettled({ world, operator }: LeaderlessRun): ReadonlyArray<string> {
   })
 }
 
-function misplaced({ world, operator }: LeaderlessRun): ReadonlyArray<string> {
+function misplacedRows({ world, operator }: LeaderlessRun): ReadonlyArray<string> {
   const disks = new Map(
     world.replicas.flatMap(({ replica, isRetired }, i) =>
-      isRetired ? [] : [[replica, rowsOn(world.disks[i])] as const],
+      isRetired ? [] : [[replica, rowsOnDisk(world.disks[i])] as const],
     ),
   )
   return [...disks].flatMap(([replica, rows]) =>

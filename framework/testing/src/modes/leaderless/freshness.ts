@@ -1,9 +1,9 @@
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { LeaderlessRun } from "./run.ts"
-import type { Sight } from "./sights.ts"
+import type { Observation } from "./observations.ts"
 
 /** A call that did not see a write which was reported to some caller before the call started. */
-export interface Miss {
+export interface MissedWrite {
   readonly record: CallRecord
   readonly detail: string
   /** True if disk losses allow the call to miss the write. */
@@ -14,15 +14,15 @@ export interface Miss {
  * Finds the writes that each `later` call missed although an `earlier` call had reported them before it
  * started. A command reports its own write; a query reports all writes it saw.
  */
-export function missesOf(
+export function findMissedWrites(
   { losses }: LeaderlessRun,
-  { earlier, later }: Readonly<Record<"earlier" | "later", ReadonlyArray<Sight>>>,
-): ReadonlyArray<Miss> {
-  const told = new Map<string, CallRecord>()
+  { earlier, later }: Readonly<Record<"earlier" | "later", ReadonlyArray<Observation>>>,
+): ReadonlyArray<MissedWrite> {
+  const firstReportedBy = new Map<string, CallRecord>()
   for (const { record, deed, saw } of earlier)
     for (const name of deed === undefined ? saw : [deed])
-      if (endOf(record) < endOf(told.get(name))) told.set(name, record)
-  const byKey = Map.groupBy(told, ([, { call }]) => call.key)
+      if (endOf(record) < endOf(firstReportedBy.get(name))) firstReportedBy.set(name, record)
+  const byKey = Map.groupBy(firstReportedBy, ([, { call }]) => call.key)
   return later.flatMap(({ record, saw }) =>
     (byKey.get(record.call.key) ?? [])
       .filter(([deed, by]) => endOf(by) < record.calledAtMs && !saw.has(deed))

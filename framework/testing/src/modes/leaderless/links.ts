@@ -16,6 +16,6 @@ export function cutLinks({ replicas, clients, network }: World, { kind, atMs, am
     .filter(() => random.chance(share))
   for (const link of links) network.cut(...link)
   return () => {
-    for (const link of links) network.mend(...link)
+    for (const link of links) network.restore(...link)
   }
 }

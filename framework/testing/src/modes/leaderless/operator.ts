@@ -1,6 +1,6 @@
 import { Epoch, type ReplicaId, type Roster } from "@lockstep/core"
 import type { ReplicaStatus } from "@lockstep/replication"
-import { Ring } from "@lockstep/replication/leaderless"
+import { PlacementRing } from "@lockstep/replication/leaderless"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
 import type { MembershipChange } from "../../simulator/scenario.ts"
@@ -8,17 +8,17 @@ import type { World } from "../../simulator/world.ts"
 import type { LeaderlessScenario } from "./scenario.ts"
 
 /** Polling interval while the operator waits for a condition. */
-const AGAIN_MS = 200
+const POLL_MS = 200
 /** Time after the last fault in which replicas must recover without the operator's help. */
-const PATIENCE_MS = 15_000
+const RECOVERY_TIMEOUT_MS = 15_000
 
 /**
  * Simulated operator of a leaderless group. Changes the roster as soon as that is safe, and stops removed
  * replicas. Each replica learns of a change after its own random delay.
  */
-export class Operator {
+export class LeaderlessOperator {
   roster: Roster
-  ring: Ring
+  ring: PlacementRing
   readonly #world: World<LeaderlessScenario>
   readonly #random: Random
   readonly #rosters: Array<Roster>
@@ -27,7 +27,7 @@ export class Operator {
     this.#world = world
     this.#random = new Random(`rosters ${world.scenario.seed}`)
     this.roster = world.genesis
-    this.ring = new Ring(world.genesis.voters, world.scenario.setting)
+    this.ring = new PlacementRing(world.genesis.voters, world.scenario.setting)
     this.#rosters = [world.genesis]
   }
 
@@ -39,12 +39,12 @@ export class Operator {
   change(change: MembershipChange): void {
     const { schedule, scenario, replicas } = this.#world
     if (schedule.nowMs >= scenario.durationMs) return
-    if (!this.#mayChange()) return schedule.after(AGAIN_MS, "the operator waits", () => this.change(change))
+    if (!this.#mayChange()) return schedule.after(POLL_MS, "the operator waits", () => this.change(change))
     const { epoch, voters: previous } = this.roster
-    const voters = this.#wanted(change)
+    const voters = this.#nextVoters(change)
     if (voters === undefined) return
     const roster = (this.roster = { epoch: Epoch(epoch + 1), voters, standbys: [], previous })
-    this.ring = new Ring(voters, scenario.setting)
+    this.ring = new PlacementRing(voters, scenario.setting)
     this.#rosters.push(roster)
     this.#world.count("membership changed")
     for (const replica of replicas) {
@@ -53,7 +53,7 @@ export class Operator {
         replica.start()
       }
       schedule.after(this.#random.real() * change.copiedAfterMs, "a roster arrives", () =>
-        this.#attend(replica, roster),
+        this.#supervise(replica, roster),
       )
     }
   }
@@ -65,19 +65,19 @@ export class Operator {
   #mayChange(): boolean {
     const { replicas, scenario } = this.#world
     const { epoch, voters } = this.roster
-    const heard = replicas
+    const statuses = replicas
       .filter(({ replica }) => voters.includes(replica))
-      .flatMap((voter) => this.#ask(voter) ?? [])
+      .flatMap((voter) => this.#statusOf(voter) ?? [])
     return (
-      voters.length - heard.length <= scenario.setting.n - scenario.setting.w &&
-      heard.every(
+      voters.length - statuses.length <= scenario.setting.n - scenario.setting.w &&
+      statuses.every(
         ({ roster, caughtUp, quorums }) =>
           caughtUp && roster.epoch === epoch && quorums?.().isFilled === true,
       )
     )
   }
 
-  #wanted({ kind }: MembershipChange): ReadonlyArray<ReplicaId> | undefined {
+  #nextVoters({ kind }: MembershipChange): ReadonlyArray<ReplicaId> | undefined {
     const { replicas, scenario } = this.#world
     const { voters } = this.roster
     const staying = kind === "add" ? voters : this.#random.shuffle(voters).slice(1)
@@ -90,9 +90,9 @@ export class Operator {
    * Polls one replica. Sends it the roster while it has an older one, and stops it once it is removed and not
    * needed.
    */
-  #attend(replica: SimulatedReplica, roster: Roster): void {
+  #supervise(replica: SimulatedReplica, roster: Roster): void {
     if (roster !== this.roster) return
-    const status = this.#ask(replica)
+    const status = this.#statusOf(replica)
     const isRemoved =
       !roster.voters.includes(replica.replica) &&
       this.#rosters.some(({ voters }) => voters.includes(replica.replica))
@@ -113,21 +113,21 @@ export class Operator {
       this.#world.count("retired replica needed again")
     }
     this.#world.schedule.after(
-      isRemoved && !replica.isRetired ? AGAIN_MS : 5 * AGAIN_MS,
+      isRemoved && !replica.isRetired ? POLL_MS : 5 * POLL_MS,
       "the operator looks",
-      () => this.#attend(replica, roster),
+      () => this.#supervise(replica, roster),
     )
   }
 
   /** Returns whether some replica still waits for this one, long after the last fault. */
   #isAwaited({ replica }: SimulatedReplica): boolean {
     const { replicas, schedule, scenario } = this.#world
-    if (schedule.nowMs < scenario.durationMs + PATIENCE_MS) return false
-    return replicas.some((other) => this.#ask(other)?.waits?.includes(replica) === true)
+    if (schedule.nowMs < scenario.durationMs + RECOVERY_TIMEOUT_MS) return false
+    return replicas.some((other) => this.#statusOf(other)?.waits?.includes(replica) === true)
   }
 
   /** Returns the replica's status, or undefined if it is down or unreachable. */
-  #ask({ replica, isUp, protocol }: SimulatedReplica): ReplicaStatus | undefined {
+  #statusOf({ replica, isUp, protocol }: SimulatedReplica): ReplicaStatus | undefined {
     const { network } = this.#world
     return isUp && !network.isCut(replica, "log") && !network.isCut("log", replica)
       ? protocol?.status

@@ -1,8 +1,12 @@
 import type { CallRecord } from "../../cluster/caller.ts"
 import type { Operation } from "../../checkers/history.ts"
-import { checkLinearizability, type SequentialModel, type Verdict } from "../../checkers/linearizability.ts"
-import { FIELDS } from "../../crdt/deeds.ts"
-import { sightsOf } from "./sights.ts"
+import {
+  checkLinearizability,
+  type SequentialModel,
+  type LinearizabilityVerdict,
+} from "../../checkers/linearizability.ts"
+import { LWW_FIELDS } from "../../crdt/write-ops.ts"
+import { observationsOf } from "./observations.ts"
 
 /** The input of a read operation. Any other input is a value to write. */
 const READ = "read"
@@ -16,8 +20,8 @@ const register: SequentialModel<string> = {
  * Checks each assigned field as a linearizable register, using the commands and the linearizable (write-back)
  * queries.
  */
-export function checkRegisters(records: ReadonlyArray<CallRecord>): Verdict {
-  const reads = sightsOf(records.filter((record) => record.reads === "linearizable")).flatMap(
+export function checkRegisters(records: ReadonlyArray<CallRecord>): LinearizabilityVerdict {
+  const reads = observationsOf(records.filter((record) => record.reads === "linearizable")).flatMap(
     ({ record, value }) =>
       registersIn(value).map(([field, held]) =>
         Object.assign(operationOf(record, field), {
@@ -38,7 +42,7 @@ export function checkRegisters(records: ReadonlyArray<CallRecord>): Verdict {
 }
 
 function registersIn(value: unknown): ReadonlyArray<readonly [field: string, held: unknown]> {
-  if (Array.isArray(value)) return FIELDS.map((field, i) => [field, value[i]])
+  if (Array.isArray(value)) return LWW_FIELDS.map((field, i) => [field, value[i]])
   return Object.entries(value ?? {}).filter(([field]) => field === "latest")
 }
 

@@ -1,13 +1,19 @@
-import { decode, Header, JournalRecord, Row } from "@lockstep/replication/leaderless"
+import {
+  decode,
+  LeaderlessCheckpointHeader,
+  LeaderlessJournalRecord,
+  Row,
+} from "@lockstep/replication/leaderless"
 import type { SimulatedDisk } from "../../cluster/disk.ts"
 
 /** Returns the actor rows on a disk by actor id: the checkpoint with the journal applied. */
-export function rowsOn(disk: SimulatedDisk | undefined): ReadonlyMap<string, Uint8Array> {
+export function rowsOnDisk(disk: SimulatedDisk | undefined): ReadonlyMap<string, Uint8Array> {
   const checkpoint = disk?.load()
   const rows = new Map(Array.from(checkpoint?.rows ?? [], ([id, bytes]) => [id, new Row(bytes)]))
-  const position = checkpoint === undefined ? 0 : decode(Header, checkpoint.header).position
+  const position =
+    checkpoint === undefined ? 0 : decode(LeaderlessCheckpointHeader, checkpoint.header).position
   for (const bytes of disk?.journal.records() ?? []) {
-    const record = decode(JournalRecord, bytes)
+    const record = decode(LeaderlessJournalRecord, bytes)
     if (record._tag === "Standing" || record.position <= position) continue
     if (record._tag === "Rows")
       for (const [id, row] of record.rows) rows.set(id, row === undefined ? Row.NONE : new Row(row))
@@ -21,6 +27,6 @@ export function rowsOn(disk: SimulatedDisk | undefined): ReadonlyMap<string, Uin
 }
 
 /** Concatenates all rows on a disk into one string, which can be searched for operation ids. */
-export function textOn(disk: SimulatedDisk | undefined): string {
-  return Buffer.concat([...rowsOn(disk).values()]).toString("latin1")
+export function diskContentsAsText(disk: SimulatedDisk | undefined): string {
+  return Buffer.concat([...rowsOnDisk(disk).values()]).toString("latin1")
 }

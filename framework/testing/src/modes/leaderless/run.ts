@@ -1,26 +1,26 @@
-import { define, type Execution } from "@lockstep/actor"
+import { defineActor, type ExecutionRequest } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
 import type { ReplicaProtocol } from "@lockstep/replication"
-import { actorId } from "@lockstep/replication/leaderless"
-import type { CallerOptions } from "../../cluster/caller.ts"
+import { actorRowId } from "@lockstep/replication/leaderless"
+import type { SimulatedCallerOptions } from "../../cluster/caller.ts"
 import { SimulatedExecutor } from "../../cluster/executor.ts"
 import type { Fault } from "../../faults/faults.ts"
-import { Invariants } from "../../checkers/invariants.ts"
-import type { Happen, ModeRun } from "../../simulator/mode.ts"
-import { Sites } from "../../crdt/sites.ts"
+import { InvariantChecker } from "../../checkers/invariants.ts"
+import type { ApplyFault, ModeRun } from "../../simulator/mode.ts"
+import { SiteFaults } from "../../crdt/site-faults.ts"
 import { Random } from "../../simulator/random.ts"
-import type { Attendant } from "../../cluster/surroundings.ts"
+import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
 import type { World } from "../../simulator/world.ts"
-import { Attempts } from "./attempts.ts"
-import { AvailabilityChecker } from "./availability.ts"
-import { Chronicle } from "./chronicle.ts"
+import { AttemptTracker } from "./attempt-tracker.ts"
+import { LeaderlessAvailabilityChecker } from "./availability.ts"
+import { WriteOpRecorder } from "./write-op-recorder.ts"
 import { cutLinks } from "./links.ts"
-import { Losses } from "./losses.ts"
-import { Operator } from "./operator.ts"
-import { type LeaderlessScenario, promisesOf } from "./scenario.ts"
+import { DiskLossTracker } from "./disk-loss-tracker.ts"
+import { LeaderlessOperator } from "./operator.ts"
+import { type LeaderlessScenario, guaranteesOf } from "./scenario.ts"
 
 /** Time until a silent replica counts as gone: one minute on the slowest clock. */
-const GONE_MS = 75_000
+const PEER_GONE_MS = 75_000
 /** Possible maximum offsets of a clock fault: 15 seconds or one day. */
 const CLOCK_ERRORS_MS = [15_000, 86_400_000]
 
@@ -30,58 +30,64 @@ const CLOCK_ERRORS_MS = [15_000, 86_400_000]
  */
 export class LeaderlessRun implements ModeRun {
   readonly world: World<LeaderlessScenario>
-  readonly operator: Operator
-  readonly chronicle = new Chronicle()
-  readonly losses: Losses
-  readonly availability: AvailabilityChecker
-  readonly invariants = new Invariants()
+  readonly operator: LeaderlessOperator
+  readonly recorder = new WriteOpRecorder()
+  readonly losses: DiskLossTracker
+  readonly availability: LeaderlessAvailabilityChecker
+  readonly invariants = new InvariantChecker()
   readonly logSkewMs = 0
   /** No quiet period is needed, because the checker itself waits for convergence. */
   readonly quietMs = 0
-  readonly attempts: Attempts
-  readonly #sites: Sites
+  readonly attempts: AttemptTracker
+  readonly #sites: SiteFaults
 
   constructor(world: World<LeaderlessScenario>) {
     this.world = world
-    this.operator = new Operator(world)
-    this.attempts = new Attempts(world)
-    const { type } = define(world.workload.actorClass)
+    this.operator = new LeaderlessOperator(world)
+    this.attempts = new AttemptTracker(world)
+    const { type } = defineActor(world.workload.actorClass)
     const ownersOf = (key: string): ReadonlyArray<string> =>
-      this.operator.ring.routeOf(actorId(type, key)).owners
-    this.losses = new Losses(world, this.chronicle, ownersOf)
-    this.availability = new AvailabilityChecker(world, { ownersOf, epoch: () => this.operator.roster.epoch })
-    this.#sites = new Sites(world, CLOCK_ERRORS_MS)
+      this.operator.ring.routeOf(actorRowId(type, key)).owners
+    this.losses = new DiskLossTracker(world, this.recorder, ownersOf)
+    this.availability = new LeaderlessAvailabilityChecker(world, {
+      ownersOf,
+      epoch: () => this.operator.roster.epoch,
+    })
+    this.#sites = new SiteFaults(world, CLOCK_ERRORS_MS)
   }
 
   /**
    * Extra time for callers if a replica was retired, because its peers wait for it until it counts as gone.
    */
   get graceMs(): number {
-    return this.world.replicas.some(({ isRetired }) => isRetired) ? GONE_MS : 0
+    return this.world.replicas.some(({ isRetired }) => isRetired) ? PEER_GONE_MS : 0
   }
 
   schedule(): void {
     this.availability.start()
   }
 
-  drawClockRate(random: Random): number {
-    return this.#sites.drawClockRate(random)
+  generateClockRate(random: Random): number {
+    return this.#sites.generateClockRate(random)
   }
 
-  habits(client: number, caller: number): Pick<CallerOptions, "isHopeless" | "isLong" | "reads"> {
+  callerOptions(
+    client: number,
+    caller: number,
+  ): Pick<SimulatedCallerOptions, "isHopeless" | "isLong" | "reads"> {
     const { seed, setting } = this.world.scenario
     const random = new Random(`habits ${seed}/${client}.${caller}`)
     return {
-      reads: promisesOf(setting).isOrdered && random.chance(0.7) ? "linearizable" : "eventual",
+      reads: guaranteesOf(setting).isOrdered && random.chance(0.7) ? "linearizable" : "eventual",
       isLong: setting.lingering > 0 && random.chance(0.3),
-      isHopeless: (record) => this.attempts.undecided(record) === "hopeless",
+      isHopeless: (record) => this.attempts.classifyUndecided(record) === "hopeless",
     }
   }
 
-  attend(replica: ReplicaId, index: number): Attendant {
+  hooksFor(replica: ReplicaId, index: number): SimulatedReplicaHooks {
     const { scenario, schedule, disks, mode } = this.world
-    const definitions = this.invariants.watching(this.world.workload)
-    const running = new Map<number, Execution>()
+    const definitions = this.invariants.instrument(this.world.workload)
+    const running = new Map<number, ExecutionRequest>()
     const executor = new SimulatedExecutor({
       schedule,
       replica,
@@ -91,12 +97,12 @@ export class LeaderlessRun implements ModeRun {
       state: mode.state,
     })
     return {
-      begin: () => {
-        executor.begin(definitions)
-        this.attempts.begins(replica, executor.incarnation)
+      onStart: () => {
+        executor.startIncarnation(definitions)
+        this.attempts.onReplicaStart(replica, executor.incarnation)
         const disk = disks[index]
         // the leaderless documentation requires starting a disk that has gone back in time as lost
-        if (this.losses.begins(index) && disk !== undefined) disk.state = "lost"
+        if (this.losses.onReplicaStart(index) && disk !== undefined) disk.state = "lost"
         const journal = disk?.journal.records() ?? []
         return {
           definitions,
@@ -108,11 +114,11 @@ export class LeaderlessRun implements ModeRun {
       },
       step: (protocol, input, now) => {
         const execution = input._tag === "Executed" ? running.get(input.executed.token) : undefined
-        const stepped = execution === undefined ? protocol : this.#chronicled(protocol, execution)
+        const stepped = execution === undefined ? protocol : this.#withRecording(protocol, execution)
         return stepped.step(input, { ...now, wallMs: this.#sites.wallMs(index) })
       },
-      says: (output) => {
-        if (output._tag === "Recovered") this.losses.recovered(index)
+      onOutput: (output) => {
+        if (output._tag === "Recovered") this.losses.onRecovered(index)
         if (output._tag === "Send" && Buffer.from(output.bytes).includes("too much"))
           this.world.count("buffer full")
       },
@@ -120,29 +126,29 @@ export class LeaderlessRun implements ModeRun {
         running.set(execution.token, execution)
         const { nowMs } = schedule
         executor.run(execution, (executed) => {
-          this.availability.executed(nowMs)
+          this.availability.onExecuted(nowMs)
           done(executed)
         })
       },
     }
   }
 
-  strike(fault: Fault, happen: Happen): void {
-    this.availability.struck(fault)
+  inject(fault: Fault, applyFault: ApplyFault): void {
+    this.availability.onFault(fault)
     if (fault.kind === "links" || fault.kind === "client-links")
-      return happen(fault, (end) => end(cutLinks(this.world, fault)))
-    if (fault.kind === "disk-lost" || fault.kind === "disk-rotten") this.losses.robs(fault.target)
-    this.#sites.strike(fault, happen)
+      return applyFault(fault, (end) => end(cutLinks(this.world, fault)))
+    if (fault.kind === "disk-lost" || fault.kind === "disk-rotten") this.losses.onDiskLoss(fault.target)
+    this.#sites.inject(fault, applyFault)
   }
 
   /** Called just before an old backup of the disk is restored. Records the loss and always allows it. */
-  admits(_: string, replica: number): boolean {
-    this.losses.robs(replica)
+  allowsFault(_: string, replica: number): boolean {
+    this.losses.onDiskLoss(replica)
     return true
   }
 
-  asks(replica: ReplicaId, bytes: Uint8Array): void {
-    this.attempts.asks(replica, bytes)
+  onRequest(replica: ReplicaId, bytes: Uint8Array): void {
+    this.attempts.onRequest(replica, bytes)
   }
 
   heal(): void {
@@ -150,14 +156,14 @@ export class LeaderlessRun implements ModeRun {
   }
 
   /** Wraps the protocol so that an `Executed` input is recorded before the protocol handles it. */
-  #chronicled(protocol: ReplicaProtocol, execution: Execution): ReplicaProtocol {
+  #withRecording(protocol: ReplicaProtocol, execution: ExecutionRequest): ReplicaProtocol {
     return {
       get status() {
         return protocol.status
       },
       step: (input, now) => {
         if (input._tag === "Executed")
-          this.chronicle.add(execution, input.executed, {
+          this.recorder.add(execution, input.executed, {
             wallMs: now?.wallMs ?? 0,
             isAfterLoss: this.losses.forfeited.size > 0,
           })

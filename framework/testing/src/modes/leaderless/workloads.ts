@@ -1,9 +1,9 @@
-import { Command, define, Replicated } from "@lockstep/actor"
-import type { Model, View } from "../../crdt/deeds.ts"
-import { MULTI_MASTER_WORKLOADS } from "../../crdt/workloads.ts"
+import { Command, defineActor, Replicated } from "@lockstep/actor"
+import type { CrdtModel, QueryReport } from "../../crdt/write-ops.ts"
+import { CRDT_WORKLOADS } from "../../crdt/workloads.ts"
 import type { Workload } from "../../workloads/workload.ts"
 
-type Modelled = Workload & { readonly model: Model }
+type ModelledWorkload = Workload & { readonly model: CrdtModel }
 
 /**
  * Skewed key distribution. Actor "a" grows large enough to be sent as deltas. The last keys are called so
@@ -16,18 +16,18 @@ const KEYS = ["a", "a", "a", "a", "a", "a", "b", "b", "c", "d", "e"]
  * nothing.
  */
 export const LEADERLESS_WORKLOADS = {
-  crdt: spread(MULTI_MASTER_WORKLOADS.crdt),
-  "last-write-wins": spread(MULTI_MASTER_WORKLOADS["last-write-wins"]),
+  crdt: adaptForLeaderless(CRDT_WORKLOADS.crdt),
+  "last-write-wins": adaptForLeaderless(CRDT_WORKLOADS["last-write-wins"]),
 } as const
 
-function spread(workload: Modelled): Modelled {
-  const { type, mode } = define(workload.actorClass)
-  const Base = workload.actorClass as new () => { look(): View } // both classes have this query
+function adaptForLeaderless(workload: ModelledWorkload): ModelledWorkload {
+  const { type, mode } = defineActor(workload.actorClass)
+  const Base = workload.actorClass as new () => { look(): QueryReport } // both classes have this query
 
   @Replicated({ name: type, version: 1, mode })
   class Confirming extends Base {
     @Command()
-    confirm(): View {
+    confirm(): QueryReport {
       return this.look()
     }
   }

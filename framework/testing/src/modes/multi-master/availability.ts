@@ -7,11 +7,11 @@ import {
   SESSION_LIMITS,
   SessionExpired,
 } from "@lockstep/core"
-import { decodeMultiMasterQuestion } from "@lockstep/replication"
+import { decodeMultiMasterRequest } from "@lockstep/replication"
 import type { Findings } from "../../checkers/findings.ts"
-import { forgets } from "../../simulator/session-limits.ts"
+import { mayForgetBatches } from "../../simulator/session-limits.ts"
 import type { World } from "../../simulator/world.ts"
-import type { MultiMasterScenario } from "../../crdt/scenario.ts"
+import type { CrdtScenario } from "../../crdt/scenario.ts"
 
 /**
  * Time for which a fault can still cause errors after it ends: the longest retry delay on the slowest clock.
@@ -29,20 +29,20 @@ interface Period {
  * Checks that a fault explains every call error. A cut between replicas alone does not explain a call without
  * a reply.
  */
-export class Availability {
-  readonly #world: World<MultiMasterScenario>
+export class MultiMasterAvailabilityChecker {
+  readonly #world: World<CrdtScenario>
   /** Outage periods, keyed by replica, by client-replica link, or by `PEERS` for replication. */
   readonly #outages = new Map<string, Array<Period>>()
   /** Batches sent, by client id. */
   readonly #requests = new Map<string, Array<{ readonly replica: ReplicaId; readonly atMs: number }>>()
 
-  constructor(world: World<MultiMasterScenario>) {
+  constructor(world: World<CrdtScenario>) {
     this.#world = world
-    world.network.onMishap = (from, to, delayMs) => this.#add(linkOf(from, to), delayMs)
+    world.network.onLossOrDelay = (from, to, delayMs) => this.#add(linkOf(from, to), delayMs)
   }
 
   /** Records that the replica cannot serve promptly for the next `durationMs`. */
-  impaired(replica: ReplicaId, durationMs: number): void {
+  markImpaired(replica: ReplicaId, durationMs: number): void {
     this.#add(replica, durationMs)
     this.#add(PEERS, durationMs)
   }
@@ -57,8 +57,8 @@ export class Availability {
           this.#add(linkOf(replica, other), durationMs)
   }
 
-  asked(replica: ReplicaId, bytes: Uint8Array): void {
-    const { _tag, client } = decodeMultiMasterQuestion(bytes)
+  onRequest(replica: ReplicaId, bytes: Uint8Array): void {
+    const { _tag, client } = decodeMultiMasterRequest(bytes)
     if (_tag !== "Execute") return
     const requests = this.#requests.get(client) ?? []
     requests.push({ replica, atMs: this.#world.schedule.nowMs })
@@ -69,7 +69,7 @@ export class Availability {
    * Reports each unexplained error. `lossAtMs` is the time at which a disk first lost a record that a client
    * may have seen.
    */
-  judge(findings: Findings, lossAtMs: number): void {
+  check(findings: Findings, lossAtMs: number): void {
     const unexplained: Array<string> = []
     for (const { id, client, calledAtMs, errors, failedAtMs } of this.#world.records)
       for (const [i, error] of errors.entries()) {
@@ -78,12 +78,13 @@ export class Availability {
         if (limit !== undefined) findings.excuse(limit)
         else unexplained.push(`${id} at ${Math.round(period.untilMs)} ms: ${error.name}: ${error.message}`)
       }
-    findings.found("every error is explained by a fault", unexplained)
+    findings.report("every error is explained by a fault", unexplained)
   }
 
   #explain(error: LockstepError, client: string, period: Period, lossAtMs: number): string | undefined {
     const { replicas, scenario } = this.#world
-    if (error instanceof SessionExpired) return forgets(scenario.sessionLimits) ? TABLE_FULL : undefined
+    if (error instanceof SessionExpired)
+      return mayForgetBatches(scenario.sessionLimits) ? TABLE_FULL : undefined
     const requests = (this.#requests.get(client) ?? []).filter(({ atMs }) => atMs <= period.untilMs)
     if (error instanceof Overloaded) {
       if (!error.message.includes("is missing writes that this client has already observed")) return undefined
@@ -100,18 +101,18 @@ export class Availability {
     return scenario.sessionLimits.answerBytesMax < SESSION_LIMITS.answerBytesMax ? TABLE_FULL : undefined
   }
 
-  #wasOut(what: string, { fromMs, untilMs }: Period, aftermathMs = AFTERMATH_MS): boolean {
-    const outages = this.#outages.get(what) ?? []
+  #wasOut(subject: string, { fromMs, untilMs }: Period, aftermathMs = AFTERMATH_MS): boolean {
+    const outages = this.#outages.get(subject) ?? []
     return outages.some((outage) => outage.fromMs <= untilMs && outage.untilMs + aftermathMs >= fromMs)
   }
 
-  #add(what: string, durationMs: number): void {
+  #add(subject: string, durationMs: number): void {
     const { nowMs } = this.#world.schedule
-    const outages = this.#outages.get(what) ?? []
+    const outages = this.#outages.get(subject) ?? []
     const last = outages.at(-1)
     if (last !== undefined && last.untilMs >= nowMs) last.untilMs = Math.max(last.untilMs, nowMs + durationMs)
     else outages.push({ fromMs: nowMs, untilMs: nowMs + durationMs })
-    this.#outages.set(what, outages)
+    this.#outages.set(subject, outages)
   }
 }
 

@@ -3,8 +3,8 @@ import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
 import type { MembershipChange } from "../../simulator/scenario.ts"
 import type { World } from "../../simulator/world.ts"
-import type { Archive } from "./archive.ts"
-import type { MultiMasterScenario } from "../../crdt/scenario.ts"
+import type { JournalTracker } from "./journal-tracker.ts"
+import type { CrdtScenario } from "../../crdt/scenario.ts"
 
 const RETRY_MS = 200
 
@@ -12,18 +12,18 @@ const RETRY_MS = 200
  * Simulated operator of a multi-master group. Adds sites that have caught up, and retires lost or running
  * sites. Each replica learns of a change after its own random delay.
  */
-export class Operator {
+export class MultiMasterOperator {
   /** The current roster. */
   copy: Roster
-  readonly #world: World<MultiMasterScenario>
-  readonly #archive: Archive
+  readonly #world: World<CrdtScenario>
+  readonly #journals: JournalTracker
   readonly #random: Random
   #added = 0
 
-  constructor(world: World<MultiMasterScenario>, archive: Archive) {
+  constructor(world: World<CrdtScenario>, journals: JournalTracker) {
     this.copy = world.genesis
     this.#world = world
-    this.#archive = archive
+    this.#journals = journals
     this.#random = new Random(`rosters ${world.scenario.seed}`)
   }
 
@@ -55,11 +55,11 @@ export class Operator {
   #retire(replica: SimulatedReplica): void {
     const { schedule, replicas } = this.#world
     const index = replicas.indexOf(replica)
-    this.#archive.removed(index)
+    this.#journals.onRemoved(index)
     schedule.after(this.#random.pick([0, 4000]), "a site ends", () => {
       replica.isRetired = true
       replica.crash()
-      this.#archive.robs(index)
+      this.#journals.onDiskLoss(index)
     })
   }
 }

@@ -1,6 +1,6 @@
 import type { CallRecord } from "../../cluster/caller.ts"
-import type { Proclamation } from "./chronicle.ts"
-import type { Execution } from "../../checkers/order.ts"
+import type { TermAnnouncement } from "./history-recorder.ts"
+import type { ReferenceExecution } from "../../checkers/order.ts"
 
 /**
  * Returns the acknowledged commands that are missing from the history at their acknowledged position.
@@ -8,7 +8,7 @@ import type { Execution } from "../../checkers/order.ts"
  */
 export function lostCalls(
   records: ReadonlyArray<CallRecord>,
-  executions: ReadonlyMap<string, ReadonlyArray<Pick<Execution, "seq">>>,
+  executions: ReadonlyMap<string, ReadonlyArray<Pick<ReferenceExecution, "seq">>>,
 ): ReadonlyArray<CallRecord> {
   return records.filter(({ id, output, reads, seq }) => {
     const isCommand = output !== undefined && reads === undefined
@@ -20,16 +20,16 @@ export function lostCalls(
  * Checks that every lost call lies in a loss window that a failover reported: after the new primary's start
  * position, and at most `lossWindow` positions beyond it.
  */
-export function checkLoss(
+export function checkLossWasReported(
   lost: ReadonlyArray<Pick<CallRecord, "id" | "seq">>,
-  proclamations: ReadonlyArray<Pick<Proclamation, "report">>,
+  announcements: ReadonlyArray<Pick<TermAnnouncement, "report">>,
 ): ReadonlyArray<string> {
-  const windows = new Map(proclamations.map(({ report }) => [report.term, report]))
+  const windows = new Map(announcements.map(({ report }) => [report.term, report]))
   return lost.flatMap(({ id, seq = 0 }) => {
-    const isTold = [...windows.values()].some(
+    const isReported = [...windows.values()].some(
       ({ position, lossWindow }) => seq > position && seq <= position + lossWindow,
     )
-    return isTold
+    return isReported
       ? []
       : [
           `${id} was acknowledged at position ${seq} and then lost, but no failover reported a possible loss there`,

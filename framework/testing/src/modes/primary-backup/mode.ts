@@ -1,18 +1,18 @@
 import { primaryBackup } from "@lockstep/replication"
 import type { SimulatedMode } from "../../simulator/mode.ts"
-import { drawPrimaryBackup } from "./draw.ts"
-import { judgePrimary } from "./judgement.ts"
+import { generatePrimaryBackupScenario } from "./generate.ts"
+import { checkPrimaryBackupRun } from "./checks.ts"
 import { PrimaryBackupRun } from "./run.ts"
-import { optionsOf, type PrimaryBackupScenario } from "./scenario.ts"
+import { modeOptionsOf, type PrimaryBackupScenario } from "./scenario.ts"
 
 export const primaryBackupMode: SimulatedMode<PrimaryBackupScenario, PrimaryBackupRun> = {
   kind: "primary-backup",
-  draw: drawPrimaryBackup,
-  smaller,
-  replication: ({ setting }) => primaryBackup(optionsOf(setting)),
-  join: (world, random) => new PrimaryBackupRun(world, random),
-  judge: judgePrimary,
-  story: () => [],
+  generate: generatePrimaryBackupScenario,
+  shrinkCandidates: smaller,
+  replication: ({ setting }) => primaryBackup(modeOptionsOf(setting)),
+  createRun: (world, random) => new PrimaryBackupRun(world, random),
+  check: checkPrimaryBackupRun,
+  explainFailure: () => [],
 }
 
 function* smaller(scenario: PrimaryBackupScenario): Generator<PrimaryBackupScenario> {

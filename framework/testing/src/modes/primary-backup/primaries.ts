@@ -1,26 +1,26 @@
 import type { ReplicaId } from "@lockstep/core"
 import type { TermReport } from "@lockstep/replication"
-import { nameOf, type Page, type Proclamation } from "./chronicle.ts"
+import { recordLabelOf, type HistoryNode, type TermAnnouncement } from "./history-recorder.ts"
 
 /** Checks that all replicas agree on each term's primary and start position. */
-export function checkOnePrimary(proclamations: ReadonlyArray<Proclamation>): ReadonlyArray<string> {
-  const known = new Map<number, Proclamation>()
-  return proclamations.flatMap((proclamation) => {
-    const { replica, report } = proclamation
+export function checkOnePrimary(announcements: ReadonlyArray<TermAnnouncement>): ReadonlyArray<string> {
+  const known = new Map<number, TermAnnouncement>()
+  return announcements.flatMap((announcement) => {
+    const { replica, report } = announcement
     const other = known.get(report.term)
-    if (other === undefined) known.set(report.term, proclamation)
-    if (other === undefined || saying(other.report) === saying(report)) return []
+    if (other === undefined) known.set(report.term, announcement)
+    if (other === undefined || describeAnnouncement(other.report) === describeAnnouncement(report)) return []
     return [
-      `term ${report.term}: ${replica} says ${saying(report)}, and ${other.replica} ${saying(other.report)}`,
+      `term ${report.term}: ${replica} says ${describeAnnouncement(report)}, and ${other.replica} ${describeAnnouncement(other.report)}`,
     ]
   })
 }
 
 /** The range of records that the primary of one term created. */
-export interface TermBegan {
+export interface TermRecords {
   readonly term: number
-  readonly first: Page
-  readonly last: Page
+  readonly first: HistoryNode
+  readonly last: HistoryNode
   /** The highest position that the term's primary acknowledged. */
   readonly acknowledged: number
 }
@@ -33,11 +33,11 @@ export interface TermBegan {
  * succeed it, and that backup still has the history of an earlier term.
  */
 export function checkSuccession(
-  terms: ReadonlyArray<TermBegan>,
-  proclamations: ReadonlyArray<Pick<Proclamation, "report">>,
+  terms: ReadonlyArray<TermRecords>,
+  announcements: ReadonlyArray<Pick<TermAnnouncement, "report">>,
   { mayPassOver = false }: { readonly mayPassOver?: boolean } = {},
 ): ReadonlyArray<string> {
-  const starts = new Map(proclamations.map(({ report }) => [report.term, report.position]))
+  const starts = new Map(announcements.map(({ report }) => [report.term, report.position]))
   return terms.flatMap(({ term, first }, i) => {
     const { position } = first.record
     const start = starts.get(term)
@@ -48,26 +48,26 @@ export function checkSuccession(
     const before = terms[i - 1]?.last
     const since = mayPassOver ? terms.slice(0, i).findLastIndex(acknowledgedItsOwn) : i - 1
     const may = terms.slice(Math.max(0, since), i)
-    const isPrefix = first.before === undefined || may.some(({ last }) => isIn(first.before, last))
+    const isPrefix = first.before === undefined || may.some(({ last }) => historyContains(first.before, last))
     return isPrefix
       ? []
       : [
-          `the primary of term ${term} started from record ${nameOf(first.before)}, which is not in the previous primary's history (last record: ${nameOf(before)})`,
+          `the primary of term ${term} started from record ${recordLabelOf(first.before)}, which is not in the previous primary's history (last record: ${recordLabelOf(before)})`,
         ]
   })
 }
 
-function acknowledgedItsOwn({ first, acknowledged }: TermBegan): boolean {
+function acknowledgedItsOwn({ first, acknowledged }: TermRecords): boolean {
   return acknowledged >= first.record.position
 }
 
 /** Whether the history that ends at `end` contains `node`. */
-function isIn(page: Page | undefined, end: Page | undefined): boolean {
-  for (let at = end; at !== undefined; at = at.before) if (at === page) return true
+function historyContains(node: HistoryNode | undefined, end: HistoryNode | undefined): boolean {
+  for (let at = end; at !== undefined; at = at.before) if (at === node) return true
   return false
 }
 
-function saying({
+function describeAnnouncement({
   primary,
   position,
 }: { readonly primary: ReplicaId | undefined } & Pick<TermReport, "position">) {

@@ -1,18 +1,18 @@
-import { type ActorDefinition, wake } from "@lockstep/actor"
-import { ActorError, type Canonical, decode, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
+import { type ActorDefinition, activateRow } from "@lockstep/actor"
+import { ActorError, type CanonicalValue, decode, decodeOutcomes, encode, type Outcome } from "@lockstep/core"
 import { callAtomically } from "../../checkers/atomically.ts"
 import type { CallRecord } from "../../cluster/caller.ts"
-import type { Page } from "./chronicle.ts"
-import type { Execution } from "../../checkers/order.ts"
-import type { Output, Workload, WorkloadCall } from "../../workloads/workload.ts"
+import type { HistoryNode } from "./history-recorder.ts"
+import type { ReferenceExecution } from "../../checkers/order.ts"
+import type { CallOutput, Workload, WorkloadCall } from "../../workloads/workload.ts"
 
 /** The result of re-executing a history and comparing it with the recorded outcomes. */
-export interface Replayed {
+export interface ReplayResult {
   /**
    * Position and output of each call, by call id. A command has its recorded output; a query has the output
    * expected at its position.
    */
-  readonly executions: ReadonlyMap<string, ReadonlyArray<Execution>>
+  readonly executions: ReadonlyMap<string, ReadonlyArray<ReferenceExecution>>
   /** Descriptions of the recorded outcomes that differ from sequential re-execution. */
   readonly wrong: ReadonlyArray<string>
   /** The first violation of each class invariant, by invariant name. */
@@ -23,7 +23,12 @@ export interface Replayed {
  * Returns the commands of a journal record with their outcomes. Skips postponed commands, which appear in a
  * later record.
  */
-export function executedIn({ position, traces, count, outcomes }: Page["record"]): ReadonlyArray<{
+export function commandsExecutedIn({
+  position,
+  traces,
+  count,
+  outcomes,
+}: HistoryNode["record"]): ReadonlyArray<{
   readonly id: string
   readonly index: number
   readonly outcome: Outcome
@@ -50,7 +55,10 @@ const QUERY_INDEX = 100_000
  * Nondeterministic calls cannot be verified, so their recorded outcomes are trusted. The same applies to
  * other calls on that actor in the same batch; the actor's state is then loaded from the record.
  */
-export function replay(history: ReadonlyArray<Pick<Page, "record">>, of: ReplayOptions): Replayed {
+export function replayHistory(
+  history: ReadonlyArray<Pick<HistoryNode, "record">>,
+  of: ReplayOptions,
+): ReplayResult {
   const { definition, invariants } = of
   const broken = new Map<string, string>()
   const calls = new Map(of.records.map(({ id, call }) => [id, call]))
@@ -58,46 +66,48 @@ export function replay(history: ReadonlyArray<Pick<Page, "record">>, of: ReplayO
     of.records.filter(({ reads, output }) => reads !== undefined && output !== undefined),
     ({ seq }) => seq ?? 0,
   )
-  const executions = new Map<string, ReadonlyArray<Execution>>()
+  const executions = new Map<string, ReadonlyArray<ReferenceExecution>>()
   const wrong: Array<string> = []
   const actors = new Map<string, object>()
-  const perform = (call: WorkloadCall, told: Output | undefined): Output | undefined => {
+  const perform = (call: WorkloadCall, recorded: CallOutput | undefined): CallOutput | undefined => {
     const actor = actors.get(call.key) ?? new definition.actorClass()
     actors.set(call.key, actor)
     const member = definition.members.get(call.member)
-    if (member === undefined || looksAtWorld(call, definition)) return told
-    const args = decode(encode(call.args)) as Array<Canonical> // a copy of the list, as the actor may keep it
+    if (member === undefined || isNondeterministic(call, definition)) return recorded
+    const args = decode(encode(call.args)) as Array<CanonicalValue> // a copy of the list, as the actor may keep it
     return outputOf(() => callAtomically(definition, member, actor, args))
   }
-  const note = (id: string, execution: Execution): void =>
+  const note = (id: string, execution: ReferenceExecution): void =>
     void executions.set(id, [...(executions.get(id) ?? []), execution])
   const query = (position: number): void => {
     for (const { id, call, output } of queries.get(position) ?? []) {
-      const right = perform(call, output)
-      if (right !== undefined) note(id, { seq: position, index: QUERY_INDEX, ...call, output: right })
+      const expected = perform(call, output)
+      if (expected !== undefined) note(id, { seq: position, index: QUERY_INDEX, ...call, output: expected })
     }
   }
   query(0)
   for (const { record } of history) {
     const { position } = record
-    const executed = executedIn(record)
+    const executed = commandsExecutedIn(record)
     const made = executed.flatMap(({ id }) => calls.get(id) ?? [])
-    const believed = new Set(made.filter((call) => looksAtWorld(call, definition)).map(({ key }) => key))
+    const trustedKeys = new Set(
+      made.filter((call) => isNondeterministic(call, definition)).map(({ key }) => key),
+    )
     for (const { key, bytes } of record.rows)
-      if (believed.has(key)) actors.set(key, wake(definition, bytes).actor)
+      if (trustedKeys.has(key)) actors.set(key, activateRow(definition, bytes).actor)
     for (const { id, index, outcome } of executed) {
       const call = calls.get(id)
-      const told = toldBy(outcome)
+      const recorded = recordedOutputOf(outcome)
       if (call === undefined) {
         wrong.push(`command ${id} at position ${position} was never sent by a client`)
         continue
       }
-      const right = believed.has(call.key) ? told : perform(call, told)
-      if (right === undefined || !encode(right).equals(encode(told)))
+      const expected = trustedKeys.has(call.key) ? recorded : perform(call, recorded)
+      if (expected === undefined || !encode(expected).equals(encode(recorded)))
         wrong.push(
           `command ${id} (${call.member}) at position ${position} has a different outcome than in a sequential replay`,
         )
-      note(id, { seq: position, index, ...call, output: told })
+      note(id, { seq: position, index, ...call, output: recorded })
       const actor = actors.get(call.key)
       for (const [name, holds] of invariants)
         if (actor !== undefined && !broken.has(name) && !holds(actor))
@@ -111,19 +121,19 @@ export function replay(history: ReadonlyArray<Pick<Page, "record">>, of: ReplayO
   return { executions, wrong, broken }
 }
 
-function looksAtWorld(call: WorkloadCall, definition: ActorDefinition): boolean {
+function isNondeterministic(call: WorkloadCall, definition: ActorDefinition): boolean {
   if (call.idempotencyKey !== undefined) return true // key expiry depends on the primary's clock
   const called = definition.members.get(call.member)
   return called !== undefined && (called.args ?? call.args).length < called.parameters
 }
 
-function toldBy(outcome: Outcome): Output {
+function recordedOutputOf(outcome: Outcome): CallOutput {
   if (outcome._tag === "Returned") return { returned: outcome.value }
   if (outcome._tag === "Threw") return { threw: outcome.code, data: outcome.data }
   return { threw: `refused: ${outcome.reason}: ${outcome.detail}` }
 }
 
-function outputOf(run: () => unknown): Output {
+function outputOf(run: () => unknown): CallOutput {
   try {
     return { returned: decode(encode(run())) }
   } catch (error) {

@@ -1,30 +1,30 @@
-import { defineAll } from "@lockstep/actor"
+import { defineActors } from "@lockstep/actor"
 import type { ReplicaId } from "@lockstep/core"
-import { LEAD_MS } from "@lockstep/replication"
-import { Agreement } from "../../checkers/agreement.ts"
-import type { CallerOptions } from "../../cluster/caller.ts"
-import { DRAIN_MS } from "../../cluster/departure.ts"
+import { LEAVE_WAIT_MS_MAX } from "@lockstep/replication"
+import { AgreementChecker } from "../../checkers/agreement.ts"
+import type { SimulatedCallerOptions } from "../../cluster/caller.ts"
+import { DRAIN_TIMEOUT_MS } from "../../cluster/graceful-stop.ts"
 import type { SimulatedDisk } from "../../cluster/disk.ts"
 import { SimulatedExecutor } from "../../cluster/executor.ts"
-import { ROBS } from "../../faults/faults.ts"
-import type { Happen, ModeRun } from "../../simulator/mode.ts"
+import { DISK_LOSS_FAULTS } from "../../faults/faults.ts"
+import type { ApplyFault, ModeRun } from "../../simulator/mode.ts"
 import { Random } from "../../simulator/random.ts"
-import type { Attendant } from "../../cluster/surroundings.ts"
-import { lingeringBuild } from "../../workloads/workload.ts"
+import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
+import { buildMarkedAsynchronous } from "../../workloads/workload.ts"
 import type { World } from "../../simulator/world.ts"
-import { stepOf } from "./ambush.ts"
-import { Chronicle } from "./chronicle.ts"
-import { Custody } from "./custody.ts"
-import { Margin } from "./margin.ts"
+import { failoverStepOf } from "./failover-faults.ts"
+import { HistoryRecorder } from "./history-recorder.ts"
+import { DurabilityChecker } from "./durability-checker.ts"
+import { FaultBudget } from "./fault-budget.ts"
 import {
-  clockErrors,
-  CUTS,
+  clockErrorBounds,
+  ISOLATING_FAULTS,
   PRIMARY_FAULTS,
   type PrimaryBackupScenario,
-  type PrimaryFault,
-  type Step,
+  type PrimaryBackupFault,
+  type FailoverStep,
 } from "./scenario.ts"
-import { Succession } from "./succession.ts"
+import { TermObserver } from "./term-tracker.ts"
 
 /** Maximum age of a disk backup that is restored after a power failure. */
 const COPY_AGE_MAX_MS = 5000
@@ -35,17 +35,17 @@ const COPY_AGE_MAX_MS = 5000
  */
 export class PrimaryBackupRun implements ModeRun {
   readonly world: World<PrimaryBackupScenario>
-  readonly agreement = new Agreement()
+  readonly agreement = new AgreementChecker()
   /** The histories and term announcements of all replicas. */
-  readonly chronicle = new Chronicle()
-  readonly succession: Succession
+  readonly recorder = new HistoryRecorder()
+  readonly succession: TermObserver
   /** Undefined if the scenario has disk loss, which destroys the evidence of which replicas held a write. */
-  readonly custody: Custody | undefined
+  readonly durability: DurabilityChecker | undefined
   readonly #random: Random
-  readonly #margin: Margin
+  readonly #faultBudget: FaultBudget
   readonly #executors: Array<SimulatedExecutor> = []
   /** Faults that are waiting for a failover step to trigger them. */
-  readonly #ambushes: Array<{ readonly fault: PrimaryFault; readonly happen: Happen }> = []
+  readonly #triggeredFaults: Array<{ readonly fault: PrimaryBackupFault; readonly happen: ApplyFault }> = []
   /**
    * Commands that each replica acknowledged while degraded, in earlier incarnations (`before`) and in the
    * current one (`now`).
@@ -59,12 +59,12 @@ export class PrimaryBackupRun implements ModeRun {
     this.#random = random
     const { scenario, log, genesis } = world
     const { setting, events } = scenario
-    this.succession = new Succession({ log, setting, genesis, rosters: () => world.operator.said })
-    const isRobbed = events.some(({ kind }) => ROBS.has(kind))
+    this.succession = new TermObserver({ log, setting, genesis, rosters: () => world.operator.proposed })
+    const hasDiskLoss = events.some(({ kind }) => DISK_LOSS_FAULTS.has(kind))
     const diskOf = (name: string): SimulatedDisk | undefined =>
       world.disks[world.replicas.findIndex(({ replica }) => replica === name)]
-    this.custody = isRobbed ? undefined : new Custody(setting, diskOf)
-    this.#margin = new Margin({
+    this.durability = hasDiskLoss ? undefined : new DurabilityChecker(setting, diskOf)
+    this.#faultBudget = new FaultBudget({
       scenario,
       succession: this.succession,
       replicas: () => world.replicas,
@@ -73,7 +73,7 @@ export class PrimaryBackupRun implements ModeRun {
   }
 
   get logSkewMs(): number {
-    return 2 * clockErrors(this.world.scenario.setting).logMs
+    return 2 * clockErrorBounds(this.world.scenario.setting).logMs
   }
 
   /** Number of commands acknowledged with fewer copies than the class requires. */
@@ -81,11 +81,11 @@ export class PrimaryBackupRun implements ModeRun {
     return this.#degraded.reduce((sum, { before, now }) => sum + before + now, 0)
   }
 
-  drawClockRate(random: Random): number {
-    return 1 + (2 * random.real() - 1) * clockErrors(this.world.scenario.setting).rate
+  generateClockRate(random: Random): number {
+    return 1 + (2 * random.real() - 1) * clockErrorBounds(this.world.scenario.setting).rate
   }
 
-  habits(client: number, caller: number): Pick<CallerOptions, "onlyReads" | "reads"> {
+  callerOptions(client: number, caller: number): Pick<SimulatedCallerOptions, "onlyReads" | "reads"> {
     const { setting, clients } = this.world.scenario
     const maxStalenessMs = caller % 2 === 1 ? setting.maxStalenessMs : 0
     return {
@@ -94,12 +94,12 @@ export class PrimaryBackupRun implements ModeRun {
     }
   }
 
-  attend(replica: ReplicaId, index: number): Attendant {
-    const { world, chronicle, succession, custody, agreement } = this
+  hooksFor(replica: ReplicaId, index: number): SimulatedReplicaHooks {
+    const { world, recorder, succession, durability, agreement } = this
     const { scenario, schedule, workload, disks } = world
     const { lingering } = scenario.setting
-    const classes = defineAll([workload.actorClass])
-    const definitions = lingering > 0 ? lingeringBuild(classes) : classes
+    const classes = defineActors([workload.actorClass])
+    const definitions = lingering > 0 ? buildMarkedAsynchronous(classes) : classes
     // the value is unused, but removing this call would change the run of every seed
     this.#random.bits()
     const executor = (this.#executors[index] = new SimulatedExecutor({
@@ -111,12 +111,12 @@ export class PrimaryBackupRun implements ModeRun {
     }))
     const degraded = (this.#degraded[index] = { before: 0, now: 0 })
     return {
-      begin: (header) => {
+      onStart: (header) => {
         degraded.before += degraded.now
         degraded.now = 0
         const journal = disks[index]?.journal.records() ?? []
-        executor.begin(definitions)
-        chronicle.begins(replica, { header, journal })
+        executor.startIncarnation(definitions)
+        recorder.onReplicaStart(replica, { header, journal })
         return { definitions, incarnation: executor.incarnation, journal }
       },
       step: (protocol, input, now) => {
@@ -124,38 +124,38 @@ export class PrimaryBackupRun implements ModeRun {
         const { term } = protocol.status
         if (term === undefined) return outputs
         degraded.now = term.degradedCommands
-        custody?.watch(replica, term)
-        if (term.isPrimary) chronicle.acknowledges(term.term, term.committed)
+        durability?.check(replica, term)
+        if (term.isPrimary) recorder.onAcknowledged(term.term, term.committed)
         return outputs
       },
-      says: (output) => {
-        const step = stepOf(output)
-        if (step !== undefined) this.#took(step, index)
+      onOutput: (output) => {
+        const step = failoverStepOf(output)
+        if (step !== undefined) this.#onFailoverStep(step, index)
         if (output._tag === "Attest") succession.said(output.bytes)
-        else chronicle.hears(replica, output)
+        else recorder.onOutput(replica, output)
       },
-      reads: (status) => {
+      onEntriesRead: (status) => {
         if (scenario.purpose !== "broken-log" && status.waits === undefined) agreement.log(status)
       },
       execute: (execution, done) => executor.run(execution, done),
     }
   }
 
-  strike(fault: PrimaryFault, happen: Happen): void {
+  inject(fault: PrimaryBackupFault, happen: ApplyFault): void {
     if (fault.ambush === undefined) this.#strike(fault, happen)
-    else this.#ambushes.push({ fault, happen })
+    else this.#triggeredFaults.push({ fault, happen })
   }
 
-  admits(kind: string, replica: number): boolean {
-    return this.#margin.allows(kind, replica)
+  allowsFault(kind: string, replica: number): boolean {
+    return this.#faultBudget.allows(kind, replica)
   }
 
   mayLeave(replica: number): boolean {
-    return this.#margin.isSpare(replica)
+    return this.#faultBudget.isSpare(replica)
   }
 
   heal(): void {
-    this.#ambushes.length = 0
+    this.#triggeredFaults.length = 0
     for (const disk of this.world.disks) {
       disk.isFull = false
       disk.slowMs = 0
@@ -163,10 +163,10 @@ export class PrimaryBackupRun implements ModeRun {
   }
 
   /** Schedules the first fault that is waiting for `step`, aimed at the replica that took the step. */
-  #took(step: Step, target: number): void {
+  #onFailoverStep(step: FailoverStep, target: number): void {
     const { schedule, scenario } = this.world
-    const waiting = this.#ambushes.findIndex(({ fault }) => fault.ambush?.upon === step)
-    const [ambush] = waiting < 0 ? [] : this.#ambushes.splice(waiting, 1)
+    const waiting = this.#triggeredFaults.findIndex(({ fault }) => fault.ambush?.upon === step)
+    const [ambush] = waiting < 0 ? [] : this.#triggeredFaults.splice(waiting, 1)
     if (ambush === undefined) return
     const { fault, happen } = ambush
     schedule.after(fault.ambush?.laterMs ?? 0, `${fault.kind} ${target}, after its ${step}`, () => {
@@ -174,20 +174,20 @@ export class PrimaryBackupRun implements ModeRun {
     })
   }
 
-  #strike(fault: PrimaryFault, happen: Happen): void {
+  #strike(fault: PrimaryBackupFault, happen: ApplyFault): void {
     if (fault.kind === "power-failure") return this.#cutPower(fault, happen)
     if (fault.kind === "hand-over") return happen(fault, () => this.#handOver(fault.target))
     if (!PRIMARY_FAULTS.some((kind) => kind === fault.kind)) return happen(fault)
     const { schedule } = this.world
-    const margin = this.#margin
-    const target = (fault.ofPrimary === true ? margin.primary : undefined) ?? fault.target
-    if (!margin.allows(fault.kind, target)) return schedule.note(`${fault.kind} ${target} would be too much`)
-    margin.begin(fault.kind, target)
+    const budget = this.#faultBudget
+    const target = (fault.ofPrimary === true ? budget.primary : undefined) ?? fault.target
+    if (!budget.allows(fault.kind, target)) return schedule.note(`${fault.kind} ${target} would be too much`)
+    budget.begin(fault.kind, target)
     happen({ ...fault, target })
-    const leavingMs = fault.kind === "stop" ? DRAIN_MS + LEAD_MS : 0
+    const leavingMs = fault.kind === "stop" ? DRAIN_TIMEOUT_MS + LEAVE_WAIT_MS_MAX : 0
     schedule.after(leavingMs + fault.durationMs, `${target} may recover`, () => {
-      margin.end(target)
-      if (CUTS.has(fault.kind)) this.#copy(target)
+      budget.end(target)
+      if (ISOLATING_FAULTS.has(fault.kind)) this.#backUpDisk(target)
     })
   }
 
@@ -196,22 +196,23 @@ export class PrimaryBackupRun implements ModeRun {
     const { replicas } = this.world
     const next = replicas[to]
     if (next !== undefined)
-      replicas[this.#margin.primary ?? 0]?.request({ _tag: "HandOver", to: next.replica })
+      replicas[this.#faultBudget.primary ?? 0]?.request({ _tag: "HandOver", to: next.replica })
   }
 
-  #cutPower(fault: PrimaryFault, happen: Happen): void {
+  #cutPower(fault: PrimaryBackupFault, happen: ApplyFault): void {
     const { replicas, disks, schedule } = this.world
-    const margin = this.#margin
-    if (!margin.allowsPowerFailure) return schedule.note("a power failure would be too much")
+    const budget = this.#faultBudget
+    if (!budget.allowsPowerFailure) return schedule.note("a power failure would be too much")
     happen(fault, (end) => {
-      const robbery = this.#robberyOf(fault)
+      const damage = this.#diskDamageOf(fault)
       for (const each of replicas) each.crash()
-      if (robbery !== undefined) happen({ ...fault, ...robbery }, () => rob(disks[robbery.target], robbery))
+      if (damage !== undefined)
+        happen({ ...fault, ...damage }, () => damageDisk(disks[damage.target], damage))
       for (const index of replicas.keys())
-        margin.begin(robbery?.target === index ? robbery.kind : fault.kind, index)
+        budget.begin(damage?.target === index ? damage.kind : fault.kind, index)
       end(() => {
         for (const each of replicas) each.start()
-        for (const index of replicas.keys()) margin.end(index)
+        for (const index of replicas.keys()) budget.end(index)
       })
     })
   }
@@ -220,7 +221,7 @@ export class PrimaryBackupRun implements ModeRun {
    * Backs up the disk of a replica that was isolated. The disk may hold records that the other replicas will
    * never have.
    */
-  #copy(index: number): void {
+  #backUpDisk(index: number): void {
     this.world.disks[index]?.backUp()
     this.#copied = { index, atMs: this.world.schedule.nowMs }
   }
@@ -229,29 +230,29 @@ export class PrimaryBackupRun implements ModeRun {
    * Chooses the disk damage that accompanies half of all power failures. If there is a recent backup, the
    * disk is rolled back to it.
    */
-  #robberyOf({ amount, target }: PrimaryFault): Robbery | undefined {
+  #diskDamageOf({ amount, target }: PrimaryBackupFault): DiskDamage | undefined {
     if (amount < 0.5) return undefined
     const { index, atMs } = this.#copied ?? { index: target, atMs: Number.NEGATIVE_INFINITY }
     const isFresh = this.world.schedule.nowMs - atMs < COPY_AGE_MAX_MS
-    const robbery = isFresh
+    const damage = isFresh
       ? ({ kind: "disk-rolled-back", target: index } as const)
       : ({ kind: amount < 0.75 ? "disk-lost" : "disk-rotten", target } as const)
-    return this.#margin.allows(robbery.kind, robbery.target) ? robbery : undefined
+    return this.#faultBudget.allows(damage.kind, damage.target) ? damage : undefined
   }
 }
 
-interface Robbery {
+interface DiskDamage {
   readonly kind: "disk-lost" | "disk-rolled-back" | "disk-rotten"
   readonly target: number
 }
 
-function rob(disk: SimulatedDisk | undefined, { kind }: Robbery): void {
+function damageDisk(disk: SimulatedDisk | undefined, { kind }: DiskDamage): void {
   switch (kind) {
     case "disk-lost":
       return disk?.wipe()
     case "disk-rolled-back":
       return disk?.rollBack()
     case "disk-rotten":
-      return disk?.rot()
+      return disk?.corrupt()
   }
 }

@@ -1,15 +1,15 @@
 import type { PrimaryBackupOptions, Timing } from "@lockstep/replication"
-import { type Fault, REPLICA_FAULTS, SERVER_FAULTS } from "../../faults/faults.ts"
+import { type Fault, REPLICA_FAULTS, SERVING_REPLICA_FAULTS } from "../../faults/faults.ts"
 import type { Scenario } from "../../simulator/scenario.ts"
 
 /** The parameters and faults of one primary-backup simulation. */
 export interface PrimaryBackupScenario extends Scenario {
-  readonly setting: Setting
-  readonly events: ReadonlyArray<PrimaryFault>
+  readonly setting: PrimaryBackupSetting
+  readonly events: ReadonlyArray<PrimaryBackupFault>
 }
 
 /** The class's primary-backup options, plus the simulation parameters that are specific to this mode. */
-export interface Setting {
+export interface PrimaryBackupSetting {
   readonly replication: PrimaryBackupOptions["replication"]
   readonly replicas: number
   /** Minimum number of in-sync replicas. Synchronous replication only. */
@@ -27,29 +27,29 @@ export interface Setting {
 }
 
 /** A fault that can target the current primary, or wait for a failover step. */
-export interface PrimaryFault extends Fault {
+export interface PrimaryBackupFault extends Fault {
   /** If true, the fault hits the current primary instead of `target`, provided there is one. */
   readonly ofPrimary?: boolean
   /**
    * If set, the fault waits from `atMs` until a replica takes the given step, and then hits that replica
    * instead of `target`.
    */
-  readonly ambush?: Ambush
+  readonly ambush?: FaultTrigger
 }
 
 /**
  * A step of a failover: a replica offers to take over (`candidacy`), writes the in-sync set to the log
  * (`renewal`), or becomes the primary (`term`).
  */
-export type Step = "candidacy" | "renewal" | "term"
+export type FailoverStep = "candidacy" | "renewal" | "term"
 
-export interface Ambush {
-  readonly upon: Step
+export interface FaultTrigger {
+  readonly upon: FailoverStep
   /** Delay between the step and the fault. */
   readonly laterMs: number
 }
 
-export const PRIMARY_FAULTS = [...REPLICA_FAULTS, ...SERVER_FAULTS] as const
+export const PRIMARY_FAULTS = [...REPLICA_FAULTS, ...SERVING_REPLICA_FAULTS] as const
 /**
  * Events that affect the whole group: a power failure, which may also damage one disk, and an operator's
  * hand-over request.
@@ -57,10 +57,10 @@ export const PRIMARY_FAULTS = [...REPLICA_FAULTS, ...SERVER_FAULTS] as const
 export const GROUP_FAULTS = ["power-failure", "hand-over"] as const
 
 /** Network faults after which a primary can return with records that no other replica has. */
-export const CUTS: ReadonlySet<string> = new Set(["isolate", "deaf", "mute", "aside"])
+export const ISOLATING_FAULTS: ReadonlySet<string> = new Set(["isolate", "deaf", "mute", "aside"])
 
 /** Converts a setting to the options that a user would pass to `primaryBackup()`. */
-export function optionsOf(setting: Setting): PrimaryBackupOptions {
+export function modeOptionsOf(setting: PrimaryBackupSetting): PrimaryBackupOptions {
   const { replication, replicas, inSyncMin, acknowledgements, below, timing } = setting
   switch (replication) {
     case "synchronous":
@@ -76,7 +76,7 @@ export function optionsOf(setting: Setting): PrimaryBackupOptions {
  * Returns the simulated clock errors: the maximum drift rate of a replica's clock, and the maximum jump of
  * the log's clock at a leader change.
  */
-export function clockErrors({ timing }: Setting): {
+export function clockErrorBounds({ timing }: PrimaryBackupSetting): {
   readonly rate: number
   readonly logMs: number
 } {

@@ -1,6 +1,6 @@
 import {
   bucketDigest,
-  type Canonical,
+  type CanonicalValue,
   ByteWriter,
   type Digest,
   decodeEnvelope,
@@ -15,18 +15,18 @@ import {
   encodeVote,
   type Outcome,
   ReplicaId,
-  rootOf,
-  type Statement,
+  rootDigestOf,
+  type VoteStatement,
   writeRefused,
   writeReturned,
   writeThrew,
 } from "@lockstep/core"
 import {
-  decodeHeader,
-  encodeHeader,
-  type Library,
+  decodeCheckpointHeader,
+  encodeCheckpointHeader,
+  type TransferSource,
   type ReplicaOutput,
-  type TransferAnswer,
+  type TransferReply,
 } from "@lockstep/replication"
 import type { Random } from "../../simulator/random.ts"
 
@@ -76,7 +76,7 @@ export class Liar {
   readonly #salt: number
   /** Whether the replica has started lying. Until then it behaves correctly. */
   readonly isActive: () => boolean
-  readonly #said: Array<ReplicaOutput & { _tag: "Send" }> = []
+  readonly #sentVotes: Array<ReplicaOutput & { _tag: "Send" }> = []
   #healed = false
 
   constructor(options: {
@@ -102,25 +102,31 @@ export class Liar {
   /**
    * Returns the checkpoints to serve to peers: forged ones if that lie is active, otherwise `disk` unchanged.
    */
-  show(disk: Library): Library {
+  forgeCheckpoints(disk: TransferSource): TransferSource {
     if (!this.#lies.includes("forged-checkpoint") || !this.isActive()) return disk
     const bucket = (seq: number, index: number): ReadonlyMap<string, Uint8Array> => {
       const rows = disk.bucket(seq, index)
       return new Map([...rows].map(([id, bytes]) => [id, id.startsWith("actor") ? flipped(bytes) : bytes]))
     }
-    const manifest = (seq: number): ReturnType<Library["manifest"]> => {
+    const manifest = (seq: number): ReturnType<TransferSource["manifest"]> => {
       const right = disk.manifest(seq)
       if (right === undefined) return undefined
       const buckets = right.buckets.map((held, index) =>
         held === EMPTY_BUCKET ? held : bucketDigest(bucket(seq, index)),
       )
-      return { buckets, header: encodeHeader({ ...decodeHeader(right.header), root: rootOf(buckets) }) }
+      return {
+        buckets,
+        header: encodeCheckpointHeader({
+          ...decodeCheckpointHeader(right.header),
+          root: rootDigestOf(buckets),
+        }),
+      }
     }
     return { manifest, bucket }
   }
 
   /** Corrupts some of the checkpoint chunks that are sent to a peer. */
-  distortAnswers(answers: ReadonlyArray<TransferAnswer>): ReadonlyArray<TransferAnswer> {
+  distortAnswers(answers: ReadonlyArray<TransferReply>): ReadonlyArray<TransferReply> {
     if (!this.#lies.includes("wrong-chunk") || !this.isActive()) return answers
     return answers.map((answer) =>
       answer._tag === "Piece" && this.#random.chance(this.#rate)
@@ -135,7 +141,11 @@ export class Liar {
   }
 
   #distortOne(output: ReplicaOutput): ReadonlyArray<ReplicaOutput> {
-    if (output._tag === "Tell" && this.#lies.includes("other-chain") && this.#random.chance(this.#rate)) {
+    if (
+      output._tag === "SendToPeer" &&
+      this.#lies.includes("other-chain") &&
+      this.#random.chance(this.#rate)
+    ) {
       const report = decodePeerReport(output.bytes)
       return [{ ...output, bytes: encodePeerReport({ ...report, chain: this.#wrongDigest(report.chain) }) }]
     }
@@ -146,8 +156,8 @@ export class Liar {
       return [{ ...output, bytes: encodeAttestation({ ...attestation, state }) }]
     }
     if (output._tag !== "Send") return [output]
-    this.#said.push(output)
-    if (this.#said.length > 64) this.#said.shift()
+    this.#sentVotes.push(output)
+    if (this.#sentVotes.length > 64) this.#sentVotes.shift()
     if (!this.#random.chance(this.#rate)) return [output]
     return this.#lie(this.#random.pick(this.#lies), output)
   }
@@ -155,19 +165,19 @@ export class Liar {
   #lie(lie: Lie, honest: ReplicaOutput & { _tag: "Send" }): ReadonlyArray<ReplicaOutput> {
     switch (lie) {
       case "wrong-value":
-        return [this.#changed(honest, (outcomes) => this.#wrongOutcomes(outcomes))]
+        return [this.#withOutcomes(honest, (outcomes) => this.#wrongOutcomes(outcomes))]
       case "two-faced":
         return isOdd(honest.to)
-          ? [this.#changed(honest, (outcomes) => this.#wrongOutcomes(outcomes))]
+          ? [this.#withOutcomes(honest, (outcomes) => this.#wrongOutcomes(outcomes))]
           : [honest]
       case "replayed-vote":
-        return [{ ...this.#random.pick(this.#said), to: honest.to }]
+        return [{ ...this.#random.pick(this.#sentVotes), to: honest.to }]
       case "other-seq":
-        return [this.#claiming(honest, ({ seq }) => ({ seq: seq + 1 + this.#salt }))]
+        return [this.#withStatement(honest, ({ seq }) => ({ seq: seq + 1 + this.#salt }))]
       case "other-chain":
-        return [this.#claiming(honest, ({ chain }) => ({ chain: this.#wrongDigest(chain) }))]
+        return [this.#withStatement(honest, ({ chain }) => ({ chain: this.#wrongDigest(chain) }))]
       case "other-number":
-        return [this.#claiming(honest, ({ number }) => ({ number: number + this.#salt }))]
+        return [this.#withStatement(honest, ({ number }) => ({ number: number + this.#salt }))]
       case "wrong-bytes":
         return [{ ...honest, bytes: flipped(honest.bytes) }]
       case "false-name": {
@@ -187,14 +197,14 @@ export class Liar {
   }
 
   /** Returns the vote with changed outcomes and a matching digest. */
-  #changed(
+  #withOutcomes(
     honest: ReplicaOutput & { _tag: "Send" },
     change: (outcomes: ReadonlyArray<Outcome>) => ReadonlyArray<Outcome>,
   ): ReplicaOutput & { _tag: "Send" } {
     const vote = decodeVote(honest.bytes)
     const statement = decodeStatement(vote.statement)
     if (vote.parts !== 1 || statement.count === 0)
-      return this.#claiming(honest, ({ outcomes }) => ({ outcomes: this.#wrongDigest(outcomes) }))
+      return this.#withStatement(honest, ({ outcomes }) => ({ outcomes: this.#wrongDigest(outcomes) }))
     const wrong = encodeAll(change(decodeOutcomes(vote.bytes, statement.count)))
     const [bytes] = encodeVote(
       vote.replica,
@@ -205,9 +215,9 @@ export class Liar {
   }
 
   /** Returns the vote with changed statement fields. */
-  #claiming(
+  #withStatement(
     honest: ReplicaOutput & { _tag: "Send" },
-    claim: (statement: Statement) => Partial<Statement>,
+    claim: (statement: VoteStatement) => Partial<VoteStatement>,
   ): ReplicaOutput & { _tag: "Send" } {
     const vote = decodeVote(honest.bytes)
     const statement = decodeStatement(vote.statement)
@@ -229,7 +239,7 @@ export class Liar {
 }
 
 /** Returns a plausible value that differs from `value`. Different salts give different values. */
-export function wrongValue(value: Canonical, salt: number): Canonical {
+export function wrongValue(value: CanonicalValue, salt: number): CanonicalValue {
   switch (typeof value) {
     case "number":
       return value + 1 + salt
@@ -240,7 +250,7 @@ export function wrongValue(value: Canonical, salt: number): Canonical {
     case "boolean":
       return `${!value}, says ${salt}`
     default:
-      return Array.isArray(value) ? [...(value as ReadonlyArray<Canonical>), salt] : { wrong: salt } // an array of values
+      return Array.isArray(value) ? [...(value as ReadonlyArray<CanonicalValue>), salt] : { wrong: salt } // an array of values
   }
 }
 

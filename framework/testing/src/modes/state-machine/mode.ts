@@ -1,20 +1,20 @@
 import { erasureCoded, type ReplicationMode, stateMachine } from "@lockstep/replication"
 import type { SimulatedMode } from "../../simulator/mode.ts"
-import { without } from "../../simulator/without.ts"
-import { drawStateMachine } from "./draw.ts"
-import { judgeVotes } from "./judgement.ts"
+import { withChunksRemoved } from "../../simulator/remove-chunks.ts"
+import { generateStateMachineScenario } from "./generate.ts"
+import { checkStateMachineRun } from "./checks.ts"
 import { StateMachineRun } from "./run.ts"
 import type { StateMachineScenario } from "./scenario.ts"
-import { storyOf } from "./story.ts"
+import { describeCallsBeforeFailure } from "./failure-context.ts"
 
 export const stateMachineMode: SimulatedMode<StateMachineScenario, StateMachineRun> = {
   kind: "state-machine",
-  draw: drawStateMachine,
-  smaller,
+  generate: generateStateMachineScenario,
+  shrinkCandidates: smaller,
   replication,
-  join: (world, random) => new StateMachineRun(world, random),
-  judge: judgeVotes,
-  story: storyOf,
+  createRun: (world, random) => new StateMachineRun(world, random),
+  check: checkStateMachineRun,
+  explainFailure: describeCallsBeforeFailure,
 }
 
 function replication({ faults, faultModel, dataShards: data }: StateMachineScenario): ReplicationMode {
@@ -26,15 +26,18 @@ function replication({ faults, faultModel, dataShards: data }: StateMachineScena
 function* smaller(scenario: StateMachineScenario): Generator<StateMachineScenario> {
   const { rollout } = scenario
   if (rollout !== undefined)
-    yield* without(rollout.restarts, (restarts) => ({ ...scenario, rollout: { ...rollout, restarts } }))
+    yield* withChunksRemoved(rollout.restarts, (restarts) => ({
+      ...scenario,
+      rollout: { ...rollout, restarts },
+    }))
   if (scenario.upgrade !== undefined) yield { ...scenario, upgrade: undefined }
-  yield* without(scenario.liars, (liars) => ({ ...scenario, liars }))
+  yield* withChunksRemoved(scenario.liars, (liars) => ({ ...scenario, liars }))
   for (const [i, liar] of scenario.liars.entries()) {
     const replace = (changed: Partial<typeof liar>): StateMachineScenario => ({
       ...scenario,
       liars: scenario.liars.with(i, { ...liar, ...changed }),
     })
     if (liar.damageRate > 0) yield replace({ damageRate: 0 })
-    yield* without(liar.lies, (lies) => replace({ lies }))
+    yield* withChunksRemoved(liar.lies, (lies) => replace({ lies }))
   }
 }

@@ -2,7 +2,7 @@ import { type ActorContext, type ActorDefinition, CommandContext } from "@lockst
 import {
   ActorError,
   type Batch,
-  type Canonical,
+  type CanonicalValue,
   type ClientId,
   decode,
   decodeEnvelope,
@@ -10,17 +10,17 @@ import {
   encode,
   type Envelope,
   isSameVersions,
-  objectionToSchema,
+  schemaRejectionReason,
   type Schema,
   type SessionId,
   type SessionLimits,
-  traceWithin,
+  commandTraceOf,
 } from "@lockstep/core"
 import { callAtomically } from "../../checkers/atomically.ts"
-import { idOf } from "../../cluster/naming.ts"
-import type { Execution } from "../../checkers/order.ts"
-import type { Output } from "../../workloads/workload.ts"
-import type { Builds } from "./upgrade.ts"
+import { commandIdOfTrace } from "../../cluster/command-trace.ts"
+import type { ReferenceExecution } from "../../checkers/order.ts"
+import type { CallOutput } from "../../workloads/workload.ts"
+import type { WorkloadVersions } from "./upgrade.ts"
 
 /** A violation of a class invariant, with the log position and the actor's key. */
 export interface BrokenInvariant {
@@ -34,11 +34,11 @@ export interface BrokenInvariant {
  * implemented independently of the replica under test. Its session table evicts only what it must, and it
  * calls the class's methods directly.
  */
-export class Reference {
+export class ReferenceExecutor {
   /** Executions by command id, in order. More than one means that the command was executed twice. */
-  readonly executions = new Map<string, Array<Execution>>()
+  readonly executions = new Map<string, Array<ReferenceExecution>>()
   readonly broken: Array<BrokenInvariant> = []
-  readonly #builds: Builds
+  readonly #builds: WorkloadVersions
   /** The class definitions in effect at the current position. */
   #definitions: ReadonlyMap<string, ActorDefinition>
   #schema: Schema = { number: 0, versions: new Map() }
@@ -46,16 +46,16 @@ export class Reference {
   readonly #limits: SessionLimits
   readonly #definitionsAt: ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined
   readonly #actors = new Map<string, object>()
-  readonly #sessions = new Map<SessionId, SessionMemory>()
+  readonly #sessions = new Map<SessionId, SessionState>()
   /**
    * Results by actor and idempotency key. Needs no size limit: a run uses fewer keys than an actor retains.
    */
-  readonly #answers = new Map<string, { readonly output: Output; readonly atMs: number }>()
+  readonly #answers = new Map<string, { readonly output: CallOutput; readonly atMs: number }>()
   readonly #context = new CommandContext()
   #timeNs = 0n
 
   constructor(options: {
-    readonly builds: Builds
+    readonly builds: WorkloadVersions
     readonly invariants: ReadonlyMap<string, (actor: object) => boolean>
     readonly limits: SessionLimits
     /** Returns the class definitions in effect at a position. Set only if the code changes during the run. */
@@ -86,7 +86,7 @@ export class Reference {
 
   /** Applies a schema entry. If it switches to the next build, migrates every actor immediately. */
   #upgrade(schema: Schema, source: string): void {
-    if (objectionToSchema(schema, { source, current: this.#schema }) !== undefined) return
+    if (schemaRejectionReason(schema, { source, current: this.#schema }) !== undefined) return
     this.#schema = schema
     const [first, next] = this.#builds.definitions
     const [, versions] = this.#builds.versions
@@ -127,11 +127,11 @@ export class Reference {
 
   #execute(batch: Batch, seq: number): void {
     const answers = this.#sessions.get(batch.session)?.answers ?? []
-    const room = this.#limits.answerBytesMax - answers.reduce((sum, { bytes }) => sum + bytes, 0)
+    const bytesLeft = this.#limits.answerBytesMax - answers.reduce((sum, { bytes }) => sum + bytes, 0)
     const answer = { end: batch.number + batch.commands.length, bytes: 0 }
     answers.push(answer)
     for (const [index, command] of batch.commands.entries()) {
-      if (answer.bytes >= room) {
+      if (answer.bytes >= bytesLeft) {
         answer.bytes += POSTPONED_BYTES
         continue
       }
@@ -140,17 +140,17 @@ export class Reference {
       const member = method && definition?.members.get(method.member)
       if (definition === undefined || member === undefined) continue
       const { key } = command
-      const trace = traceWithin(batch, command)
-      const id = trace === undefined ? `${seq}/${index}` : idOf(trace)
+      const trace = commandTraceOf(batch, command)
+      const id = trace === undefined ? `${seq}/${index}` : commandIdOfTrace(trace)
       const actor = this.#actor(definition, key)
       const nowMs = Number(this.#timeNs / 1_000_000n)
       const { client: caller, session, number: first } = batch
       this.#context.begin({ log: "log", seq, index, nowMs, caller, session, number: first + index }, { key })
-      const sent = decode(command.args) as Sent // encoded by our own client
+      const sent = decode(command.args) as CallPayload // encoded by our own client
       const args = "args" in sent ? sent.args : sent
       const name = "key" in sent ? JSON.stringify([definition.type, key, sent.key]) : undefined
       const before = name === undefined ? undefined : this.#answers.get(name)
-      const isKnown = before !== undefined && nowMs - before.atMs < REMEMBERED_MS
+      const isKnown = before !== undefined && nowMs - before.atMs < IDEMPOTENCY_TTL_MS
       const output = isKnown
         ? before.output
         : outcomeOf(() => callAtomically(definition, member, actor, withContext(member, args, this.#context)))
@@ -176,7 +176,7 @@ export class Reference {
   }
 }
 
-interface SessionMemory {
+interface SessionState {
   readonly client: ClientId
   floor: number
   readonly executed: Set<number>
@@ -185,15 +185,17 @@ interface SessionMemory {
 }
 
 /** A command's decoded arguments, wrapped in an object if the call has an idempotency key. */
-type Sent = ReadonlyArray<Canonical> | { readonly args: ReadonlyArray<Canonical>; readonly key: string }
+type CallPayload =
+  | ReadonlyArray<CanonicalValue>
+  | { readonly args: ReadonlyArray<CanonicalValue>; readonly key: string }
 
 /** How long an actor retains the result of a call with an idempotency key. */
-const REMEMBERED_MS = 24 * 3_600_000
+const IDEMPOTENCY_TTL_MS = 24 * 3_600_000
 
 /** Encoded size of a postponed command's outcome. */
 const POSTPONED_BYTES = 3
 
-function bytesOf(output: Output): number {
+function bytesOf(output: CallOutput): number {
   return "returned" in output
     ? 1 + encode(output.returned).length
     : 1 + encode(output.threw).length + encode(output.data ?? null).length
@@ -201,14 +203,14 @@ function bytesOf(output: Output): number {
 
 function withContext(
   member: { readonly args: unknown; readonly parameters: number },
-  args: ReadonlyArray<Canonical>,
+  args: ReadonlyArray<CanonicalValue>,
   context: ActorContext,
 ): Array<unknown> {
   return member.args !== undefined || args.length < member.parameters ? [...args, context] : [...args]
 }
 
 /** Runs a method and returns a deep copy of its result, because the actor may mutate its objects later. */
-function outcomeOf(run: () => unknown): Output {
+function outcomeOf(run: () => unknown): CallOutput {
   try {
     return { returned: decode(encode(run())) }
   } catch (error) {

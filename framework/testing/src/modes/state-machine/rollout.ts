@@ -1,20 +1,25 @@
 import type { ActorDefinition } from "@lockstep/actor"
 import { type Build, digest, type Entry, type Roster } from "@lockstep/core"
-import { authentic, StatedBuild } from "@lockstep/replication"
-import { depart } from "../../cluster/departure.ts"
-import { isOfReplica } from "../../simulator/membership.ts"
+import { authenticEnvelopeOf, ActiveBuildTracker } from "@lockstep/replication"
+import { stopGracefully } from "../../cluster/graceful-stop.ts"
+import { isReplicaFault } from "../../simulator/membership.ts"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
-import { MEMORY_FLIP, type Restart, type RollingRestart, type StateMachineScenario } from "./scenario.ts"
-import type { Schedule } from "../../simulator/schedule.ts"
+import {
+  MEMORY_FLIP,
+  type PlannedRestart,
+  type RollingRestart,
+  type StateMachineScenario,
+} from "./scenario.ts"
+import type { EventSchedule } from "../../simulator/schedule.ts"
 
 /** Interval at which the supervisor checks whether a restarted replica is ready. */
-const LOOK_AGAIN_MS = 50
+const POLL_INTERVAL_MS = 50
 /** How long the supervisor waits for a replica to drain. */
-const PATIENCE_MS = 5000
+const DRAIN_TIMEOUT_MS = 5000
 
 /** Randomly adds a rolling restart with new code to a scenario that can tolerate one. */
-export function drawRollout(world: StateMachineScenario, replicas: number): StateMachineScenario {
+export function maybeAddRollout(world: StateMachineScenario, replicas: number): StateMachineScenario {
   // a separate generator, so that the rest of the scenario is the same with or without a rollout
   const random = new Random(`rollout ${world.seed}`)
   const { purpose, durationMs, dataShards, checkpointEveryBatches, faults, liars } = world
@@ -22,7 +27,7 @@ export function drawRollout(world: StateMachineScenario, replicas: number): Stat
     purpose === "survive" && dataShards === 0 && checkpointEveryBatches > 0 && liars.length < faults
   const isFree = world.upgrade === undefined && world.changes.length === 0 && world.spares === 0
   if (!isPossible || !isFree || !random.chance(0.5)) return world
-  const restarts: Array<Restart> = []
+  const restarts: Array<PlannedRestart> = []
   const mayLose = world.faultModel === "byzantine"
   const roll = (order: ReadonlyArray<number>, build: number): void => {
     for (const replica of order)
@@ -52,14 +57,14 @@ export function drawRollout(world: StateMachineScenario, replicas: number): Stat
   return {
     ...world,
     // a restarting replica uses up the fault budget, so drop the other replica faults
-    events: world.events.filter((event) => !isOfReplica(event) && event.kind !== MEMORY_FLIP),
+    events: world.events.filter((event) => !isReplicaFault(event) && event.kind !== MEMORY_FLIP),
     rollout: { fromMs: random.integer(0, durationMs / 2), restarts },
   }
 }
 
 /** Simulates a supervisor's rolling restart: each replica restarts only after the previous one is ready. */
 export class SimulatedRollout {
-  readonly #schedule: Schedule
+  readonly #schedule: EventSchedule
   readonly #rolling: RollingRestart
   readonly #replicas: () => ReadonlyArray<SimulatedReplica>
   /** Whether the run is over, so that no more replicas are restarted. */
@@ -69,7 +74,7 @@ export class SimulatedRollout {
   done = 0
 
   constructor(options: {
-    readonly schedule: Schedule
+    readonly schedule: EventSchedule
     readonly rolling: RollingRestart
     readonly replicas: () => ReadonlyArray<SimulatedReplica>
     readonly isOver: () => boolean
@@ -92,7 +97,7 @@ export class SimulatedRollout {
   /** Waits until the replicas have recorded their build in the log. The code must not change before that. */
   #begin(): void {
     if (this.#replicas().every(({ protocol }) => protocol?.status.build !== undefined)) return this.#next()
-    this.#schedule.after(LOOK_AGAIN_MS, "a supervisor waits", () => this.#begin())
+    this.#schedule.after(POLL_INTERVAL_MS, "a supervisor waits", () => this.#begin())
   }
 
   #next(): void {
@@ -108,15 +113,19 @@ export class SimulatedRollout {
       })
     }
     if (restart.how === "drained")
-      return depart(replica, { schedule: this.#schedule, patienceMs: PATIENCE_MS, ended: start })
+      return stopGracefully(replica, {
+        schedule: this.#schedule,
+        killAfterMs: DRAIN_TIMEOUT_MS,
+        onStopped: start,
+      })
     replica.crash()
     start()
   }
 
-  #await(replica: SimulatedReplica, restart: Restart): void {
+  #await(replica: SimulatedReplica, restart: PlannedRestart): void {
     const isReady = restart.isLost || replica.protocol?.status.caughtUp === true
     if (!isReady)
-      return this.#schedule.after(LOOK_AGAIN_MS, "a supervisor looks", () => this.#await(replica, restart))
+      return this.#schedule.after(POLL_INTERVAL_MS, "a supervisor looks", () => this.#await(replica, restart))
     this.#schedule.after(restart.pauseMs, "the next one is started again", () => {
       this.done++
       this.#next()
@@ -136,7 +145,7 @@ export function simulatedBuild(definitions: ReadonlyMap<string, ActorDefinition>
  * actor's earlier commands. This exposes a replica that executes an entry with a different build than the
  * others, including during replay.
  */
-export function rebuilt(
+export function withBuildTags(
   definitions: ReadonlyMap<string, ActorDefinition>,
   number: number,
 ): ReadonlyMap<string, ActorDefinition> {
@@ -162,16 +171,16 @@ export function rebuilt(
  * Returns a lookup from log position to the digest of the build in effect there. The lookup returns undefined
  * until the log records a build.
  */
-export function timeline(
+export function buildTimeline(
   entries: ReadonlyArray<Entry>,
   of: { readonly votes: number; readonly roster: Roster },
 ): (seq: number) => string | undefined {
-  const stated = new StatedBuild(of.votes, of.roster)
+  const stated = new ActiveBuildTracker(of.votes, of.roster)
   const terms: Array<{ readonly since: number; readonly digest: string }> = []
   let timeNs = 0n
   for (const entry of entries) {
     timeNs = entry.timeNs > timeNs ? entry.timeNs : timeNs + 1n
-    const news = stated.read(entry.seq, timeNs, authentic(entry), entry.source)
+    const news = stated.read(entry.seq, timeNs, authenticEnvelopeOf(entry), entry.source)
     if (news !== undefined) terms.push({ since: news.since, digest: news.build.digest })
   }
   return (seq) => terms.findLast(({ since }) => since < seq)?.digest

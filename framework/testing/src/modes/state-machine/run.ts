@@ -1,21 +1,21 @@
 import type { ActorDefinition } from "@lockstep/actor"
 import { digest, invariant, type ReplicaId } from "@lockstep/core"
-import { answersTo, type ReplicaOutput, type ReplicaStatus } from "@lockstep/replication"
-import { Agreement } from "../../checkers/agreement.ts"
-import type { ClassCopy } from "../../cluster/client.ts"
+import { transferRepliesTo, type ReplicaOutput, type ReplicaStatus } from "@lockstep/replication"
+import { AgreementChecker } from "../../checkers/agreement.ts"
+import type { ClientClassCopy } from "../../cluster/client.ts"
 import type { Fault } from "../../faults/faults.ts"
-import type { Happen, ModeRun } from "../../simulator/mode.ts"
+import type { ApplyFault, ModeRun } from "../../simulator/mode.ts"
 import { Random } from "../../simulator/random.ts"
-import type { Attendant } from "../../cluster/surroundings.ts"
-import { faultyBuild, inMemory, type Memory } from "../../workloads/workload.ts"
+import type { SimulatedReplicaHooks } from "../../cluster/replica-environment.ts"
+import { faultyBuild, buildWithBitFlips, type BitFlipTrigger } from "../../workloads/workload.ts"
 import type { World } from "../../simulator/world.ts"
-import { echo } from "./conspiracy.ts"
+import { echoAsAccomplice } from "./collusion.ts"
 import { Liar } from "./liar.ts"
-import { Repairs } from "./repairs.ts"
-import { rebuilt, simulatedBuild, SimulatedRollout } from "./rollout.ts"
+import { DiskLossBudget } from "./disk-loss-budget.ts"
+import { withBuildTags, simulatedBuild, SimulatedRollout } from "./rollout.ts"
 import { MEMORY_FLIP, type StateMachineScenario } from "./scenario.ts"
-import { Builds, SimulatedUpgrade } from "./upgrade.ts"
-import { weakCopyOf } from "./weak-copy.ts"
+import { WorkloadVersions, SimulatedUpgrade } from "./upgrade.ts"
+import { weakClassCopyFor } from "./weak-copy.ts"
 
 /**
  * The state machine part of a simulation: injects lies, bit flips and code changes, and checks that the
@@ -23,15 +23,15 @@ import { weakCopyOf } from "./weak-copy.ts"
  */
 export class StateMachineRun implements ModeRun {
   readonly world: World<StateMachineScenario>
-  readonly agreement = new Agreement()
-  readonly builds: Builds
+  readonly agreement = new AgreementChecker()
+  readonly builds: WorkloadVersions
   readonly rollout: SimulatedRollout | undefined
   readonly logSkewMs = 20_000
   readonly #upgrade: SimulatedUpgrade | undefined
-  readonly #repairs: Repairs
+  readonly #diskLossBudget: DiskLossBudget
   readonly #random: Random
   readonly #liars: ReadonlyMap<number, Liar>
-  readonly #memories = new Map<number, Memory>()
+  readonly #memories = new Map<number, BitFlipTrigger>()
 
   constructor(world: World<StateMachineScenario>, random: Random) {
     this.world = world
@@ -39,7 +39,7 @@ export class StateMachineRun implements ModeRun {
     const { scenario, workload, schedule, network, log, mode } = world
     const { upgrade: upgrading, rollout: rolling } = scenario
     const replicas = () => world.replicas
-    const builds = (this.builds = new Builds(workload))
+    const builds = (this.builds = new WorkloadVersions(workload))
     this.#liars = new Map(
       scenario.liars.map((liar) => [
         liar.replica,
@@ -48,11 +48,11 @@ export class StateMachineRun implements ModeRun {
           random: random.fork("liar"),
           // colluding liars share a salt, so their lies match
           salt: (liar.heirOf ?? liar.replica) + 1,
-          isActive: () => liar.heirOf === undefined || this.#hasInherited(liar.replica, liar.heirOf),
+          isActive: () => liar.heirOf === undefined || this.#hasSeenRemoval(liar.replica, liar.heirOf),
         }),
       ]),
     )
-    this.#repairs = new Repairs(scenario, replicas)
+    this.#diskLossBudget = new DiskLossBudget(scenario, replicas)
     const voters = (): ReadonlyArray<ReplicaId> => world.operator.stated.voters
     this.#upgrade =
       upgrading && new SimulatedUpgrade({ schedule, network, log, mode, upgrading, builds, replicas, voters })
@@ -60,17 +60,17 @@ export class StateMachineRun implements ModeRun {
       rolling && new SimulatedRollout({ schedule, rolling, replicas, isOver: () => world.isOver })
   }
 
-  drawClockRate(random: Random): number {
+  generateClockRate(random: Random): number {
     return random.pick([0.5, 1, 1, 2])
   }
 
-  attend(_: ReplicaId, index: number): Attendant {
+  hooksFor(_: ReplicaId, index: number): SimulatedReplicaHooks {
     const { world, rollout } = this
     const definitions = this.#buildsOf(index)
     const liar = this.#liars.get(index)
-    const conspire = this.#conspiracyOf(index)
+    const conspire = this.#collusionOf(index)
     return {
-      begin: () => ({
+      onStart: () => ({
         definitions: definitions(),
         ...(rollout && {
           build: simulatedBuild(this.builds.definitions[0], rollout.buildOf(index)),
@@ -84,7 +84,7 @@ export class StateMachineRun implements ModeRun {
         invariant(!isSilent || !speaks, "a replica on probation neither votes nor attests")
         return lies ? liar.distort(outputs) : outputs
       },
-      says: (output) => {
+      onOutput: (output) => {
         if (output._tag === "Persist") this.#compareCheckpoint(index, output.changes)
         if (output._tag === "Install") {
           const { seq, header } = output.checkpoint
@@ -92,16 +92,16 @@ export class StateMachineRun implements ModeRun {
         }
         conspire?.(output)
       },
-      reads: (status) => this.#compare(index, status),
+      onEntriesRead: (status) => this.#compare(index, status),
       serve: (disk, request) => {
-        const answers = [...answersTo(liar?.show(disk) ?? disk, request)]
+        const answers = [...transferRepliesTo(liar?.forgeCheckpoints(disk) ?? disk, request)]
         return liar?.distortAnswers(answers) ?? answers
       },
     }
   }
 
-  copyOf(client: string): ClassCopy | undefined {
-    return weakCopyOf(client, this.world, [...this.builds.definitions[0].values()])
+  classCopyOf(client: string): ClientClassCopy | undefined {
+    return weakClassCopyFor(client, this.world, [...this.builds.definitions[0].values()])
   }
 
   schedule(): void {
@@ -117,9 +117,10 @@ export class StateMachineRun implements ModeRun {
     this.rollout?.schedule()
   }
 
-  strike(fault: Fault, happen: Happen): void {
+  inject(fault: Fault, happen: ApplyFault): void {
     const { kind, target } = fault
-    if (!this.admits(kind, target)) return this.world.schedule.note(`${kind} ${target} would be too much`)
+    if (!this.allowsFault(kind, target))
+      return this.world.schedule.note(`${kind} ${target} would be too much`)
     if (kind !== MEMORY_FLIP) return happen(fault)
     happen(fault, () => {
       const memory = this.#memories.get(target)
@@ -127,8 +128,8 @@ export class StateMachineRun implements ModeRun {
     })
   }
 
-  admits(kind: string, replica: number): boolean {
-    return this.#repairs.admits(kind, replica)
+  allowsFault(kind: string, replica: number): boolean {
+    return this.#diskLossBudget.admits(kind, replica)
   }
 
   /** A liar that was removed never becomes a voter again. */
@@ -154,7 +155,7 @@ export class StateMachineRun implements ModeRun {
   }
 
   /** Whether replica `heir` has read a roster in which replica `liar` is not a voter. */
-  #hasInherited(heir: number, liar: number): boolean {
+  #hasSeenRemoval(heir: number, liar: number): boolean {
     const { replicas } = this.world
     const { roster } = replicas[heir]?.protocol?.status ?? {}
     return roster !== undefined && !roster.voters.some((voter) => voter === replicas[liar]?.replica)
@@ -164,16 +165,16 @@ export class StateMachineRun implements ModeRun {
    * If this replica succeeds a removed liar, returns a callback that makes the removed liar repeat this
    * replica's outputs.
    */
-  #conspiracyOf(index: number): ((output: ReplicaOutput) => void) | undefined {
+  #collusionOf(index: number): ((output: ReplicaOutput) => void) | undefined {
     const { scenario } = this.world
     const { heirOf } = scenario.liars.find(({ replica }) => replica === index) ?? {}
     if (heirOf === undefined) return undefined
     const random = new Random(`echo ${scenario.seed}`)
     return (output) => {
       const accomplice = this.world.replicas[heirOf]
-      if (accomplice?.isUp !== true || !this.#hasInherited(index, heirOf)) return
-      const echoed = echo(output, accomplice.replica, random)
-      if (echoed !== undefined) accomplice.say(echoed)
+      if (accomplice?.isUp !== true || !this.#hasSeenRemoval(index, heirOf)) return
+      const echoed = echoAsAccomplice(output, accomplice.replica, random)
+      if (echoed !== undefined) accomplice.emit(echoed)
     }
   }
 
@@ -184,16 +185,20 @@ export class StateMachineRun implements ModeRun {
   #buildsOf(index: number): () => ReadonlyMap<string, ActorDefinition> {
     const { rollout } = this
     const [first, next] = this.builds.definitions
-    const build = this.#asItIs(first, index, this.#random)
-    const nextBuild = this.#asItIs(next, index, new Random(`next build ${this.world.scenario.seed}`))
-    if (rollout !== undefined) return () => rebuilt(build, rollout.buildOf(index))
+    const build = this.#withInjectedFaults(first, index, this.#random)
+    const nextBuild = this.#withInjectedFaults(
+      next,
+      index,
+      new Random(`next build ${this.world.scenario.seed}`),
+    )
+    if (rollout !== undefined) return () => withBuildTags(build, rollout.buildOf(index))
     return () => (this.#upgrade?.isUpgraded(index) === true ? nextBuild : build)
   }
 
   /**
    * Wraps class definitions with this replica's faults: memory bit flips, or a buggy build if it is a liar.
    */
-  #asItIs(
+  #withInjectedFaults(
     definitions: ReadonlyMap<string, ActorDefinition>,
     index: number,
     random: Random,
@@ -202,7 +207,7 @@ export class StateMachineRun implements ModeRun {
     if (liar === undefined) {
       const memory = this.#memories.get(index) ?? { isArmed: false }
       this.#memories.set(index, memory)
-      return inMemory(definitions, memory, random.fork(`memory of ${index}`))
+      return buildWithBitFlips(definitions, memory, random.fork(`memory of ${index}`))
     }
     if (liar.damageRate === 0) return definitions
     return faultyBuild(definitions, random.fork(`build of ${index}`), liar.damageRate)
@@ -212,15 +217,16 @@ export class StateMachineRun implements ModeRun {
    * Whether the replica runs the next build before it has read the upgrade entry. Its state is then invalid,
    * and the replica is aware of that.
    */
-  #isUnsure(index: number): boolean {
+  #hasUpgradedEarly(index: number): boolean {
     const number = this.world.replicas[index]?.protocol?.status.schema.number ?? 0
     return this.#upgrade?.isUpgraded(index) === true && number < 2
   }
 
   #compareCheckpoint(index: number, { seq, state }: { readonly seq: number; readonly state: string }): void {
     if (this.world.scenario.purpose !== "survive") return
-    if (this.isLiar(index) || this.hasFlipped(index)) return this.agreement.suspect(index, seq, state)
-    if (!this.#isUnsure(index)) this.agreement.checkpoint(seq, state)
+    if (this.isLiar(index) || this.hasFlipped(index))
+      return this.agreement.recordSuspectCheckpoint(index, seq, state)
+    if (!this.#hasUpgradedEarly(index)) this.agreement.checkpoint(seq, state)
   }
 
   /**
@@ -229,7 +235,7 @@ export class StateMachineRun implements ModeRun {
    */
   #compare(index: number, status: ReplicaStatus): void {
     const { purpose } = this.world.scenario
-    if (purpose === "broken-log" || status.waits !== undefined || this.#isUnsure(index)) return
+    if (purpose === "broken-log" || status.waits !== undefined || this.#hasUpgradedEarly(index)) return
     if (this.isLiar(index) || this.hasFlipped(index)) return
     this.agreement.log(status)
     // the state is invalid if the replica does not run the build that is in effect

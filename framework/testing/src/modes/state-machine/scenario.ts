@@ -8,7 +8,7 @@ export interface StateMachineScenario extends Scenario {
   readonly liars: ReadonlyArray<LyingReplica>
   /** Number of shards needed to restore a checkpoint, or 0 if each replica stores a full copy. */
   readonly dataShards: number
-  readonly upgrade?: Upgrading | undefined
+  readonly upgrade?: UpgradePlan | undefined
   /** A rolling restart that changes the code during the run. */
   readonly rollout?: RollingRestart | undefined
 }
@@ -37,7 +37,7 @@ export interface LyingReplica {
  * A simulated schema upgrade: an operator writes the new schema to the log, and the replicas restart with the
  * next build.
  */
-export interface Upgrading {
+export interface UpgradePlan {
   /** Time at which the operator writes the initial schema to the log. The next schema follows at `atMs`. */
   readonly firstAtMs: number
   readonly atMs: number
@@ -50,7 +50,7 @@ export interface Upgrading {
 }
 
 /** One restart of a replica, possibly with a different build. */
-export interface Restart {
+export interface PlannedRestart {
   readonly replica: number
   readonly build: number
   readonly how: "drained" | "killed"
@@ -64,5 +64,5 @@ export interface Restart {
 /** A plan for restarting the replicas one at a time with new code. */
 export interface RollingRestart {
   readonly fromMs: number
-  readonly restarts: ReadonlyArray<Restart>
+  readonly restarts: ReadonlyArray<PlannedRestart>
 }

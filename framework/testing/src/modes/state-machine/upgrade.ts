@@ -1,32 +1,32 @@
-import { type ActorDefinition, defineAll } from "@lockstep/actor"
+import { type ActorDefinition, defineActors } from "@lockstep/actor"
 import {
   decodeEnvelope,
   encodeUpgrade,
   type Entry,
   type Envelope,
   Malformed,
-  objectionToSchema,
+  schemaRejectionReason,
   OPERATOR,
   type ReplicaId,
   type Schema,
 } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { SimulatedLog } from "../../cluster/log.ts"
-import type { Network } from "../../cluster/network.ts"
+import type { SimulatedNetwork } from "../../cluster/network.ts"
 import { Random } from "../../simulator/random.ts"
 import type { SimulatedReplica } from "../../cluster/replica.ts"
-import { MEMORY_FLIP, type StateMachineScenario, type Upgrading } from "./scenario.ts"
-import type { Schedule } from "../../simulator/schedule.ts"
+import { MEMORY_FLIP, type StateMachineScenario, type UpgradePlan } from "./scenario.ts"
+import type { EventSchedule } from "../../simulator/schedule.ts"
 import type { Workload } from "../../workloads/workload.ts"
 
 /**
  * Interval at which the operator checks whether its schema entry is in the log and the upgrade's checkpoint
  * is durable.
  */
-const LOOK_AGAIN_MS = 200
+const POLL_INTERVAL_MS = 200
 
 /** Randomly adds a schema upgrade to a scenario whose workload has a second class version. */
-export function drawUpgrade(
+export function maybeAddUpgrade(
   world: StateMachineScenario,
   replicas: number,
   workload: Workload | undefined,
@@ -59,13 +59,13 @@ export function drawUpgrade(
   }
 }
 
-export interface UpgradeOptions {
-  readonly schedule: Schedule
-  readonly network: Network
+export interface SimulatedUpgradeOptions {
+  readonly schedule: EventSchedule
+  readonly network: SimulatedNetwork
   readonly log: SimulatedLog
   readonly mode: ReplicationMode
-  readonly upgrading: Upgrading
-  readonly builds: Builds
+  readonly upgrading: UpgradePlan
+  readonly builds: WorkloadVersions
   readonly replicas: () => ReadonlyArray<SimulatedReplica>
   /** Returns the voters according to the log. */
   readonly voters: () => ReadonlyArray<ReplicaId>
@@ -73,23 +73,23 @@ export interface UpgradeOptions {
 
 /** Simulates the operator who upgrades the schema, and the supervisor that restarts the replicas. */
 export class SimulatedUpgrade {
-  readonly #options: UpgradeOptions
+  readonly #options: SimulatedUpgradeOptions
   #healed = false
-  #isHeld = false
+  #isCheckpointDurable = false
   readonly #upgraded = new Set<number>()
 
-  constructor(options: UpgradeOptions) {
+  constructor(options: SimulatedUpgradeOptions) {
     this.#options = options
   }
 
   schedule(): void {
     const { schedule, upgrading } = this.#options
     const { tooEarly, firstAtMs, atMs } = upgrading
-    schedule.after(firstAtMs, "an operator looks", () => this.#look())
+    schedule.after(firstAtMs, "an operator looks", () => this.#poll())
     if (tooEarly !== undefined)
       // by then its disk may hold a checkpoint, or the log has a schema that the next build must not execute
       schedule.after(firstAtMs + (atMs - firstAtMs) / 2, "a replica gets the next build", () => {
-        if (this.#stated.number > 0) this.#startAgain(tooEarly)
+        if (this.#currentSchema.number > 0) this.#restartWithNextBuild(tooEarly)
       })
   }
 
@@ -104,25 +104,25 @@ export class SimulatedUpgrade {
     return this.#upgraded.has(index)
   }
 
-  get #stated(): Schema {
-    return statedIn(this.#options.log.entries()).schema
+  get #currentSchema(): Schema {
+    return latestSchemaIn(this.#options.log.entries()).schema
   }
 
-  #look(): void {
+  #poll(): void {
     const { schedule, upgrading, builds } = this.#options
-    const { number } = this.#stated
-    if (number === 0) this.#state({ number: 1, versions: builds.versions[0] })
+    const { number } = this.#currentSchema
+    if (number === 0) this.#appendSchema({ number: 1, versions: builds.versions[0] })
     else if (number === 1 && (this.#healed || schedule.nowMs >= upgrading.atMs)) {
-      this.#state({ number: 2, versions: builds.versions[1] })
+      this.#appendSchema({ number: 2, versions: builds.versions[1] })
       if (upgrading.isContested) this.#contest()
     } else if (number === 2 && this.#holdersOfUpgrade() >= this.#options.mode.holders) {
-      this.#isHeld = true
+      this.#isCheckpointDurable = true
       return this.#restartAll()
     }
-    schedule.after(LOOK_AGAIN_MS, "an operator looks again", () => this.#look())
+    schedule.after(POLL_INTERVAL_MS, "an operator looks again", () => this.#poll())
   }
 
-  #state(schema: Schema, source = OPERATOR): void {
+  #appendSchema(schema: Schema, source = OPERATOR): void {
     const { network, log } = this.#options
     network.send(source, "log", "schema", "connection", () =>
       log.append(source, source, encodeUpgrade(schema)),
@@ -135,8 +135,8 @@ export class SimulatedUpgrade {
    */
   #contest(): void {
     const further = new Map([...this.#options.builds.versions[1], ["simulation/Other", 1]])
-    this.#state({ number: 1, versions: further })
-    this.#state({ number: 3, versions: further }, "client.mallory")
+    this.#appendSchema({ number: 1, versions: further })
+    this.#appendSchema({ number: 3, versions: further }, "client.mallory")
   }
 
   /**
@@ -145,11 +145,11 @@ export class SimulatedUpgrade {
    */
   #holdersOfUpgrade(): number {
     const entries = this.#options.log.entries()
-    const { seq: upgradeSeq } = statedIn(entries)
+    const { seq: upgradeSeq } = latestSchemaIn(entries)
     const held = new Map<string, Set<string>>()
     const voters = this.#options.voters()
     for (const { payload, source } of entries) {
-      const envelope = understood(payload)
+      const envelope = tryDecodeEnvelope(payload)
       if (envelope?._tag !== "Attestation" || envelope.seq !== upgradeSeq || !envelope.durable) continue
       if (source !== `replica.${envelope.replica}` || !voters.includes(envelope.replica)) continue
       const holders = held.get(envelope.state) ?? new Set()
@@ -160,14 +160,14 @@ export class SimulatedUpgrade {
 
   #restartAll(): void {
     const { schedule, upgrading, replicas } = this.#options
-    if (!this.#isHeld) return
+    if (!this.#isCheckpointDurable) return
     for (const [index] of replicas().entries()) {
       const afterMs = this.#healed ? 0 : (upgrading.restartsAfterMs[index] ?? 0)
-      schedule.after(afterMs, `replica ${index} gets the next build`, () => this.#startAgain(index))
+      schedule.after(afterMs, `replica ${index} gets the next build`, () => this.#restartWithNextBuild(index))
     }
   }
 
-  #startAgain(index: number): void {
+  #restartWithNextBuild(index: number): void {
     if (this.#upgraded.has(index)) return
     this.#upgraded.add(index)
     const replica = this.#options.replicas()[index]
@@ -178,11 +178,11 @@ export class SimulatedUpgrade {
 }
 
 /** The definitions of a workload's class before and after a schema upgrade. */
-export class Builds {
+export class WorkloadVersions {
   readonly definitions: readonly [ReadonlyMap<string, ActorDefinition>, ReadonlyMap<string, ActorDefinition>]
 
   constructor({ actorClass, nextClass = actorClass }: Pick<Workload, "actorClass" | "nextClass">) {
-    this.definitions = [defineAll([actorClass]), defineAll([nextClass])]
+    this.definitions = [defineActors([actorClass]), defineActors([nextClass])]
   }
 
   get versions(): readonly [Schema["versions"], Schema["versions"]] {
@@ -196,20 +196,20 @@ function versionsOf(definitions: ReadonlyMap<string, ActorDefinition>): Schema["
 }
 
 /** Returns the schema in effect after `entries`, and the position of the entry that set it. */
-function statedIn(entries: ReadonlyArray<Entry>): { readonly schema: Schema; readonly seq: number } {
+function latestSchemaIn(entries: ReadonlyArray<Entry>): { readonly schema: Schema; readonly seq: number } {
   let current: Schema = { number: 0, versions: new Map() }
   let at = 0
   for (const { payload, source, seq } of entries) {
-    const envelope = understood(payload)
+    const envelope = tryDecodeEnvelope(payload)
     if (envelope?._tag !== "Upgrade") continue
-    if (objectionToSchema(envelope.schema, { source, current }) !== undefined) continue
+    if (schemaRejectionReason(envelope.schema, { source, current }) !== undefined) continue
     current = envelope.schema
     at = seq
   }
   return { schema: current, seq: at }
 }
 
-function understood(payload: Uint8Array): Envelope | undefined {
+function tryDecodeEnvelope(payload: Uint8Array): Envelope | undefined {
   try {
     return decodeEnvelope(payload)
   } catch (cause) {

@@ -1,7 +1,7 @@
 import type { ReplicaId } from "@lockstep/core"
 import { contractOf, encodeContract, type ReplicationMode, stateMachine } from "@lockstep/replication"
 import type { ActorDefinition } from "@lockstep/actor"
-import type { ClassCopy } from "../../cluster/client.ts"
+import type { ClientClassCopy } from "../../cluster/client.ts"
 import { Random } from "../../simulator/random.ts"
 import type { World } from "../../simulator/world.ts"
 import type { StateMachineScenario } from "./scenario.ts"
@@ -10,11 +10,11 @@ import type { StateMachineScenario } from "./scenario.ts"
  * Gives some clients of a Byzantine group a copy of the class that wrongly declares the weaker "crash" fault
  * model. Liars confirm that model, or claim a quorum that cannot be reached.
  */
-export function weakCopyOf(
+export function weakClassCopyFor(
   client: string,
   { scenario, mode, replicas }: World<StateMachineScenario>,
   definitions: ReadonlyArray<ActorDefinition>,
-): ClassCopy | undefined {
+): ClientClassCopy | undefined {
   const { seed, faults, faultModel, purpose, liars } = scenario
   const random = new Random(`class copy ${seed}/${client}`)
   if (faultModel !== "byzantine" || purpose !== "survive" || !random.chance(0.4)) return undefined

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest"
-import { checkLoss, lostCalls } from "../../../src/modes/primary-backup/loss.ts"
+import { checkLossWasReported, lostCalls } from "../../../src/modes/primary-backup/loss.ts"
 import { answered, proclaimed, undecided } from "./pages.ts"
 
 describe("acknowledged calls that are not in the history", () => {
@@ -19,16 +19,16 @@ describe("acknowledged calls that are not in the history", () => {
   it("may be lost above the position of a new primary, as far as its window goes", () => {
     const failover = proclaimed({ term: 2, position: 3, lossWindow: 2 })
     const lost = [4, 5].map((seq) => answered(`call ${seq}`, { seq, at: [0, 1] }))
-    expect(checkLoss(lost, [failover])).toEqual([])
+    expect(checkLossWasReported(lost, [failover])).toEqual([])
   })
 
   it("may not where no failover said so: not below, not above the window, and not without one", () => {
     const failover = proclaimed({ term: 2, position: 3, lossWindow: 2 })
     const lost = [3, 6].map((seq) => answered(`call ${seq}`, { seq, at: [0, 1] }))
-    expect(checkLoss(lost, [failover])).toEqual([
+    expect(checkLossWasReported(lost, [failover])).toEqual([
       "call 3 was acknowledged at 3 and is lost, and no failover said so",
       "call 6 was acknowledged at 6 and is lost, and no failover said so",
     ])
-    expect(checkLoss([told], [proclaimed({ term: 1, position: 0 })])).toHaveLength(1)
+    expect(checkLossWasReported([told], [proclaimed({ term: 1, position: 0 })])).toHaveLength(1)
   })
 })

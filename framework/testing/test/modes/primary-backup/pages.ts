@@ -9,7 +9,7 @@ import {
 } from "@lockstep/core"
 import { encodeRecord, type JournalRecord, type TermReport } from "@lockstep/replication"
 import type { CallRecord } from "../../../src/cluster/caller.ts"
-import type { Page, Proclamation } from "../../../src/modes/primary-backup/chronicle.ts"
+import type { HistoryNode, TermAnnouncement } from "../../../src/modes/primary-backup/history-recorder.ts"
 
 /** A record of one command, whose id is its trace, and which returned this. */
 export function recordOf(
@@ -38,7 +38,7 @@ export function bytesOf(term: number, position: number, id?: string): Buffer {
 }
 
 /** A history of records of one term, after another one. Yields its last page. */
-export function pages(term: number, count: number, before?: Page): Page {
+export function pages(term: number, count: number, before?: HistoryNode): HistoryNode {
   let last = before
   for (let i = 0; i < count; i++) {
     const record = recordOf({ term, position: (last?.record.position ?? 0) + 1 })
@@ -55,7 +55,7 @@ export function proclaimed(
     readonly lossWindow?: number
   },
   replica = "r0",
-): Proclamation {
+): TermAnnouncement {
   return {
     replica: ReplicaId(replica),
     report: {

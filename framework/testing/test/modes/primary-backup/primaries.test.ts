@@ -2,9 +2,9 @@ import { describe, expect, it } from "vitest"
 import {
   checkOnePrimary,
   checkSuccession,
-  type TermBegan,
+  type TermRecords,
 } from "../../../src/modes/primary-backup/primaries.ts"
-import type { Page } from "../../../src/modes/primary-backup/chronicle.ts"
+import type { HistoryNode } from "../../../src/modes/primary-backup/history-recorder.ts"
 import { pages, proclaimed } from "./pages.ts"
 
 describe("one primary in a term", () => {
@@ -74,13 +74,13 @@ describe("what a primary begins with", () => {
   })
 })
 
-function at(last: Page, position: number): Page {
+function at(last: HistoryNode, position: number): HistoryNode {
   let page = last
   while (page.record.position > position && page.before !== undefined) page = page.before
   return page
 }
 
-function termChanged(term: number, last: Page, acknowledged = last.record.position): TermBegan {
+function termChanged(term: number, last: HistoryNode, acknowledged = last.record.position): TermRecords {
   let first = last
   while (first.before?.record.term === term) first = first.before
   return { term, first, last, acknowledged }

@@ -11,15 +11,15 @@ const TRACE_LENGTH_MAX = TRACEPARENT_LENGTH + 1 + TRACESTATE_LENGTH_MAX
  * A client's request that replicas retroactively trace unsampled calls, sent after it saw a dissenting vote
  * on them.
  */
-export interface Notice {
+export interface DissentNotice {
   /** The client to reply to. */
   readonly client: ClientId
   /** The log position of the disputed batch. */
   readonly seq: number
-  readonly calls: ReadonlyArray<NoticedCall>
+  readonly calls: ReadonlyArray<DissentNoticeCall>
 }
 
-export interface NoticedCall {
+export interface DissentNoticeCall {
   /** The call's index in the batch. */
   readonly index: number
   readonly type: string
@@ -29,12 +29,12 @@ export interface NoticedCall {
 }
 
 /** A replica's reply to a dissent notice: the ids of the spans it created, by command index in the batch. */
-export interface Told {
+export interface DissentNoticeReply {
   readonly seq: number
   readonly spans: ReadonlyMap<number, string>
 }
 
-export function encodeNotice({ client, seq, calls }: Notice): Buffer {
+export function encodeDissentNotice({ client, seq, calls }: DissentNotice): Buffer {
   return encode({
     client,
     seq,
@@ -46,8 +46,8 @@ export function encodeNotice({ client, seq, calls }: Notice): Buffer {
  * Decodes a dissent notice, or returns undefined if it is malformed. The input is untrusted: any client can
  * publish to the subject.
  */
-export function decodeNotice(bytes: Uint8Array): Notice | undefined {
-  return understood(bytes, (fields) => {
+export function decodeDissentNotice(bytes: Uint8Array): DissentNotice | undefined {
+  return tryDecode(bytes, (fields) => {
     const client = ClientId(textOf(fields["client"], 64))
     const calls = arrayOf(fields["calls"]).map((call) => {
       const [index, type, member, trace] = arrayOf(call)
@@ -66,20 +66,20 @@ export function decodeNotice(bytes: Uint8Array): Notice | undefined {
  * Encodes a reply to a dissent notice. Replies share a subject with the replica's votes, and are
  * distinguished by their first byte.
  */
-export function encodeTold({ seq, spans }: Told): Buffer {
+export function encodeNoticeReply({ seq, spans }: DissentNoticeReply): Buffer {
   return Buffer.concat([
-    Buffer.of(TOLD),
+    Buffer.of(NOTICE_REPLY_TAG),
     encode({ seq, calls: [...spans].map(([index, id]) => [index, id]) }),
   ])
 }
 
-export function isTold(bytes: Uint8Array): boolean {
-  return bytes[0] === TOLD
+export function isNoticeReply(bytes: Uint8Array): boolean {
+  return bytes[0] === NOTICE_REPLY_TAG
 }
 
 /** Decodes a reply to a dissent notice, or returns undefined if it is malformed. */
-export function decodeTold(bytes: Uint8Array): Told | undefined {
-  return understood(bytes.subarray(1), (fields) => {
+export function decodeNoticeReply(bytes: Uint8Array): DissentNoticeReply | undefined {
+  return tryDecode(bytes.subarray(1), (fields) => {
     const spans = arrayOf(fields["calls"]).map((call): readonly [number, string] => {
       const [index, id] = arrayOf(call)
       return [countOf(index), textOf(id, SPAN_ID_LENGTH_MAX)]
@@ -89,9 +89,9 @@ export function decodeTold(bytes: Uint8Array): Told | undefined {
 }
 
 /** First byte of a notice reply. No vote starts with this byte. */
-const TOLD = 0x53
+const NOTICE_REPLY_TAG = 0x53
 
-function understood<Value>(
+function tryDecode<Value>(
   bytes: Uint8Array,
   read: (fields: Readonly<Record<string, unknown>>) => Value,
 ): Value | undefined {

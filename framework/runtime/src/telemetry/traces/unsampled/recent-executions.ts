@@ -1,7 +1,7 @@
 /** Number of recent batches that a replica retains for retroactive tracing. */
-export const EXECUTIONS_MAX = 2048
+export const RECENT_EXECUTIONS_MAX = 2048
 /** Size of the ring buffer that holds the outcomes of recent batches. */
-export const OUTCOME_BYTES_MAX = 4 * 1024 * 1024
+export const RECENT_OUTCOME_BYTES_MAX = 4 * 1024 * 1024
 
 /** Timing and outcomes of one executed batch. `startMs` and `endMs` use the `performance.now()` clock. */
 export interface RecentExecution {
@@ -19,32 +19,32 @@ export interface RecentExecution {
   readonly told: Set<number>
 }
 
-type Executed = Omit<RecentExecution, "told"> & { readonly outcomes: Uint8Array }
+type NewExecution = Omit<RecentExecution, "told"> & { readonly outcomes: Uint8Array }
 
 /**
  * A ring buffer of the batches that a replica executed most recently, with enough detail to trace their
  * commands retroactively.
  */
 export class RecentExecutions {
-  readonly #seqs = new Float64Array(EXECUTIONS_MAX)
-  readonly #counts = new Float64Array(EXECUTIONS_MAX)
-  readonly #orderedMs = new Float64Array(EXECUTIONS_MAX)
-  readonly #startMs = new Float64Array(EXECUTIONS_MAX)
-  readonly #endMs = new Float64Array(EXECUTIONS_MAX)
+  readonly #seqs = new Float64Array(RECENT_EXECUTIONS_MAX)
+  readonly #counts = new Float64Array(RECENT_EXECUTIONS_MAX)
+  readonly #orderedMs = new Float64Array(RECENT_EXECUTIONS_MAX)
+  readonly #startMs = new Float64Array(RECENT_EXECUTIONS_MAX)
+  readonly #endMs = new Float64Array(RECENT_EXECUTIONS_MAX)
   /**
    * Outcomes are copied into one ring buffer. Retaining the original reply buffers cost about 5% of a
    * replica's CPU time, because their memory could not be reused promptly.
    */
-  readonly #outcomes = Buffer.allocUnsafeSlow(OUTCOME_BYTES_MAX)
+  readonly #outcomes = Buffer.allocUnsafeSlow(RECENT_OUTCOME_BYTES_MAX)
   /** Offset of each batch's outcomes, counted from the first byte ever written; −1 if they did not fit. */
-  readonly #starts = new Float64Array(EXECUTIONS_MAX)
-  readonly #lengths = new Float64Array(EXECUTIONS_MAX)
+  readonly #starts = new Float64Array(RECENT_EXECUTIONS_MAX)
+  readonly #lengths = new Float64Array(RECENT_EXECUTIONS_MAX)
   #written = 0
-  readonly #told: Array<Set<number> | undefined> = Array.from({ length: EXECUTIONS_MAX })
+  readonly #told: Array<Set<number> | undefined> = Array.from({ length: RECENT_EXECUTIONS_MAX })
   #added = 0
 
-  add(seq: number, execution: Executed): void {
-    const slot = this.#added++ % EXECUTIONS_MAX
+  add(seq: number, execution: NewExecution): void {
+    const slot = this.#added++ % RECENT_EXECUTIONS_MAX
     this.#seqs[slot] = seq
     this.#counts[slot] = execution.count
     this.#orderedMs[slot] = execution.orderedMs
@@ -71,18 +71,18 @@ export class RecentExecutions {
   /** Copies outcomes into the ring buffer. Returns their offset, or −1 if they do not fit. */
   #write(outcomes: Uint8Array): number {
     const { length } = outcomes
-    if (length > OUTCOME_BYTES_MAX) return -1
-    const left = OUTCOME_BYTES_MAX - (this.#written % OUTCOME_BYTES_MAX)
+    if (length > RECENT_OUTCOME_BYTES_MAX) return -1
+    const left = RECENT_OUTCOME_BYTES_MAX - (this.#written % RECENT_OUTCOME_BYTES_MAX)
     const start = this.#written + (length > left ? left : 0) // never wrap within one batch
-    this.#outcomes.set(outcomes, start % OUTCOME_BYTES_MAX)
+    this.#outcomes.set(outcomes, start % RECENT_OUTCOME_BYTES_MAX)
     this.#written = start + length
     return start
   }
 
   #outcomesOf(slot: number): Uint8Array | undefined {
     const [start, length] = [this.#starts[slot] ?? -1, this.#lengths[slot] ?? 0]
-    if (start === -1 || this.#written - start > OUTCOME_BYTES_MAX) return undefined
-    const at = start % OUTCOME_BYTES_MAX
+    if (start === -1 || this.#written - start > RECENT_OUTCOME_BYTES_MAX) return undefined
+    const at = start % RECENT_OUTCOME_BYTES_MAX
     return this.#outcomes.subarray(at, at + length)
   }
 }

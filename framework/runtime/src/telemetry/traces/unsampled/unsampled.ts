@@ -9,25 +9,31 @@ import {
   trace,
   TraceFlags,
 } from "@opentelemetry/api"
-import { attributesOf, type Method, sayFailure, sayOutcome, type Spanning } from "../call-span.ts"
-import { wallMs } from "../clock.ts"
+import {
+  voteAttributesOf,
+  type TracedMethod,
+  setSpanFailure,
+  setSpanOutcome,
+  type CallSpanSetup,
+} from "../call-span.ts"
+import { toWallClockMs } from "../clock.ts"
 import { ATTRIBUTES } from "../../names.ts"
-import { positionOf } from "./no-quorums.ts"
-import { encodeNotice, NOTICE_CALLS_MAX, type NoticedCall } from "./notice.ts"
-import { OpenVote } from "./open-votes.ts"
-import { Rate } from "../../rate.ts"
-import type { Heard } from "../../logs/records.ts"
-import { traceOf } from "../traceparent.ts"
+import { failedCommandSeqOf } from "./no-quorum-logger.ts"
+import { encodeDissentNotice, NOTICE_CALLS_MAX, type DissentNoticeCall } from "./notice.ts"
+import { OpenVoteSpan } from "./open-vote-spans.ts"
+import { RateLimiter } from "../../rate-limiter.ts"
+import type { DissentOutput } from "../../logs/records.ts"
+import { encodeTraceContext } from "../traceparent.ts"
 
 /** Maximum number of completed calls that a client retains for retroactive tracing. */
-export const UNSAMPLED_MAX = 4096
+export const UNSAMPLED_CALLS_MAX = 4096
 /** Maximum number of calls per batch that are traced retroactively after a dissent. */
-export const KEPT_OF_BATCH_MAX = NOTICE_CALLS_MAX
+export const RETROACTIVE_CALLS_PER_BATCH_MAX = NOTICE_CALLS_MAX
 /** Maximum number of calls per second that are traced retroactively after dissents. */
-export const KEPT_PER_SECOND = 64
+export const RETROACTIVE_CALLS_PER_SECOND = 64
 
 /** Calls that were decided together, with their outcomes at the same indexes. */
-export interface SettledCalls<Waiting extends OverlookedCall = OverlookedCall> {
+export interface SettledCalls<Waiting extends CallInTurn = CallInTurn> {
   readonly calls: ReadonlyArray<Waiting | undefined>
   readonly outcomes: ReadonlyArray<Outcome>
   readonly seq?: number | undefined
@@ -35,7 +41,7 @@ export interface SettledCalls<Waiting extends OverlookedCall = OverlookedCall> {
 }
 
 /** A call that failed without a result. `calls` is the batch it was sent in, if known. */
-export interface FailedCall<Waiting extends OverlookedCall = OverlookedCall> {
+export interface FailedCall<Waiting extends CallInTurn = CallInTurn> {
   readonly call: Waiting
   readonly error: LockstepError
   readonly calls?: ReadonlyArray<Waiting | undefined>
@@ -45,20 +51,20 @@ export interface FailedCall<Waiting extends OverlookedCall = OverlookedCall> {
  * Trace data for the calls of one event loop turn, at least one of which was not sampled. The arrays are
  * indexed by the call's position in the turn.
  */
-export interface OverlookedCalls {
+export interface UnsampledTurn {
   /**
    * For each unsampled call, the context of its parent span or of its own non-recording span. Either one
    * identifies the trace.
    */
   readonly above: ReadonlyArray<SpanContext | undefined>
   /** The method of each call, sampled or not. */
-  readonly methods: ReadonlyArray<Method>
+  readonly methods: ReadonlyArray<TracedMethod>
   /** The actor key of each call. Empty unless `traceKeys` is enabled. */
   readonly keys: ReadonlyArray<string>
 }
 
-export interface OverlookedCall {
-  readonly turn: { readonly startMs: number; readonly overlooked: OverlookedCalls | undefined } | undefined
+export interface CallInTurn {
+  readonly turn: { readonly startMs: number; readonly overlooked: UnsampledTurn | undefined } | undefined
   /** The call's index within its event loop turn. */
   readonly place: number
 }
@@ -66,7 +72,7 @@ export interface OverlookedCall {
 /**
  * Consecutive calls of a batch that were made in the same event loop turn. Usually covers the whole batch.
  */
-interface Stretch extends OverlookedCalls {
+interface CallRange extends UnsampledTurn {
   /** Index of the range's first call in the batch. */
   readonly index: number
   readonly startMs: number
@@ -79,7 +85,7 @@ interface Stretch extends OverlookedCalls {
  */
 interface Batch {
   readonly size: number
-  readonly stretches: ReadonlyArray<Stretch>
+  readonly ranges: ReadonlyArray<CallRange>
   readonly sentMs: number
   readonly settledMs: number
   /** Errors and refusals, by call index. Successful outcomes are not stored. */
@@ -87,7 +93,7 @@ interface Batch {
   readonly decision: Decision
   readonly late: Array<LateVote>
   /** Contexts of the calls that have already been traced retroactively, by call index. */
-  readonly kept: Map<number, Context>
+  readonly tracedContexts: Map<number, Context>
 }
 
 /**
@@ -97,35 +103,35 @@ interface Batch {
 export class UnsampledCalls {
   readonly #client: ClientId
   readonly #notify: (notice: Uint8Array) => void
-  readonly #spanningOf: (method: Method) => Spanning | undefined
+  readonly #spanSetupFor: (method: TracedMethod) => CallSpanSetup | undefined
   /** First send time of each in-flight batch, keyed by its array of calls. */
   readonly #sentMs = new WeakMap<object, number>()
   readonly #batches = new FifoMap<Batch>()
-  readonly #rate = new Rate(KEPT_PER_SECOND)
+  readonly #rate = new RateLimiter(RETROACTIVE_CALLS_PER_SECOND)
   /** Failed calls by log position, collected so that `flush()` sends one notice per batch. */
-  readonly #undecided = new Map<number, Array<NoticedCall>>()
+  readonly #undecided = new Map<number, Array<DissentNoticeCall>>()
   #size = 0
 
   constructor(of: {
     readonly client: ClientId
     readonly notify: (notice: Uint8Array) => void
     /** Returns the span setup for a method, or undefined if no tracer is registered. */
-    readonly spanningOf: (method: Method) => Spanning | undefined
+    readonly spanSetupFor: (method: TracedMethod) => CallSpanSetup | undefined
   }) {
     this.#client = of.client
     this.#notify = of.notify
-    this.#spanningOf = of.spanningOf
+    this.#spanSetupFor = of.spanSetupFor
   }
 
   /** Records when calls were first sent to the log. Resends are ignored. */
-  sent(calls: ReadonlyArray<OverlookedCall | undefined>, nowMs: number): void {
+  sent(calls: ReadonlyArray<CallInTurn | undefined>, nowMs: number): void {
     if (!this.#sentMs.has(calls)) this.#sentMs.set(calls, nowMs)
   }
 
   settled({ calls, outcomes, seq, decision }: SettledCalls, nowMs: number): void {
     if (decision === undefined || seq === undefined) return
-    const stretches = stretchesOf(calls)
-    if (stretches.length === 0) return
+    const ranges = callRangesOf(calls)
+    if (ranges.length === 0) return
     const unusual = new Map<number, Outcome>()
     for (let index = 0; index < outcomes.length; index++) {
       const outcome = outcomes[index]
@@ -135,13 +141,13 @@ export class UnsampledCalls {
     }
     this.#batches.set(seq, {
       size: calls.length,
-      stretches,
+      ranges,
       sentMs: this.#sentMs.get(calls) ?? nowMs,
       settledMs: nowMs,
       outcomes: unusual,
       decision,
       late: [],
-      kept: new Map(),
+      tracedContexts: new Map(),
     })
     this.#size += calls.length
     this.#forgetOldest()
@@ -155,24 +161,29 @@ export class UnsampledCalls {
    * Retroactively traces the unsampled calls affected by a dissent. Returns the context of one of them, if
    * any.
    */
-  keep({ seq, differing }: Heard): Context | undefined {
+  traceDissent({ seq, differing }: DissentOutput): Context | undefined {
     const batch = this.#batches.get(seq)
     if (batch === undefined) return undefined
     const indices = new Set(differing())
-    const calls: Array<NoticedCall> = []
+    const calls: Array<DissentNoticeCall> = []
     let known: Context | undefined
-    for (const overlooked of overlookedOf(batch)) {
+    for (const overlooked of unsampledCallsOf(batch)) {
       const { index, above, method } = overlooked
       if (indices.size > 0 && !indices.has(index)) continue
-      if (!batch.kept.has(index)) {
-        if (batch.kept.size >= KEPT_OF_BATCH_MAX || !isSpanContextValid(above) || !this.#rate.take()) break
-        const told = this.#tellOf(overlooked, { seq, batch })
-        if (told === undefined) break
-        calls.push({ index, type: method.type, member: method.member, trace: told })
+      if (!batch.tracedContexts.has(index)) {
+        if (
+          batch.tracedContexts.size >= RETROACTIVE_CALLS_PER_BATCH_MAX ||
+          !isSpanContextValid(above) ||
+          !this.#rate.take()
+        )
+          break
+        const encodedContext = this.#emitSpans(overlooked, { seq, batch })
+        if (encodedContext === undefined) break
+        calls.push({ index, type: method.type, member: method.member, trace: encodedContext })
       }
-      known ??= batch.kept.get(index)
+      known ??= batch.tracedContexts.get(index)
     }
-    if (calls.length > 0) this.#notify(encodeNotice({ client: this.#client, seq, calls }))
+    if (calls.length > 0) this.#notify(encodeDissentNotice({ client: this.#client, seq, calls }))
     return known
   }
 
@@ -181,36 +192,36 @@ export class UnsampledCalls {
     if (!(error instanceof NoQuorum || error instanceof Diverged)) return undefined
     const { startMs = nowMs, overlooked } = call.turn ?? {}
     const [above, method] = [overlooked?.above[call.place], overlooked?.methods[call.place]]
-    const seq = positionOf(error) ?? 0
+    const seq = failedCommandSeqOf(error) ?? 0
     const noticed = this.#undecided.get(seq) ?? []
     if (above === undefined || method === undefined || !isSpanContextValid(above)) return undefined
-    if (noticed.length >= KEPT_OF_BATCH_MAX || !this.#rate.take()) return undefined
+    if (noticed.length >= RETROACTIVE_CALLS_PER_BATCH_MAX || !this.#rate.take()) return undefined
     const sentMs = this.#sentMs.get(calls) ?? nowMs
     const begun = this.#begin({ above, method, key: overlooked?.keys[call.place], startMs, sentMs })
     if (begun === undefined) return undefined
-    const { span, within, travels } = begun
+    const { span, within, traceContext } = begun
     if (seq > 0) span.setAttribute(ATTRIBUTES.logSeq, seq)
-    sayFailure(span, error)
-    span.end(wallMs(nowMs))
+    setSpanFailure(span, error)
+    span.end(toWallClockMs(nowMs))
     const index = calls.indexOf(call)
-    if (seq > 0 && index >= 0 && travels !== undefined) {
-      noticed.push({ index, type: method.type, member: method.member, trace: travels })
+    if (seq > 0 && index >= 0 && traceContext !== undefined) {
+      noticed.push({ index, type: method.type, member: method.member, trace: traceContext })
       this.#undecided.set(seq, noticed)
     }
     return within
   }
 
   /** Sends one dissent notice for each batch with failed calls. */
-  tell(): void {
+  flush(): void {
     if (this.#undecided.size === 0) return
     for (const [seq, calls] of this.#undecided)
-      this.#notify(encodeNotice({ client: this.#client, seq, calls }))
+      this.#notify(encodeDissentNotice({ client: this.#client, seq, calls }))
     this.#undecided.clear()
   }
 
   /** Evicts the oldest batches, but never the newest, whose calls are still being settled. */
   #forgetOldest(): void {
-    while (this.#size > UNSAMPLED_MAX && this.#batches.size > 1)
+    while (this.#size > UNSAMPLED_CALLS_MAX && this.#batches.size > 1)
       this.#size -= this.#batches.shift()?.size ?? 0
   }
 
@@ -218,25 +229,25 @@ export class UnsampledCalls {
    * Creates the spans of a completed call. Returns the encoded context of its send span, or undefined if the
    * sampler still rejects it.
    */
-  #tellOf(
-    { index, above, method, key, startMs }: Overlooked,
+  #emitSpans(
+    { index, above, method, key, startMs }: UnsampledCall,
     { seq, batch }: { readonly seq: number; readonly batch: Batch },
   ): string | undefined {
     const { decision, late, sentMs, settledMs } = batch
     const outcome = batch.outcomes.get(index)
     const begun = this.#begin({ above, method, key, startMs, sentMs })
     if (begun === undefined) return undefined
-    const { span, within, travels, spanning } = begun
+    const { span, within, traceContext, spanning } = begun
     const { tracer, votes } = spanning
-    const endTime = wallMs(settledMs)
+    const endTime = toWallClockMs(settledMs)
     const known = withLate(decision, late)
     const voting = {
       kind: SpanKind.INTERNAL,
-      startTime: wallMs(decision.firstVoteMs),
-      attributes: attributesOf(known),
+      startTime: toWallClockMs(decision.firstVoteMs),
+      attributes: voteAttributesOf(known),
     }
-    const vote = new OpenVote({
-      span: tracer.startSpan(method.vote, voting, within),
+    const vote = new OpenVoteSpan({
+      span: tracer.startSpan(method.voteSpanName, voting, within),
       seq,
       index,
       decision,
@@ -246,60 +257,66 @@ export class UnsampledCalls {
     for (const one of late) vote.late(one)
     votes.add(vote)
     span.setAttribute(ATTRIBUTES.logSeq, seq)
-    span.setAttributes(attributesOf(known))
-    if (outcome !== undefined) sayOutcome(span, outcome)
+    span.setAttributes(voteAttributesOf(known))
+    if (outcome !== undefined) setSpanOutcome(span, outcome)
     span.end(endTime)
-    batch.kept.set(index, within)
-    return travels
+    batch.tracedContexts.set(index, within)
+    return traceContext
   }
 
   /**
    * Creates the backdated call span and send span of a completed call. Returns undefined if the sampler still
    * rejects them.
    */
-  #begin({ above, method, key, startMs, sentMs }: Omit<Overlooked, "index"> & { readonly sentMs: number }) {
-    const spanning = this.#spanningOf(method)
+  #begin({
+    above,
+    method,
+    key,
+    startMs,
+    sentMs,
+  }: Omit<UnsampledCall, "index"> & { readonly sentMs: number }) {
+    const spanning = this.#spanSetupFor(method)
     if (spanning === undefined) return undefined
     const { tracer, sending } = spanning
     // Mark the parent as sampled, so that parent-based samplers record the span.
     const sampled = { ...above, traceFlags: above.traceFlags | TraceFlags.SAMPLED, isRemote: true }
     const parent = trace.setSpanContext(ROOT_CONTEXT, sampled)
-    const startTime = wallMs(startMs)
+    const startTime = toWallClockMs(startMs)
     const span = tracer.startSpan(method.name, { ...method.options, startTime }, parent)
     if (!span.isRecording()) return undefined
-    span.setAttributes(method.about)
+    span.setAttributes(method.sampledAttributes)
     if (key !== undefined) span.setAttribute(ATTRIBUTES.actorKey, key)
     const within = trace.setSpan(parent, span)
     const send = tracer.startSpan(sending.name, { ...sending.options, startTime }, within)
-    send.end(wallMs(sentMs))
-    return { span, within, travels: traceOf(send), spanning }
+    send.end(toWallClockMs(sentMs))
+    return { span, within, traceContext: encodeTraceContext(send), spanning }
   }
 }
 
 /** Groups a batch's calls into ranges by event loop turn, omitting turns with no unsampled calls. */
-function stretchesOf(calls: SettledCalls["calls"]): ReadonlyArray<Stretch> {
-  const stretches: Array<Stretch> = []
+function callRangesOf(calls: SettledCalls["calls"]): ReadonlyArray<CallRange> {
+  const ranges: Array<CallRange> = []
   for (let index = 0; index < calls.length;) {
     const first = calls[index]
-    const length = first?.turn === undefined ? 1 : stretchLength(calls, index, first)
+    const length = first?.turn === undefined ? 1 : callRangeLength(calls, index, first)
     if (first?.turn?.overlooked !== undefined) {
       const { startMs, overlooked } = first.turn
       const above = overlooked.above.slice(first.place, first.place + length)
       const methods = overlooked.methods.slice(first.place, first.place + length)
       const keys = overlooked.keys.slice(first.place, first.place + length)
-      stretches.push({ index, startMs, above, methods, keys })
+      ranges.push({ index, startMs, above, methods, keys })
     }
     index += length
   }
-  return stretches
+  return ranges
 }
 
 /**
  * Counts the consecutive calls of the same turn, starting at `from`. Calls keep their order, so checking the
  * last call detects the common case in which all the remaining ones belong together.
  */
-function stretchLength(calls: SettledCalls["calls"], from: number, first: OverlookedCall): number {
-  const isNext = (call: OverlookedCall | undefined, at: number): boolean =>
+function callRangeLength(calls: SettledCalls["calls"], from: number, first: CallInTurn): number {
+  const isNext = (call: CallInTurn | undefined, at: number): boolean =>
     call !== undefined && call.turn === first.turn && call.place - first.place === at - from
   if (isNext(calls.at(-1), calls.length - 1)) return calls.length - from
   let to = from + 1
@@ -308,16 +325,16 @@ function stretchLength(calls: SettledCalls["calls"], from: number, first: Overlo
 }
 
 /** One unsampled call of a batch. */
-interface Overlooked {
+interface UnsampledCall {
   readonly index: number
   readonly above: SpanContext
-  readonly method: Method
+  readonly method: TracedMethod
   readonly key: string | undefined
   readonly startMs: number
 }
 
-function* overlookedOf({ stretches }: Batch): Generator<Overlooked> {
-  for (const { index, startMs, above, methods, keys } of stretches)
+function* unsampledCallsOf({ ranges }: Batch): Generator<UnsampledCall> {
+  for (const { index, startMs, above, methods, keys } of ranges)
     for (const [i, method] of methods.entries()) {
       const each = above[i]
       if (each !== undefined) yield { index: index + i, above: each, method, key: keys[i], startMs }
@@ -326,9 +343,9 @@ function* overlookedOf({ stretches }: Batch): Generator<Overlooked> {
 
 /** Returns the decision updated with the votes that arrived after it. */
 function withLate(decision: Decision, late: ReadonlyArray<LateVote>): Decision {
-  const said = (isMatch: boolean) =>
+  const lateVoters = (isMatch: boolean) =>
     late.filter((vote) => vote.isMatch === isMatch).map(({ replica }) => replica)
-  const [match, dissent] = [said(true), said(false)]
+  const [match, dissent] = [lateVoters(true), lateVoters(false)]
   return {
     ...decision,
     match: [...decision.match, ...match],

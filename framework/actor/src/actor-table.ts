@@ -1,0 +1,486 @@
+import {
+  ByteWriter,
+  digest,
+  type Digest,
+  downgradeOutcome,
+  isExecuted,
+  isIdempotencyCacheable,
+  isReturnedAt,
+  markUndone,
+  type RefusalReason,
+  SEMANTICS_VERSION,
+  Unsupported,
+  writeRefused,
+} from "@lockstep/core"
+import { accessDenialReason, callerNameOf, type CallerIdentityMode } from "./access.ts"
+import { argumentCountProblem, readArguments } from "./argument-bytes.ts"
+import type { IssuedCommand, ExecutedCall } from "./call.ts"
+import { ChangeTracker, type TouchedActors } from "./change-tracker.ts"
+import type { CommandPosition } from "./context.ts"
+import type { ActorDefinition } from "./actor-class.ts"
+import { determinismGuard } from "./guard.ts"
+import { IdempotencyCache, argumentsOf, type IdempotentCall, idempotencyKeyOwnerOf } from "./idempotency.ts"
+import { Invoker, type InvokedMethod, type UncaughtError } from "./invoker.ts"
+import { WrongBuild } from "./migration.ts"
+import { ModuleState } from "./module-state.ts"
+import { ResidentActor } from "./resident-actor.ts"
+import { EvictionQueue } from "./eviction-queue.ts"
+import {
+  type ActorRow,
+  type ActorRowSource,
+  EncodedActor,
+  checkRowVersion,
+  FrozenActor,
+  encodeFrozenRow,
+  actorFromState,
+  encodeActorRow,
+  encodedStateOf,
+} from "./row.ts"
+import { UndoLog } from "./undo-log.ts"
+
+/**
+ * How strictly a replica enforces determinism.
+ *
+ * - `"guarded"`: reading the clock, time zone or locale, using randomness, and doing I/O all throw.
+ * - `"checked"`: in addition, every command runs a second time on a copy of the actor, and both runs must
+ *   agree.
+ *
+ * The two levels give different outcomes for a nondeterministic command, so all replicas must use the same
+ * one.
+ */
+export type Determinism = "guarded" | "checked"
+
+/** A method together with the in-memory actors of its type. Looked up once per batch. */
+export interface ResolvedMethod extends InvokedMethod {
+  readonly residents: Map<string, ResidentActor>
+  /** Undefined if changes are not tracked for checkpoints. */
+  readonly touched: TouchedActors | undefined
+}
+
+/**
+ * Lets idle actors leave memory. `rowSource` reads them back; up to `bytesMax` of checkpointed actors stay in
+ * memory.
+ */
+export interface PassivationOptions {
+  readonly rowSource: ActorRowSource
+  readonly bytesMax: number
+}
+
+/**
+ * The actors of one partition at one replica. Creates actors on first use and executes one command at a time.
+ */
+export class ActorTable {
+  readonly #definitions: ReadonlyMap<string, ActorDefinition>
+  readonly #residents = new Map<string, Map<string, ResidentActor>>()
+  #changes: ChangeTracker | undefined
+  readonly #checked: boolean
+  readonly #moduleState: ModuleState | undefined
+  readonly #invoker: Invoker
+  readonly #callers: CallerIdentityMode | undefined
+  #passivation: { readonly rowSource: ActorRowSource; readonly residents: EvictionQueue } | undefined
+  #size = 0
+
+  constructor(options: {
+    readonly definitions: ReadonlyMap<string, ActorDefinition>
+    readonly determinism: Determinism
+    readonly callers?: CallerIdentityMode | undefined
+  }) {
+    determinismGuard.install()
+    this.#callers = options.callers
+    this.#invoker = new Invoker(options.callers)
+    this.#definitions = options.definitions
+    this.#checked = options.determinism === "checked"
+    if (this.#checked)
+      this.#moduleState = new ModuleState(
+        [...options.definitions.values()].map(({ actorClass }) => actorClass),
+      )
+    for (const type of options.definitions.keys()) this.#residents.set(type, new Map())
+  }
+
+  /**
+   * Resolves the method that a batch names, or returns the refusal reason. `semantics` is the version of the
+   * execution rules for the batch's entry.
+   */
+  find(
+    type: string,
+    member: string,
+    semantics = SEMANTICS_VERSION,
+  ): ResolvedMethod | "UnknownActor" | "UnknownMethod" {
+    const definition = this.#definitions.get(type)
+    const residents = this.#residents.get(type)
+    if (definition === undefined || residents === undefined) return "UnknownActor"
+    const found = definition.members.get(member)
+    if (found === undefined) return "UnknownMethod"
+    const isLegacy = semantics < SEMANTICS_VERSION && definition.mayBeLegacy
+    return { definition, member: found, isLegacy, residents, touched: this.#changes?.of(type) }
+  }
+
+  /**
+   * Starts tracking which actors change, for checkpoints. With `passivation`, checkpointed actors may be
+   * evicted from memory.
+   */
+  trackChanges(passivation?: PassivationOptions): ChangeTracker {
+    if (passivation !== undefined)
+      this.#passivation = {
+        rowSource: passivation.rowSource,
+        residents: new EvictionQueue(passivation.bytesMax),
+      }
+    return (this.#changes = new ChangeTracker(
+      this.#definitions.values(),
+      (resident, bytes, seq) => this.#passivation?.residents.recordCheckpointed(resident, bytes, seq),
+      (type, { key }, seq, { message }) =>
+        this.#invoker.report({
+          target: `${type}(${JSON.stringify(key)})`,
+          seq,
+          error: `the actor's state cannot be checkpointed unchanged, so it was converted to plain data or, failing that, the actor was frozen: ${message}`,
+        }),
+    ))
+  }
+
+  /**
+   * Evicts actors over the memory limit once the checkpoint at `seq` is readable. Actors used since then
+   * stay.
+   */
+  evictCheckpointed(seq: number): void {
+    this.#passivation?.residents.evict(seq, (resident) => {
+      if (resident.change !== "none") return false // its current state is not in this checkpoint
+      resident.home.delete(resident.key)
+      return true
+    })
+  }
+
+  /**
+   * Adds an actor from a checkpoint, to be decoded on first use. Throws WrongBuild if this build cannot read
+   * it.
+   */
+  restore({ type, key, bytes }: ActorRow): void {
+    const [definition, residents] = [this.#definitions.get(type), this.#residents.get(type)]
+    if (definition === undefined || residents === undefined)
+      throw new WrongBuild(type, "which is not hosted here", "start the build that hosts it")
+    checkRowVersion(definition, bytes)
+    if (this.#passivation === undefined) add(residents, key, new EncodedActor(bytes))
+    this.#size++
+  }
+
+  /**
+   * Executes one command and writes its outcome. Errors in the command become outcomes and are never thrown.
+   * Throws Malformed if the actor's checkpoint row is damaged.
+   */
+  execute(
+    writer: ByteWriter,
+    target: ResolvedMethod,
+    command: IssuedCommand,
+    position: CommandPosition,
+  ): void {
+    const start = writer.length
+    this.#execute(writer, target, command, position)
+    if (!isReturnedAt(writer, start))
+      downgradeOutcome(writer, start, target.isLegacy ? undefined : position.caller)
+  }
+
+  #execute(
+    writer: ByteWriter,
+    target: ResolvedMethod,
+    command: IssuedCommand,
+    position: CommandPosition,
+  ): void {
+    const { member, isLegacy } = target
+    const denied = accessDenialReason(member, position.caller, this.#callers)
+    if (denied !== undefined) return writeRefused(writer, "Forbidden", denied)
+    const sent = readArguments(member, command.readArgs())
+    if (typeof sent === "string") return writeRefused(writer, "InvalidArgument", sent)
+    const args = argumentsOf(sent)
+    const miscount = isLegacy ? argumentCountProblem(member, args) : undefined
+    if (miscount !== undefined) return writeRefused(writer, "InvalidArgument", miscount)
+    const existing = this.#load(target, command.key, position)
+    if (existing?.actor instanceof FrozenActor)
+      return writeRefused(writer, "StateUnsupported", existing.actor.reason)
+    const keyed = Array.isArray(sent) ? undefined : this.#withOwner(sent, target, position)
+    // Check before validation: a schema that has become stricter must not reject a call that already
+    // executed.
+    if (keyed !== undefined && existing?.answers?.write(writer, keyed, position.nowMs) === true) return
+    const invalid = this.#invoker.validate(target, args)
+    if (invalid !== undefined) return writeRefused(writer, "InvalidArgument", invalid)
+    const start = writer.length
+    const resident = existing ?? this.#create(writer, target, command.key, position)
+    if (resident === undefined) return markUndone(writer, start)
+    let isKept = true
+    if (this.#checked) isKept = this.#executeTwice(writer, target, resident, command, args, position)
+    else if (target.definition.onError === "rollback")
+      isKept = this.#executeAtomically(writer, target, resident, command, args, position)
+    else this.#invoker.run(writer, target, resident, args, position)
+    if (!isKept && !isLegacy) markUndone(writer, start)
+    if (keyed !== undefined) {
+      const outcome = writer.view().subarray(start)
+      if (isLegacy ? isExecuted(outcome) : isIdempotencyCacheable(outcome))
+        (resident.answers ??= new IdempotencyCache()).add(keyed, outcome, position.nowMs)
+    }
+    if (existing !== undefined) return
+    if (isLegacy || (isKept && member.kind === "command") || resident.answers !== undefined)
+      this.#register(target, resident)
+  }
+
+  /** Returns and clears the uncaught actor errors collected since the last call, up to the first 100. */
+  takeUncaught(): ReadonlyArray<UncaughtError> {
+    return this.#invoker.takeUncaught()
+  }
+
+  /** Number of actors, including those evicted from memory. */
+  get size(): number {
+    return this.#size
+  }
+
+  /** Number of actors in memory. */
+  get resident(): number {
+    let size = 0
+    for (const residents of this.#residents.values()) size += residents.size
+    return size
+  }
+
+  /**
+   * Returns a digest of the state of all actors. Correct replicas have the same digest at the same log
+   * position.
+   */
+  digest(): Digest {
+    const lines: Array<string> = []
+    for (const [type, residents] of this.#residents) {
+      const version = this.#definitions.get(type)?.version ?? 0
+      for (const resident of residents.values()) {
+        const { key, actor } = resident
+        const row = actor instanceof EncodedActor ? actor.bytes : encodeActorRow(version, resident)
+        const bytes =
+          row instanceof Unsupported ? encodeFrozenRow(version, new FrozenActor(row.message)) : row
+        lines.push(digestLineOf({ type, key, bytes }))
+      }
+    }
+    for (const row of this.#passivation?.rowSource.rows() ?? [])
+      if (this.#residents.get(row.type)?.has(row.key) !== true) lines.push(digestLineOf(row))
+    return digest(lines.toSorted().join("\n"))
+  }
+
+  /**
+   * Activates the actor with this key and marks it for the next checkpoint. Returns undefined if it does not
+   * exist.
+   */
+  #load(target: ResolvedMethod, key: string, position: CommandPosition): ResidentActor | undefined {
+    const resident = target.residents.get(key) ?? this.#readFromCheckpoint(target, key)
+    if (resident === undefined) return undefined
+    if (resident.change !== "touched" && target.touched !== undefined)
+      this.#changes?.touch(target.touched, resident)
+    if (resident.actor instanceof EncodedActor) this.#activate(target, resident, resident.actor, position)
+    return resident
+  }
+
+  /** Reads an evicted actor's row back into memory, without decoding it. */
+  #readFromCheckpoint({ definition, residents }: ResolvedMethod, key: string): ResidentActor | undefined {
+    const bytes = this.#passivation?.rowSource.read(definition.type, key)
+    return bytes && add(residents, key, new EncodedActor(bytes))
+  }
+
+  /** Decodes, and if necessary migrates, a checkpointed actor that a command needs. */
+  #activate(
+    { definition }: ResolvedMethod,
+    resident: ResidentActor,
+    encodedActor: EncodedActor,
+    position: CommandPosition,
+  ): void {
+    const { actor: activated, answers } = encodedActor.activate(definition, { runs: this.#checked ? 2 : 1 })
+    resident.actor = activated
+    resident.answers = answers
+    if (activated instanceof FrozenActor && activated.error !== undefined)
+      this.#invoker.report({
+        target: `${definition.type}/migrations`,
+        seq: position.seq,
+        error: activated.error,
+      })
+  }
+
+  #withOwner(
+    call: IdempotentCall,
+    { definition, isLegacy }: ResolvedMethod,
+    { caller }: CommandPosition,
+  ): IdempotentCall {
+    return isLegacy
+      ? call
+      : { ...call, owner: idempotencyKeyOwnerOf(definition, callerNameOf(caller, this.#callers)) }
+  }
+
+  /** Makes a new actor part of the replicated state. */
+  #register({ residents, touched }: ResolvedMethod, resident: ResidentActor): void {
+    residents.set(resident.key, resident)
+    this.#size++
+    if (touched !== undefined) this.#changes?.touch(touched, resident)
+  }
+
+  /**
+   * Constructs a new actor. If the constructor throws or is nondeterministic, writes that as the command's
+   * outcome and returns undefined.
+   */
+  #create(
+    writer: ByteWriter,
+    target: ResolvedMethod,
+    key: string,
+    position: CommandPosition,
+  ): ResidentActor | undefined {
+    const { definition, residents } = target
+    const name = `${definition.type}(${JSON.stringify(key)})`
+    let instance: object
+    let twin: object | undefined
+    determinismGuard.enter(() => `the constructor of ${name} at ${position.seq}`)
+    try {
+      instance = determinismGuard.silently(() => new definition.actorClass())
+      if (this.#checked) twin = determinismGuard.silently(() => new definition.actorClass())
+    } catch (error) {
+      const violation = determinismGuard.leave()
+      if (violation === undefined) this.#invoker.writeError(writer, target, position, error)
+      else writeRefused(writer, "Nondeterminism", violation.message)
+      return undefined
+    }
+    const violation = determinismGuard.leave()
+    const state = twin && encodedStateOf(instance)
+    if (violation !== undefined) writeRefused(writer, "Nondeterminism", violation.message)
+    else if (state instanceof Unsupported) writeRefused(writer, "StateUnsupported", state.message)
+    else if (state !== undefined && twin !== undefined && !hasState(twin, state))
+      writeRefused(writer, "Nondeterminism", `two new actors like ${name} differ: ${HIDDEN_INPUT_HINT}`)
+    else return new ResidentActor(residents, key, instance)
+    return undefined
+  }
+
+  /** Runs the call and rolls back a failed command. Returns whether its changes were kept. */
+  #executeAtomically(
+    writer: ByteWriter,
+    target: ResolvedMethod,
+    resident: ResidentActor,
+    command: IssuedCommand,
+    args: Array<unknown>,
+    position: CommandPosition,
+  ): boolean {
+    const start = writer.length
+    const undo = undoLogOf(resident)
+    if (undo instanceof Unsupported) {
+      writeRefused(writer, "StateUnsupported", undo.message)
+      return false
+    }
+    const { definition, member } = target
+    this.#invoker.run(writer, target, resident, args, position)
+    if (isReturnedAt(writer, start) || member.kind === "query") {
+      // Record queries too: one may change the actor undetected, and replicas start their undo logs at
+      // different calls.
+      undo.calls.push({ member, command, position: { ...position } })
+      return true
+    }
+    this.#rollBack(definition, resident, undo)
+    return false
+  }
+
+  #rollBack(definition: ActorDefinition, resident: ResidentActor, undo: UndoLog<ExecutedCall>): void {
+    resident.actor = actorFromState(definition, undo.state)
+    determinismGuard.withoutConsole(() => {
+      for (const { member, command, position } of undo.calls) {
+        discarded.reset()
+        this.#invoker.rerun(discarded, { definition, member, isLegacy: false }, resident, command, position)
+      }
+    })
+    undo.expire()
+  }
+
+  /**
+   * Runs the command, then reruns it on a copy of the previous state, and refuses it if the two runs
+   * disagree. Returns whether its changes were kept.
+   */
+  #executeTwice(
+    writer: ByteWriter,
+    target: ResolvedMethod,
+    resident: ResidentActor,
+    command: IssuedCommand,
+    args: Array<unknown>,
+    position: CommandPosition,
+  ): boolean {
+    const start = writer.length
+    // A replica that started later would not have the module's accumulated state.
+    const hasModuleChanged = this.#moduleState?.hasChanged === true
+    const { actor } = resident
+    const { lastState: left } = resident
+    const before = encodedStateOf(actor)
+    if (before instanceof Unsupported || left?.equals(before) === false) {
+      if (left !== undefined) resident.actor = actorFromState(target.definition, left)
+      const detail = `${target.definition.type}(${JSON.stringify(resident.key)}) has changed since its last command: ${LATE_CHANGE_HINT}`
+      writeRefused(writer, "Nondeterminism", detail)
+      return false
+    }
+    resident.lastState = before
+    this.#invoker.run(writer, target, resident, args, position)
+    const isAtomic = target.definition.onError === "rollback" && target.member.kind === "command"
+    if (isAtomic && !isReturnedAt(writer, start)) {
+      resident.actor = actorFromState(target.definition, before)
+      return false
+    }
+    const first = Buffer.from(writer.view().subarray(start))
+    const visited = new Set<object>()
+    const after = encodedStateOf(actor, visited)
+    const refuse = (reason: RefusalReason, detail: string): false => {
+      resident.actor = actorFromState(target.definition, before)
+      writer.truncate(start)
+      writeRefused(writer, reason, detail)
+      return false
+    }
+    if (after instanceof Unsupported)
+      return refuse("StateUnsupported", `the command was undone: ${after.message}`)
+    if (target.member.kind === "query" && !after.equals(before))
+      return refuse(
+        "QueryChangedState",
+        `${target.member.name} is a query, and changed the actor: make it a command`,
+      )
+    const rerun = (): string | undefined => {
+      const twin = new ResidentActor(resident.home, resident.key, actorFromState(target.definition, before))
+      writer.truncate(start)
+      this.#invoker.rerun(writer, target, twin, command, position)
+      if (!first.equals(writer.view().subarray(start))) return "gave different results"
+      return hasState(twin.actor, after, visited) ? undefined : "left different states"
+    }
+    let difference = rerun()
+    if (difference === undefined && hasModuleChanged)
+      this.#moduleState?.withInitialState(() => {
+        difference = rerun()
+      })
+    if (difference !== undefined)
+      return refuse(
+        "Nondeterminism",
+        `${target.member.target} ran twice on equal state and ${difference}: ${HIDDEN_INPUT_HINT}`,
+      )
+    resident.lastState = after
+    return true
+  }
+}
+
+const HIDDEN_INPUT_HINT =
+  "it depends on something that is not in its arguments, state or context (a module variable, a cache, the order in which actors were created, …)"
+const LATE_CHANGE_HINT =
+  "something that an earlier command began went on after it (a callback, an async function in a loop), or another actor shares an object with it"
+/** Receives the outcomes of the calls that a rollback replays. Never read. */
+const discarded = new ByteWriter(1024)
+
+function digestLineOf({ type, key, bytes }: ActorRow): string {
+  return `${type} ${JSON.stringify(key)} ${digest(bytes)}`
+}
+
+/** Returns the undo log for the actor's next call, starting a new one if the current one is full. */
+function undoLogOf(resident: ResidentActor): UndoLog<ExecutedCall> | Unsupported {
+  const { undo } = resident
+  if (undo?.isDue === false) return undo
+  const state = encodedStateOf(resident.actor)
+  if (!(state instanceof Unsupported)) return (resident.undo = new UndoLog(state))
+  undo?.extend()
+  return undo ?? state
+}
+
+function add(residents: Map<string, ResidentActor>, key: string, actor: object): ResidentActor {
+  const resident = new ResidentActor(residents, key, actor)
+  residents.set(resident.key, resident)
+  return resident
+}
+
+function hasState(instance: object, state: Buffer, visited?: Set<object>): boolean {
+  const other = encodedStateOf(instance, visited)
+  return !(other instanceof Unsupported) && other.equals(state)
+}

@@ -1,0 +1,42 @@
+import type { ResidentActor } from "./resident-actor.ts"
+
+/** Estimated memory per actor beyond its state: wrapper objects, map and queue entries, and its key. */
+export const RESIDENT_OVERHEAD_BYTES = 320
+
+/**
+ * Tracks the in-memory actors that a checkpoint also stores, and their total size. Evicts the least recently
+ * checkpointed first, which approximates least recently used.
+ */
+export class EvictionQueue {
+  readonly #bytesMax: number
+  readonly #queue = new Set<ResidentActor>()
+  #bytes = 0
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax
+  }
+
+  /** Records that the checkpoint at `seq` stores this actor in a row of `bytes` bytes. */
+  recordCheckpointed(resident: ResidentActor, bytes: number, seq: number): void {
+    this.#forget(resident)
+    resident.checkpointBytes = bytes + RESIDENT_OVERHEAD_BYTES
+    resident.checkpointSeq = seq
+    this.#queue.add(resident)
+    this.#bytes += resident.checkpointBytes
+  }
+
+  /**
+   * Evicts actors stored by the checkpoint at `seq` or earlier, until the total is within the limit.
+   * `tryEvict` removes an actor from memory, or returns false to keep it.
+   */
+  evict(seq: number, tryEvict: (resident: ResidentActor) => boolean): void {
+    for (const resident of this.#queue) {
+      if (this.#bytes <= this.#bytesMax || resident.checkpointSeq > seq) return
+      if (tryEvict(resident)) this.#forget(resident)
+    }
+  }
+
+  #forget(resident: ResidentActor): void {
+    if (this.#queue.delete(resident)) this.#bytes -= resident.checkpointBytes
+  }
+}

@@ -1,0 +1,133 @@
+import {
+  ByteWriter,
+  downgradeOutcome,
+  isReturnedAt,
+  markUndone,
+  type RefusalReason,
+  writeRefused,
+} from "@lockstep/core"
+import type { IdempotencyCache, IdempotentCall } from "./idempotency.ts"
+import { RESULT_BYTES_MAX, writeOutcome, writeThrown, writeTooLarge } from "./outcome.ts"
+
+/** Accumulates the encoded outcomes of one execution's commands, in order, in a single buffer. */
+export class OutcomeBuffer {
+  /** The id of the client that will read the outcomes. Determines their format. */
+  client = ""
+  readonly #writer = new ByteWriter(1024)
+  /** The end offset of each outcome. */
+  #ends: Array<number> = []
+  /** Refusals that replace the outcomes of undone commands, by command index. */
+  readonly #undone = new Map<number, Buffer>()
+  /** Indexes of the commands that `undo` must skip. */
+  readonly #kept = new Set<number>()
+
+  /** A view of the last outcome, valid until the next write. */
+  get last(): Buffer {
+    return this.#writer.view().subarray(this.#ends.at(-2) ?? 0)
+  }
+
+  /** Total size of all outcomes, in bytes. */
+  get length(): number {
+    return this.#writer.length
+  }
+
+  /** Appends a return value. If a getter in the value throws, rethrows and appends nothing. */
+  returned(value: unknown): void {
+    const start = this.#writer.length
+    try {
+      writeOutcome(this.#writer, value)
+    } catch (cause) {
+      this.#writer.truncate(start)
+      throw cause
+    }
+    this.#end(start)
+  }
+
+  /**
+   * Appends a thrown error. Returns `"uncaught"` if it is not an ActorError, which most likely indicates a
+   * bug.
+   */
+  threw(error: unknown): "refusal" | "uncaught" {
+    const start = this.#writer.length
+    const kind = writeThrown(this.#writer, error)
+    this.#end(start)
+    return kind
+  }
+
+  /** Appends a refusal for a command that was not executed. */
+  refused(reason: RefusalReason, detail: string): void {
+    writeRefused(this.#writer, reason, detail)
+    this.#ends.push(this.#writer.length)
+    this.downgradeLast()
+  }
+
+  /**
+   * Appends the cached outcome, or a refusal, if the call's idempotency key was used before. Returns whether
+   * it was.
+   */
+  repeated(answers: IdempotencyCache | undefined, call: IdempotentCall, nowMs: number): boolean {
+    if (answers?.write(this.#writer, call, nowMs) !== true) return false
+    this.#ends.push(this.#writer.length)
+    this.downgradeLast()
+    return true
+  }
+
+  /** Marks the last outcome, a failure, as rolled back. */
+  markUndone(): void {
+    this.#ends.pop()
+    markUndone(this.#writer, this.#ends.at(-1) ?? 0)
+    this.#ends.push(this.#writer.length)
+  }
+
+  /** Rewrites the last outcome in a format that the client can read. */
+  downgradeLast(): void {
+    const start = this.#ends.at(-2) ?? 0
+    if (isReturnedAt(this.#writer, start)) return
+    downgradeOutcome(this.#writer, start, this.client)
+    this.#ends[this.#ends.length - 1] = this.#writer.length
+  }
+
+  /** Protects this command's outcome from `undo`. */
+  keep(index: number): void {
+    this.#kept.add(index)
+  }
+
+  /**
+   * Replaces the outcome of an undone command by a refusal. Does nothing if the command has no outcome yet or
+   * is protected by `keep`.
+   */
+  undo(index: number, reason: RefusalReason, detail: string): void {
+    if (index >= this.#ends.length || this.#kept.has(index)) return
+    const writer = new ByteWriter(256)
+    writeRefused(writer, reason, detail)
+    this.#undone.set(index, writer.take())
+  }
+
+  /** Returns a copy of all outcomes and clears the buffer. */
+  take(): Buffer {
+    const all = this.#undone.size === 0 ? this.#writer.take() : this.#withoutUndone()
+    this.#writer.reset()
+    this.#ends = []
+    this.#undone.clear()
+    this.#kept.clear()
+    return all
+  }
+
+  #withoutUndone(): Buffer {
+    const written = this.#writer.view()
+    return Buffer.concat(
+      this.#ends.map((end, i) => this.#undone.get(i) ?? written.subarray(this.#ends[i - 1] ?? 0, end)),
+    )
+  }
+
+  #end(start: number): void {
+    const size = this.#writer.length - start
+    if (size <= RESULT_BYTES_MAX) {
+      this.#ends.push(this.#writer.length)
+      return
+    }
+    this.#writer.truncate(start)
+    writeTooLarge(this.#writer, size)
+    this.#ends.push(this.#writer.length)
+  }
+}

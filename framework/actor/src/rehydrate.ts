@@ -1,0 +1,214 @@
+import { decode, NESTING_DEPTH_MAX, encode, Unsupported } from "@lockstep/core"
+import type { StandardSchemaV1 } from "@standard-schema/spec"
+import type { ActorMethod } from "./actor-class.ts"
+import { ignoreRejection, isThenable } from "./promise.ts"
+
+// A schema may output class instances, but only plain data can be sent. The client therefore sends an
+// instance's fields, and replicas run the schema to rebuild (rehydrate) it. Such a call has one extra
+// argument: the indexes of the arguments to rehydrate.
+
+/**
+ * Converts class instances in the arguments to plain data, and appends the list of their indexes. Returns
+ * undefined if a schema would not rebuild an equal instance, or if any other value cannot be encoded.
+ */
+export function dehydrateArguments(
+  schemas: ReadonlyArray<StandardSchemaV1>,
+  args: ReadonlyArray<unknown>,
+): ReadonlyArray<unknown> | undefined {
+  try {
+    const data = args.map((value) => fieldsOf(value, { values: VALUES_MAX }))
+    const indexes = [...args.keys()].filter((index) => data[index] !== args[index])
+    const sent = decode(encode(data)) as ReadonlyArray<unknown> // an array was encoded
+    const isSame = indexes.every((index) => {
+      const rehydrated = rehydrate(schemas[index], sent[index])
+      return rehydrated !== undefined && isDeepEqual(rehydrated.value, args[index])
+    })
+    return isSame && indexes.length > 0 ? [...data, indexes] : undefined
+  } catch (cause) {
+    if (cause instanceof Unsupported) return undefined
+    throw cause
+  }
+}
+
+/**
+ * Whether the call has an extra argument, after those with schemas, that lists the arguments to rehydrate.
+ */
+export function hasRehydrationList(schemas: ActorMethod["args"], args: ReadonlyArray<unknown>): boolean {
+  const indexes = schemas && args[schemas.length]
+  return (
+    schemas !== undefined &&
+    Array.isArray(indexes) &&
+    indexes.length > 0 &&
+    indexes.length <= schemas.length &&
+    indexes.every((index: unknown) => typeof index === "number" && schemas[index] !== undefined)
+  )
+}
+
+/**
+ * Calls the method on the actor, rehydrating arguments and dehydrating the result. `args` holds the arguments
+ * as sent, plus the context.
+ */
+export function callMethod(member: ActorMethod, actor: object, args: Array<unknown>): unknown {
+  const { args: schemas, returns, implementation } = member
+  if (schemas !== undefined && args.length > schemas.length && hasRehydrationList(schemas, args)) {
+    const [indexes] = args.splice(schemas.length, 1) as [ReadonlyArray<number>] // just checked
+    for (const index of indexes) {
+      const rehydrated = rehydrate(schemas[index], args[index])
+      if (rehydrated === undefined) throw new TypeError(`argument ${index + 1} is refused by its schema`)
+      args[index] = rehydrated.value
+    }
+  }
+  const result = implementation.apply(actor, args)
+  if (returns === undefined || typeof result !== "object" || result === null) return result
+  return result instanceof Promise
+    ? result.then((later: unknown) => dehydrateResult(returns, later))
+    : dehydrateResult(returns, result)
+}
+
+/**
+ * Converts class instances in a result to plain data for the client's schema to rebuild. Returns the result
+ * unchanged if the schema could not rebuild them.
+ */
+function dehydrateResult(schema: StandardSchemaV1, result: unknown): unknown {
+  if (!hasInstance(result, { values: VALUES_MAX })) return result
+  return dehydrateArguments([schema], [result])?.[0] ?? result
+}
+
+/**
+ * Runs the schema on plain data and returns its output. Returns undefined if the schema rejects the data,
+ * throws, or is asynchronous: a replica cannot wait.
+ */
+export function rehydrate(
+  schema: StandardSchemaV1 | undefined,
+  data: unknown,
+): { readonly value: unknown } | undefined {
+  try {
+    const result = validate(schema, data)
+    if (isThenable(result)) ignoreRejection(result)
+    else if (result !== undefined && (result.issues ?? []).length === 0 && "value" in result)
+      return { value: result.value }
+  } catch {
+    // A schema that throws counts as rejecting the data.
+  }
+  return undefined
+}
+
+/**
+ * Validates through Zod's internal API if available. Zod's Standard Schema adapter tries a synchronous run
+ * first and leaves the rejection of an asynchronous check unhandled, so a forged call could crash the
+ * replica.
+ */
+function validate(schema: StandardSchemaV1 | undefined, data: unknown) {
+  const { _zod: zod } = (schema ?? {}) as SchemaInternals // all fields are optional
+  return typeof zod?.run === "function"
+    ? zod.run({ value: data, issues: [] }, { async: true })
+    : schema?.["~standard"].validate(data)
+}
+
+/** The number of values that a traversal may still visit. A shared object counts once per reference. */
+interface Budget {
+  values: number
+}
+const VALUES_MAX = 1_000_000
+
+/** Returns a copy with class instances replaced by plain objects, or the value itself if it contains none. */
+function fieldsOf(value: unknown, budget: Budget, depth = 0): unknown {
+  if (typeof value !== "object" || value === null) return value
+  // Each object level takes two steps: the [name, value] pair and the value.
+  if (depth > 2 * NESTING_DEPTH_MAX || budget.values-- <= 0)
+    throw new Unsupported("it", "is cyclic, or too large")
+  if (value instanceof Date || value instanceof Uint8Array) return value
+  const parts = partsOf(value)
+  const fields = parts.map((part) => fieldsOf(part, budget, depth + 1))
+  if (CONTAINERS.has(Object.getPrototypeOf(value)) && fields.every((part, i) => part === parts[i]))
+    return value
+  if (Array.isArray(value)) return fields
+  if (value instanceof Set) return new Set(fields)
+  const entries = fields as ReadonlyArray<readonly [string, unknown]> // partsOf returned pairs
+  return value instanceof Map ? new Map(entries) : Object.fromEntries(entries)
+}
+
+/**
+ * Whether the value contains a class instance. A fast path, since most results do not. The encoder rejects
+ * values that are too deep or too large.
+ */
+function hasInstance(value: unknown, budget: Budget, depth = 0): boolean {
+  if (typeof value !== "object" || value === null || depth > NESTING_DEPTH_MAX || budget.values-- <= 0)
+    return false
+  const inside = (item: unknown): boolean => hasInstance(item, budget, depth + 1)
+  if (Array.isArray(value)) return value.some(inside)
+  switch (Object.getPrototypeOf(value)) {
+    case Object.prototype:
+    case null:
+      return Object.values(value).some(inside)
+    case Map.prototype:
+      return [...(value as ReadonlyMap<unknown, unknown>)].some(inside) // checked by prototype
+    case Set.prototype:
+      return [...(value as ReadonlySet<unknown>)].some(inside) // checked by prototype
+    default:
+      return !(value instanceof Date || value instanceof Uint8Array)
+  }
+}
+
+/** Prototypes of the containers that can be sent without conversion. */
+const CONTAINERS: ReadonlySet<unknown> = new Set([
+  null,
+  Object.prototype,
+  Array.prototype,
+  Map.prototype,
+  Set.prototype,
+])
+
+function isDeepEqual(one: unknown, other: unknown): boolean {
+  if (typeof one !== "object" || typeof other !== "object" || one === null || other === null)
+    return Object.is(one, other)
+  if (Object.getPrototypeOf(one) !== Object.getPrototypeOf(other)) return false
+  if (one instanceof Date || one instanceof Uint8Array) return encode(one).equals(encode(other))
+  const [parts, others] = [partsOf(one), partsOf(other)]
+  return parts.length === others.length && parts.every((part, i) => isDeepEqual(part, others[i]))
+}
+
+/** Returns the items of a collection, or an object's [name, value] pairs sorted by name. */
+function partsOf(value: object): ReadonlyArray<unknown> {
+  if (Array.isArray(value) || value instanceof Map || value instanceof Set) return [...value]
+  return Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1))
+}
+
+/**
+ * Returns the name of the class that a schema expects, if its instances can be neither sent nor rehydrated,
+ * so that no call could succeed. Only Effect and Zod schemas expose this information.
+ */
+export function unsendableTypeOf(schema: StandardSchemaV1): string | undefined {
+  const { ast, _zod: zod } = schema as SchemaInternals // all fields are optional
+  const [, name] = /^effect\/schema\/(\w+)$/.exec(String(ast?.annotations?.representation?.id)) ?? []
+  if (name !== undefined && ast?._tag === "Declaration" && EFFECT_DATA_TYPES.has(name)) return name
+  const wanted = zod?.def?.type === "custom" ? zod.bag?.Class : undefined
+  return typeof wanted !== "function" || CONTAINERS.has(wanted.prototype) || SENDABLE_CLASSES.has(wanted)
+    ? undefined
+    : wanted.name
+}
+
+interface SchemaInternals {
+  readonly ast?: {
+    readonly _tag?: unknown
+    readonly annotations?: { readonly representation?: { readonly id?: unknown } }
+  }
+  readonly _zod?: {
+    readonly def?: { readonly type?: unknown }
+    readonly bag?: { readonly Class?: unknown }
+    readonly run?: (payload: Validated, how: { readonly async: true }) => Validated | Promise<Validated>
+  }
+}
+
+interface Validated {
+  readonly value: unknown
+  readonly issues: ReadonlyArray<unknown>
+}
+
+const SENDABLE_CLASSES: ReadonlySet<unknown> = new Set([Date, Uint8Array, Buffer])
+const EFFECT_DATA_TYPES: ReadonlySet<string> = new Set(
+  [
+    "Option Result Exit Cause Chunk HashMap HashSet Redacted BigDecimal Duration DateTimeUtc DateTimeZoned",
+    "URL URLSearchParams RegExp File FormData",
+  ].flatMap((names) => names.split(" ")),
+)

@@ -1,0 +1,109 @@
+import type { PartitionReport } from "@lockstep/runtime"
+import type { Dissent } from "./dissents.ts"
+import type { LogState, GroupSurvey, SurveyedReplica } from "./survey.ts"
+
+/** Most severe first. */
+const SEVERITIES = ["diverged", "down", "degraded"] as const
+
+export interface HealthProblem {
+  readonly health: (typeof SEVERITIES)[number]
+  readonly text: string
+}
+
+export interface HealthAssessment {
+  readonly health: HealthProblem["health"] | "healthy"
+  readonly problems: ReadonlyArray<string>
+}
+
+/** A dissent marks the group as diverged for this long. */
+const DISSENT_WINDOW_MS = 60_000
+const DIVERGENCES: ReadonlySet<string> = new Set(["state-diverged", "log-forked", "log-rewritten"])
+/**
+ * Used fraction of a log's maximum size at which the group counts as degraded. Replicas that may truncate
+ * start doing so at 0.5.
+ */
+const LOG_USED_WARNING = 0.75
+
+/** Returns the group's overall health and the problems that determine it, most severe first. */
+export function assessHealth(
+  survey: GroupSurvey,
+  dissents: ReadonlyArray<Dissent>,
+  known: ReadonlyArray<HealthProblem> = [],
+): HealthAssessment {
+  const all: Array<HealthProblem> = [
+    ...known,
+    ...survey.rosters.flatMap((_, partition) => [...partitionProblems(survey, partition)]),
+    ...survey.silent.map((name) => degraded(`${name} does not respond`)),
+    ...survey.replicas.flatMap((replica) => [...replicaProblems(replica)]),
+    ...survey.logs.flatMap((log) => [...logProblems(log)]),
+  ]
+  const recent = dissents.find(({ heardMs }) => Date.now() - heardMs < DISSENT_WINDOW_MS)
+  if (recent !== undefined)
+    all.push({ health: "diverged", text: `replicas returned different results for entry ${recent.seq}` })
+  if (survey.replicas.length === 0) all.push({ health: "down", text: "no replica responds" })
+  const sorted = SEVERITIES.flatMap((trouble) => all.filter(({ health }) => health === trouble))
+  return { health: sorted[0]?.health ?? "healthy", problems: [...new Set(sorted.map(({ text }) => text))] }
+}
+
+/** Returns a short label for why a replica is not serving a partition, or undefined if it is serving. */
+export function notServingReasonOf(report: PartitionReport): string | undefined {
+  const { halted, waits, caughtUp } = report
+  if (halted !== undefined) return "halted"
+  if (report.onProbation) return "on probation"
+  if (waits !== undefined) return "waiting"
+  return caughtUp ? undefined : "catching up"
+}
+
+function* partitionProblems({ replicas, rosters }: GroupSurvey, partition: number): Generator<HealthProblem> {
+  const mode = replicas[0]?.mode
+  const voters = replicas.flatMap(({ replica, partitions: { [partition]: report } }) =>
+    report !== undefined && rosters[partition]?.voters.some((voter) => voter === replica)
+      ? [{ ...report, replica }]
+      : [],
+  )
+  const able = voters.filter((report) => report.halted === undefined && !report.onProbation)
+  if (mode?.decides === "primary" && !able.some(({ replica, term }) => term?.primary === replica))
+    yield { health: "down", text: `partition ${partition} has no responding primary` }
+  if (mode?.decides !== "votes") return
+  if (able.length < mode.quorum)
+    yield {
+      health: "down",
+      text: `partition ${partition} needs ${mode.quorum} votes, but only ${able.length} of its replicas can vote`,
+    }
+  for (const [applied, level] of Map.groupBy(voters, (voter) => voter.applied))
+    if (new Set(level.map(({ chain }) => chain)).size > 1)
+      yield {
+        health: "diverged",
+        text: `replicas have read different logs up to entry ${applied} of partition ${partition}`,
+      }
+}
+
+function* replicaProblems({ replica, live, partitions }: SurveyedReplica): Generator<HealthProblem> {
+  if (!live && partitions.every(({ halted }) => halted === undefined))
+    yield degraded(`${replica} has failed; see its log for the cause`)
+  for (const report of partitions) {
+    const [reason, why] = [notServingReasonOf(report), report.halted?.detail ?? report.waits]
+    if (reason === undefined) continue
+    const health =
+      report.onProbation || DIVERGENCES.has(report.halted?.reason ?? "") ? "diverged" : "degraded"
+    yield { health, text: `${replica} is ${reason}${why === undefined ? "" : `: ${why}`}` }
+  }
+}
+
+function* logProblems({
+  partition,
+  copies,
+  copiesWanted,
+  bytes,
+  bytesMax,
+}: LogState): Generator<HealthProblem> {
+  const current = copies.filter(({ isCurrent }) => isCurrent).length
+  if (current < copiesWanted)
+    yield degraded(`log ${partition} has only ${current} of ${copiesWanted} copies up to date`)
+  if (bytes >= LOG_USED_WARNING * bytesMax)
+    yield degraded(`log ${partition} is ${Math.floor((100 * bytes) / bytesMax)}% full`)
+}
+
+function degraded(text: string): HealthProblem {
+  return { health: "degraded", text }
+}

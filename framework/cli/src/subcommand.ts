@@ -1,0 +1,35 @@
+import { Effect } from "effect"
+import { Flag } from "effect/cli"
+
+export const manifestFlag = Flag.String("manifest").pipe(
+  Flag.withAlias("f"),
+  Flag.withDescription("Path of the deployment manifest (default: lockstep.yaml)"),
+  Flag.withDefault("lockstep.yaml"),
+)
+
+/** Wraps an async function as an Effect CLI handler. The function reports errors by throwing a `Failure`. */
+export function toCommandHandler<Input>(
+  run: (input: Input) => Promise<void>,
+): (input: Input) => Effect.Effect<void, unknown> {
+  return (input) => Effect.tryPromise({ try: () => run(input), catch: (cause) => cause })
+}
+
+/**
+ * Returns a signal for long-running subcommands. After this call, SIGINT and SIGTERM abort the signal instead
+ * of killing the process.
+ */
+export function shutdownSignal(): AbortSignal {
+  const controller = new AbortController()
+  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => controller.abort())
+  return controller.signal
+}
+
+/** Writes a line of the command's result to stdout. */
+export function print(text: string): void {
+  process.stdout.write(`${text}\n`)
+}
+
+/** Writes a line of progress or diagnostics to stderr. */
+export function printStderr(text: string): void {
+  process.stderr.write(`${text}\n`)
+}

@@ -1,0 +1,22 @@
+import { applyCommand } from "./apply/command.ts"
+import { devCommand } from "./dev/command.ts"
+import { doctorCommand } from "./doctor/command.ts"
+import { keysCommand } from "./keys/command.ts"
+import { renderCommand, truncateCommand } from "./render/command.ts"
+import { statusCommand } from "./status/command.ts"
+import { upgradeCommand } from "./upgrade/command.ts"
+
+/**
+ * The subcommands, in the order in which a user needs them. Each is defined in the `command.ts` of its
+ * folder.
+ */
+export const SUBCOMMANDS = [
+  devCommand,
+  keysCommand,
+  renderCommand,
+  applyCommand,
+  upgradeCommand,
+  statusCommand,
+  doctorCommand,
+  truncateCommand,
+] as const

@@ -1,0 +1,401 @@
+import { setTimeout as sleep } from "node:timers/promises"
+import {
+  AuthorizationError,
+  ClosedConnectionError,
+  ConnectionError,
+  type ConnectionOptions,
+  deferred,
+  type NatsConnection,
+  NatsConnectionImpl,
+  type Payload,
+  ProtocolHandler,
+  type Publisher,
+  type PublishOptions,
+  type Server,
+  TimeoutError,
+} from "@nats-io/transport-node"
+import { nodeResolveHost } from "@nats-io/transport-node/lib/node_transport.js"
+import { type ServerAddress, ServerAddressList } from "./addresses.ts"
+import { setStallTolerantTimeout, HANDSHAKE_TIMEOUT_MS, raceHandshakes, type Handshake } from "./handshake.ts"
+import { LIVENESS_CHECK_MS, FailureDetector } from "./failure-detector.ts"
+import { SocketTransport } from "./socket-transport.ts"
+
+/** A PING is sent after this many published bytes. Its PONG confirms that the server received them. */
+const PING_EVERY_BYTES = 128 * 1024
+/** If no PING is outstanding, one is sent every this many liveness checks (once a second). */
+const PING_EVERY_CHECKS = 1000 / LIVENESS_CHECK_MS
+/** The connection is lagging once a PING has been outstanding for this many liveness checks. */
+const LAGGING_AFTER_CHECKS = 2
+/** Limit on bytes buffered while disconnected. Further messages are dropped. */
+const OFFLINE_BUFFER_BYTES_MAX = 1024 * 1024
+/** Delay before retrying after every server has been tried. */
+const RETRY_MS = 100
+/** Maximum retry backoff while servers reject the login. Each rejection adds a line to their logs. */
+const REFUSED_RETRY_MS_MAX = 5000
+/** Maximum attempts at the first connection if logins time out because the event loop is blocked. */
+const BUSY_ROUNDS_MAX = 10
+/** Interval between probes of the preferred server. Doubles while that server responds but is unusable. */
+const PROBE_MS = 1000
+const PROBE_MS_MAX = 60_000
+
+interface ServerChoice {
+  readonly servers: Array<string>
+  readonly prefersFirstServer?: boolean
+}
+
+/** A resolved server, and the address it was resolved from. */
+interface Endpoint {
+  readonly address: ServerAddress
+  readonly server: Server
+}
+
+/** The reason a connection attempt failed. */
+interface DialFailure {
+  readonly cause: unknown
+  /**
+   * `"refused"`: the server rejected the login, or could not be trusted. `"late"`: the server timed out
+   * waiting for our login because the event loop was blocked. `"away"`: any other failure.
+   */
+  readonly kind: "refused" | "late" | "away"
+}
+
+/**
+ * Replaces the NATS client library's server selection and failure detection. The library's own logic uses
+ * wall-clock time, mistakes a busy server for a dead one, and blocks on writes to a dead one.
+ */
+export class ReconnectingConnection extends ProtocolHandler {
+  readonly #addresses: ServerAddressList
+  readonly #failureDetector = new FailureDetector()
+  readonly #shutdown = new AbortController()
+  #activeTransport: SocketTransport | undefined
+  #checkTimer: NodeJS.Timeout | undefined
+  #checks = 0
+  /** Outstanding PINGs, each with the total bytes published before it and its send time. */
+  #pendingPings: Array<{ readonly bytes: number; readonly sentMs: number }> = []
+  /** Send time of the latest PING that received a PONG. */
+  #lastAckedPingMs = 0
+  /** Total published bytes that the server is known to have received. */
+  #ackedBytes = 0
+  #checksWithoutPong = 0
+  /** The id of a server that this connection must never use. */
+  readonly #excludedServerId: string | undefined
+  /** The id of the server that `switchServer()` left. It is used again only as a last resort. */
+  #abandonedServerId: string | undefined
+  #refusal: string | undefined
+
+  /** If `other` is given, this connection avoids the server that `other` is connected to. */
+  constructor(
+    options: ConnectionOptions & ServerChoice,
+    publisher: Publisher,
+    other: ReconnectingConnection | undefined,
+  ) {
+    super(options, publisher)
+    this.#addresses = other?.addresses.copy() ?? new ServerAddressList(options.servers)
+    this.servers = this.#addresses
+    this.#excludedServerId = other?.info?.server_id
+    if (options.prefersFirstServer === true && other === undefined) this.preferFirstServer()
+  }
+
+  get addresses(): ServerAddressList {
+    this.#addresses.restoreWithdrawn()
+    return this.#addresses
+  }
+
+  /** Why reachable servers reject this connection; undefined if they do not. */
+  get refusal(): string | undefined {
+    return this.#refusal
+  }
+
+  /** Published bytes that the server has not yet confirmed with a PONG. */
+  get unackedBytes(): number {
+    return this.outBytes - this.#ackedBytes
+  }
+
+  /** True if incoming messages are delayed because the connection is backlogged or dead. */
+  get isLagging(): boolean {
+    // `msgBuf` is set while a message is only partly received.
+    return this.#checksWithoutPong >= LAGGING_AFTER_CHECKS || this.parser.msgBuf !== undefined
+  }
+
+  /**
+   * Everything the server had queued for this client by this time has arrived, as far as is known, because a
+   * server sends in order. Uses the `performance.now()` clock.
+   */
+  get receivedUpToMs(): number {
+    return this.isLagging ? this.#lastAckedPingMs : performance.now()
+  }
+
+  /** Reconnects to a different server, if another address is known. */
+  switchServer(): void {
+    if (!this.connected || this.addresses.dialOrder.length < 2) return
+    this.#abandonedServerId = this.info?.server_id
+    void this.reconnect()
+  }
+
+  /** From now on, uses other servers only while the first configured one is unavailable. */
+  preferFirstServer(): void {
+    if (this.#addresses.prefersFirst) return
+    this.#addresses.prefersFirst = true
+    this.#probePreferredServer().catch(() => undefined) // rejects when the connection closes
+  }
+
+  override publish(subject: string, payload?: Payload, options?: PublishOptions): void {
+    if (!this.connected && this.outbound.size() > OFFLINE_BUFFER_BYTES_MAX) return
+    super.publish(subject, payload, options)
+    if (this.outBytes - (this.#pendingPings.at(-1)?.bytes ?? this.#ackedBytes) >= PING_EVERY_BYTES)
+      this.#ping()
+  }
+
+  override flush(answer = deferred<void>()): Promise<void> {
+    if (this.connectedOnce && !this.connected) {
+      answer.reject(new ConnectionError("disconnected"))
+      return answer
+    }
+    this.#pendingPings.push({ bytes: this.outBytes, sentMs: performance.now() })
+    return super.flush(answer)
+  }
+
+  override processPong(): void {
+    const answered = this.#pendingPings.shift()
+    this.#ackedBytes = answered?.bytes ?? this.#ackedBytes
+    this.#lastAckedPingMs = answered?.sentMs ?? this.#lastAckedPingMs
+    this.#checksWithoutPong = 0
+    super.processPong()
+  }
+
+  override resetOutbound(): void {
+    super.resetOutbound()
+    this.#pendingPings = []
+    this.#ackedBytes = this.outBytes
+    this.#checksWithoutPong = 0
+  }
+
+  override async close(error?: Error): Promise<void> {
+    await super.close(error)
+    this.end()
+  }
+
+  /** Cancels pending dials and timers, and destroys the socket. */
+  end(): void {
+    this.#shutdown.abort()
+    clearInterval(this.#checkTimer)
+    this.#activeTransport?.discard()
+  }
+
+  /**
+   * Retries until a server accepts the login. The initial connection fails once every server has been tried.
+   */
+  override async dodialLoop(): Promise<void> {
+    for (let [rounds, refusals] = [1, 0]; ; rounds++) {
+      const failure = await this.#tryAll()
+      if (this.#shutdown.signal.aborted) throw new ClosedConnectionError()
+      if (failure === undefined) return
+      const isRefusal = failure.kind === "refused"
+      if (!this.connectedOnce && (failure.kind !== "late" || rounds === BUSY_ROUNDS_MAX)) throw failure.cause
+      this.#refusal = isRefusal ? describeRefusal(failure.cause) : undefined
+      refusals = isRefusal ? refusals + 1 : 0
+      this.resetOutbound()
+      const roundMs = Math.min(RETRY_MS * 2 ** refusals, REFUSED_RETRY_MS_MAX)
+      await sleep(roundMs * (1 + Math.random() / 2), undefined, { signal: this.#shutdown.signal })
+    }
+  }
+
+  /** Tries each server once. Returns the most informative failure, or undefined on success. */
+  async #tryAll(): Promise<DialFailure | undefined> {
+    let failure: DialFailure = { cause: new ConnectionError("connection refused"), kind: "away" }
+    const tried = new Set<string>()
+    const excludedIds = new Set([this.#abandonedServerId, this.#excludedServerId])
+    for (let isLastTry = false; ;) {
+      const found = await this.#resolveEndpoints()
+      const { handshake, failures } = await raceHandshakes(
+        found.flatMap(({ server }) => (tried.has(server.listen) ? [] : [server])),
+        ({ server_id: id }) => !excludedIds.has(id),
+        this.#shutdown.signal,
+      )
+      for (const [listen, cause] of failures) {
+        tried.add(listen)
+        if (failure.kind === "away") failure = { cause, kind: "away" }
+      }
+      if (this.#shutdown.signal.aborted) return failure
+      if (handshake !== undefined) {
+        const { address, info } = handshake
+        const known = found.find(({ server }) => server === address)?.address
+        if (known !== undefined) this.#setCurrentAddress(known)
+        try {
+          await this.#logIn(handshake)
+          return undefined
+        } catch (cause) {
+          const kind = failureKindOf(cause)
+          if (failure.kind !== "refused" || kind === "refused") failure = { cause, kind }
+          tried.add(address.listen)
+          excludedIds.add(info.server_id)
+        }
+      } else if (isLastTry) return failure
+      else {
+        // No other server is reachable. Fall back to the abandoned server and to recently withdrawn
+        // addresses.
+        isLastTry = true
+        if (this.#abandonedServerId !== this.#excludedServerId) excludedIds.delete(this.#abandonedServerId)
+        this.#abandonedServerId = undefined
+        if (this.connectedOnce) this.#addresses.restoreWithdrawn()
+      }
+    }
+  }
+
+  async #probePreferredServer(): Promise<never> {
+    const { signal } = this.#shutdown
+    for (let returns = 0; ;) {
+      await sleep(Math.min(PROBE_MS * 2 ** returns, PROBE_MS_MAX), undefined, { signal, ref: false })
+      const { preferred } = this.#addresses
+      if (!this.connected || preferred === undefined) continue
+      if (this.server === preferred) returns = 0
+      else if (await this.#returnTo(preferred)) returns++
+    }
+  }
+
+  /**
+   * Reconnects if the server at `address` responds and is not the current one. Returns true if it started a
+   * reconnect.
+   */
+  async #returnTo(address: ServerAddress): Promise<boolean> {
+    const servers = (await resolveAddress(address)).map(({ server }) => server)
+    const { handshake } = await raceHandshakes(servers, () => true, this.#shutdown.signal)
+    handshake?.socket.destroy()
+    if (handshake === undefined || !this.connected) return false
+    const isElsewhere = handshake.info.server_id !== this.info?.server_id
+    if (isElsewhere) void this.reconnect()
+    else this.#setCurrentAddress(address) // same server, reached through an advertised address
+    return isElsewhere
+  }
+
+  async #resolveEndpoints(): Promise<ReadonlyArray<Endpoint>> {
+    return (await Promise.all(this.#addresses.dialOrder.map(resolveAddress))).flat()
+  }
+
+  #setCurrentAddress(address: ServerAddress): void {
+    this.#addresses.setCurrent(address)
+    this.server = address
+  }
+
+  async #logIn(handshake: Handshake): Promise<void> {
+    this.#activeTransport?.discard()
+    Object.assign(this, { info: undefined, lastError: undefined })
+    this.resetOutbound()
+    const wire = new SocketTransport(handshake)
+    this.#activeTransport = wire
+    this.transport = wire
+    // Account for the PING that the library sends with CONNECT.
+    const answer = deferred<void>()
+    answer.catch(() => undefined)
+    this.pongs.unshift(answer)
+    this.#pendingPings.unshift({ bytes: this.outBytes, sentMs: performance.now() })
+    this.connectError = (error) => answer.reject(error)
+    void wire.closed().then(() => this.#onTransportClosed(wire, answer))
+    const cancelTimeout = setStallTolerantTimeout(HANDSHAKE_TIMEOUT_MS, () =>
+      answer.reject(new TimeoutError()),
+    )
+    try {
+      await Promise.race([wire.connect(handshake.address, this.options), answer])
+      void this.#read(wire)
+      await answer
+    } catch (cause) {
+      wire.discard()
+      throw cause
+    } finally {
+      cancelTimeout()
+      Object.assign(this, { connectError: undefined })
+    }
+    this.#onLoggedIn(wire)
+  }
+
+  #onLoggedIn(wire: SocketTransport): void {
+    this.connected = true
+    this.connectedOnce = true
+    this.#abandonedServerId = undefined
+    this.#refusal = undefined
+    this.sendSubscriptions()
+    this.#ping() // also flushes messages published while disconnected
+    this.#failureDetector.reset(wire.readBytes)
+    clearInterval(this.#checkTimer)
+    this.#checkTimer = setInterval(() => this.#checkLiveness(wire), LIVENESS_CHECK_MS)
+  }
+
+  #onTransportClosed(wire: SocketTransport, answer: { reject(cause: unknown): void }): void {
+    answer.reject(
+      this.lastError ?? wire.closeError ?? new ConnectionError("the server closed the connection"),
+    )
+    if (wire !== this.#activeTransport || !this.connected) return
+    this.connected = false
+    clearInterval(this.#checkTimer)
+    if (this.isClosed()) return
+    this.resetOutbound()
+    void this.disconnected(wire.closeError ?? this.lastError)
+  }
+
+  async #read(wire: SocketTransport): Promise<void> {
+    const { parser } = this
+    try {
+      for await (const bytes of wire) parser.parse(bytes)
+    } catch {
+      wire.disconnect() // protocol error
+    }
+  }
+
+  #checkLiveness(wire: SocketTransport): void {
+    const [oldest] = this.#pendingPings
+    if (oldest !== undefined) this.#checksWithoutPong++
+    const aheadBytes = oldest === undefined ? undefined : oldest.bytes - this.#ackedBytes
+    if (this.#failureDetector.check(wire.readBytes, aheadBytes) === "dead") return this.disconnect()
+    if (++this.#checks % PING_EVERY_CHECKS === 0 && oldest === undefined) this.#ping()
+  }
+
+  #ping(): void {
+    this.flush().catch(() => undefined) // rejects on disconnect
+  }
+}
+
+/**
+ * Resolves a host name to its servers. Falls back to the previous result if the DNS lookup fails or times
+ * out.
+ */
+async function resolveAddress(address: ServerAddress): Promise<ReadonlyArray<Endpoint>> {
+  const lookup = address.resolve({ fn: nodeResolveHost }).catch(() => undefined)
+  const tooLong = deferred<undefined>()
+  const cancelTimeout = setStallTolerantTimeout(HANDSHAKE_TIMEOUT_MS, () => tooLong.resolve())
+  const servers = (await Promise.race([lookup, tooLong])) ?? address.resolves ?? [address]
+  cancelTimeout()
+  return servers.map((server) => ({ address, server }))
+}
+
+function failureKindOf(cause: unknown): DialFailure["kind"] {
+  if (cause instanceof TimeoutError) return "away"
+  return cause instanceof AuthorizationError && /timeout/i.test(cause.message) ? "late" : "refused"
+}
+
+function describeRefusal(cause: unknown): string {
+  const detail = cause instanceof Error ? cause.message : String(cause)
+  return cause instanceof AuthorizationError
+    ? `the NATS servers rejected this user's credentials: ${detail}`
+    : `cannot connect to the NATS servers: ${detail}`
+}
+
+/**
+ * Connects and logs in to a NATS server. If all servers fail, closes every socket and rejects with the most
+ * informative error: a rejected login if there was one, otherwise the last failure.
+ */
+export async function openReconnectingConnection(
+  options: ConnectionOptions & ServerChoice,
+  other?: ReconnectingConnection,
+): Promise<{ readonly nats: NatsConnection; readonly line: ReconnectingConnection }> {
+  const nats = Reflect.construct(NatsConnectionImpl, [options]) as NatsConnectionImpl // the constructor is private, and connect() would dial by itself
+  const { servers, prefersFirstServer = false } = options
+  const line = new ReconnectingConnection({ ...nats.options, servers, prefersFirstServer }, nats, other)
+  nats.protocol = line
+  try {
+    await line.dialLoop()
+  } catch (cause) {
+    line.end()
+    throw cause
+  }
+  return { nats: nats as NatsConnection, line } // same cast as in the library's connect()
+}

@@ -1,0 +1,92 @@
+import { type ChildProcess, spawn } from "node:child_process"
+import { rmSync } from "node:fs"
+
+/** Child processes that must not outlive this process. */
+const children = new Map<ChildProcess, ChildCleanup>()
+const SIGNALS = ["SIGHUP", "SIGINT", "SIGTERM"] as const
+
+interface ChildCleanup {
+  readonly directory: string | undefined
+  readonly watchdog: Watchdog
+}
+
+/**
+ * Kills `child`, and removes `directory` if given, when this process exits or is terminated by an unhandled
+ * signal. Except on Windows, a watchdog shell also covers abrupt termination, such as SIGKILL or a terminated
+ * worker thread.
+ *
+ * @example
+ * ```ts
+ * import { spawn } from "node:child_process"
+ * import { killOnParentExit } from "lockstep/develop"
+ *
+ * killOnParentExit(spawn(process.execPath, ["worker.js"]))
+ * ```
+ */
+export function killOnParentExit(child: ChildProcess, directory?: string): void {
+  if (children.size === 0) listen()
+  children.set(child, { directory, watchdog: startWatchdog(child, directory) })
+  child.once("exit", () => {
+    children.get(child)?.watchdog.end()
+    if (children.delete(child) && children.size === 0) unlisten()
+  })
+}
+
+function listen(): void {
+  process.on("exit", killAll)
+  // Run first, while the application's `once` listeners are still registered and can be counted.
+  for (const signal of SIGNALS) process.prependListener(signal, onSignal)
+}
+
+function unlisten(): void {
+  process.off("exit", killAll)
+  for (const signal of SIGNALS) process.off(signal, onSignal)
+}
+
+/**
+ * Registering a listener disables a signal's default action. If this is the only listener, cleans up and
+ * re-raises the signal.
+ */
+function onSignal(signal: NodeJS.Signals): void {
+  if (process.listenerCount(signal) > 1) return
+  killAll()
+  unlisten()
+  process.kill(process.pid, signal)
+}
+
+function killAll(): void {
+  for (const child of children.keys()) child.kill("SIGKILL")
+  for (const { directory, watchdog } of children.values()) {
+    watchdog.end()
+    // the child may still be writing
+    if (directory !== undefined) rmSync(directory, { recursive: true, force: true, maxRetries: 10 })
+  }
+}
+
+interface Watchdog {
+  /** Stops the watchdog without killing the child. */
+  end(): void
+}
+
+/**
+ * Shell script that blocks on stdin, which closes however the parent dies. End of input kills the child; a
+ * line of input cancels the watchdog. Directory removal is retried once, because the child may still be
+ * writing.
+ */
+const WATCHDOG_SCRIPT = `read -r line || { kill -9 "$0"; [ -z "$1" ] || rm -rf "$1" || { sleep 1; rm -rf "$1"; }; }`
+
+function startWatchdog({ pid }: ChildProcess, directory = ""): Watchdog {
+  if (pid === undefined || process.platform === "win32") return { end: () => undefined }
+  // Detached, so that signals sent to the terminal's process group do not kill the watchdog first.
+  const shell = spawn("/bin/sh", ["-c", WATCHDOG_SCRIPT, String(pid), directory], {
+    stdio: ["pipe", "ignore", "ignore"],
+    cwd: "/",
+    detached: true,
+  })
+  const { stdin } = shell
+  shell.once("error", () => undefined) // no shell available: run without a watchdog
+  stdin.once("error", () => undefined)
+  shell.unref()
+  if ("unref" in stdin && typeof stdin.unref === "function") stdin.unref()
+  return { end: () => void stdin.end("\n") }
+}

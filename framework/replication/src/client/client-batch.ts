@@ -1,0 +1,37 @@
+import type { SessionId } from "@lockstep/core"
+import type { Reads } from "../protocol/mode.ts"
+
+/** The calls that a client sends in one message. They are numbered consecutively from `number`. */
+export class ClientBatch<Call> {
+  /** An `"opening"` has no calls and requests a session. A `"query"` batch needs no session. */
+  readonly kind: "opening" | "command" | "query"
+  readonly number: number
+  readonly session: SessionId
+  readonly payload: Buffer
+  /** Read consistency of a query batch; undefined for other kinds. */
+  readonly reads: Reads | undefined
+  /** Total size of the calls' arguments. */
+  readonly bytes: number
+  /** The caller waiting for each outcome; undefined once that caller has been notified. */
+  calls: Array<Call | undefined>
+  deadlineMs: number
+
+  constructor(batch: SealedBatch<Call>) {
+    this.kind = batch.kind
+    this.number = batch.number
+    this.session = batch.session
+    this.payload = batch.payload
+    this.reads = batch.reads
+    this.bytes = batch.bytes
+    this.calls = batch.calls
+    this.deadlineMs = batch.deadlineMs
+  }
+
+  /** Whether the batch contains the call with this number. */
+  holds(number: number): boolean {
+    return number >= this.number && number < this.number + this.calls.length
+  }
+}
+
+/** A batch that is encoded and numbered, but not yet sent. */
+export type SealedBatch<Call> = Readonly<Omit<ClientBatch<Call>, "holds">>

@@ -1,0 +1,66 @@
+import type { Dot, VersionVector } from "../../crdt/version.ts"
+import type { RowDelta } from "./update.ts"
+
+/** Approximate memory overhead of a delta, excluding its operations. */
+const OVERHEAD_BYTES = 256
+
+/**
+ * An actor's recent deltas as an immutable linked list, newest first. Merging a full row leaves a gap in the
+ * list.
+ */
+export interface DeltaHistory {
+  readonly delta: RowDelta
+  readonly earlier: DeltaHistory | undefined
+  /** Estimated memory of this entry and all earlier ones. */
+  readonly bytes: number
+}
+
+/** Returns the history with `delta` added. A history above `bytesMax` first drops its older half. */
+export function appendDelta(
+  history: DeltaHistory | undefined,
+  delta: RowDelta,
+  bytesMax: number,
+): DeltaHistory {
+  if (history === undefined || history.bytes <= bytesMax) return linked(history, delta)
+  const kept: Array<RowDelta> = []
+  for (let at = history; at.earlier && history.bytes - at.earlier.bytes <= bytesMax / 2; at = at.earlier)
+    kept.push(at.delta)
+  return linked(kept.reduceRight<DeltaHistory | undefined>(linked, undefined), delta)
+}
+
+/**
+ * Returns the deltas in version `ours` that version `theirs` is missing, oldest first. Returns undefined if
+ * the history is incomplete or a delta would not apply.
+ */
+export function deltasBetween(
+  history: DeltaHistory | undefined,
+  { ours, theirs }: Readonly<Record<"ours" | "theirs", VersionVector>>,
+): ReadonlyArray<RowDelta> | undefined {
+  const count = ours.entries().reduce((sum, [writer, seq]) => sum + Math.max(0, seq - theirs.last(writer)), 0)
+  const found: Array<RowDelta> = []
+  for (let at = history; at !== undefined && found.length < count; at = at.earlier)
+    if (!theirs.has(dotOf(at.delta))) found.push(at.delta)
+  if (found.length < count) return undefined
+  const [deltas, reached] = [found.toReversed(), theirs.copy()]
+  for (const delta of deltas) {
+    if (!canApplyDelta(delta, reached)) return undefined
+    reached.advance(dotOf(delta))
+  }
+  return deltas
+}
+
+export function dotOf({ writer, after }: RowDelta): Dot {
+  return { writer, seq: after.last(writer) + 1 }
+}
+
+/**
+ * Whether a delta can be applied at `version`, which must include the delta's causal dependencies. A delta
+ * that compacts counters needs exactly its base version, because compaction does not commute with removals.
+ */
+export function canApplyDelta({ after, stable }: RowDelta, version: VersionVector): boolean {
+  return version.covers(after) && (stable === 0 || after.covers(version))
+}
+
+function linked(earlier: DeltaHistory | undefined, delta: RowDelta): DeltaHistory {
+  return { delta, earlier, bytes: (earlier?.bytes ?? 0) + OVERHEAD_BYTES + delta.operations.length }
+}

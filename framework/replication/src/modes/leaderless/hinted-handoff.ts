@@ -1,0 +1,165 @@
+import { invariant, type ReplicaId } from "@lockstep/core"
+import type { QuorumStatus } from "../../protocol/quorum.ts"
+import type { LeaderlessReplicaState } from "./replica-state.ts"
+import { rangeOf, type RangeRoute } from "./placement-ring.ts"
+import { type ActorRow, Row } from "./row.ts"
+import type { WriteRounds } from "./write-rounds.ts"
+
+/** Approximate size limit for the rows in one message. An owner gets at most one message per tick. */
+const BYTES_MAX = 512 * 1024
+
+/**
+ * Hints for one owner: the actors that are stale there, and whether a read or a missed write revealed each.
+ */
+interface PendingHints {
+  readonly ids: Map<string, "read" | "hint">
+  readonly sinceMs: number
+  /** Number of hints being delivered. */
+  inFlight: number
+}
+
+/**
+ * Delivers rows to their owners. A hint names an actor for which an owner missed a write, or which a read
+ * found stale there. Delivery sends the current row, so a hint is never outdated. A foreign row is one that
+ * this replica holds but does not own. It stays on disk until all its owners have it.
+ */
+export class HintedHandoff {
+  readonly #state: LeaderlessReplicaState
+  readonly #writes: WriteRounds
+  readonly #hints = new Map<ReplicaId, PendingHints>()
+  /** Foreign actors, grouped by route name. */
+  #foreign = new Map<string, { readonly route: RangeRoute; readonly ids: Set<string>; isSent: boolean }>()
+  #convergedMs = 0
+
+  constructor(state: LeaderlessReplicaState, writes: WriteRounds) {
+    this.#state = state
+    this.#writes = writes
+    state.store.onActorAdded = (id) => this.#trackIfForeign(id)
+    this.handleRosterChange()
+  }
+
+  get foreign(): number {
+    return [...this.#foreign.values()].reduce((sum, { ids }) => sum + ids.size, 0)
+  }
+
+  get status(): Pick<QuorumStatus, "hints" | "foreign" | "divergedMs" | "convergedMs"> {
+    const pending = [...this.#hints.values()]
+    return {
+      hints: pending.reduce((sum, { ids, inFlight: sent }) => sum + ids.size + sent, 0),
+      foreign: this.foreign,
+      divergedMs: Math.max(0, ...pending.map(({ sinceMs }) => this.#state.nowMs - sinceMs)),
+      convergedMs: this.#convergedMs,
+    }
+  }
+
+  /**
+   * Whether this replica may store the actor. Owned actors always fit. With sloppy quorums, other actors are
+   * limited to `hintsMax`.
+   */
+  hasCapacityFor(id: string): boolean {
+    return (
+      !this.#state.rules.sloppy || this.#state.owns(rangeOf(id)) || this.foreign < this.#state.limits.hintsMax
+    )
+  }
+
+  hint(owner: ReplicaId, ids: ReadonlyArray<string>, cause: "read" | "hint"): void {
+    const { replica, placement, nowMs, store, limits } = this.#state
+    if (owner === replica || !placement.roster.voters.includes(owner)) return
+    const pending = this.#hints.get(owner) ?? { ids: new Map(), sinceMs: nowMs, inFlight: 0 }
+    for (const id of ids)
+      if (pending.ids.size < limits.hintsMax && store.tree.has(id)) pending.ids.set(id, cause)
+    if (pending.ids.size > 0) this.#hints.set(owner, pending)
+  }
+
+  /** Drops the hints for removed replicas and recomputes the foreign rows after ownership has changed. */
+  handleRosterChange(): void {
+    const { store, placement } = this.#state
+    for (const owner of this.#hints.keys())
+      if (!placement.roster.voters.includes(owner)) this.#hints.delete(owner)
+    this.#foreign = new Map()
+    for (const range of store.tree.ranges().keys())
+      if (!this.#state.owns(range)) for (const id of store.tree.idsOf(range)) this.#trackIfForeign(id)
+  }
+
+  tick(): void {
+    const { peers, isPeerFilled } = this.#state
+    for (const [owner, pending] of this.#hints)
+      if (pending.inFlight === 0 && peers.isPresent(owner)) this.#deliver(owner, pending)
+    // Owners that are still taking over their ranges fetch the rows themselves.
+    for (const foreign of this.#foreign.values()) {
+      if (foreign.isSent || foreign.ids.size === 0 || !foreign.route.owners.every(isPeerFilled)) continue
+      foreign.isSent = true
+      this.#handOffForeignRows(foreign.route, foreign.ids, () => (foreign.isSent = false))
+    }
+  }
+
+  #trackIfForeign(id: string): void {
+    const route = this.#state.placement.ring.routeOf(id)
+    if (route.owners.includes(this.#state.replica)) return
+    const foreign = this.#foreign.get(route.name) ?? { route, ids: new Set(), isSent: false }
+    foreign.ids.add(id)
+    this.#foreign.set(route.name, foreign)
+  }
+
+  #deliver(owner: ReplicaId, pending: PendingHints): void {
+    const { epoch, counts, placement } = this.#state
+    const next = this.#nextRows(pending.ids.keys())
+    const rows = next.filter(
+      ([id, row]) => row !== Row.NONE && placement.ring.routeOf(id).owners.includes(owner),
+    )
+    const causes = rows.map(([id]) => pending.ids.get(id) ?? "hint")
+    for (const [id] of next) pending.ids.delete(id)
+    pending.inFlight = next.length
+    this.#writes.begin({
+      route: { owners: [owner], preferred: [owner], name: owner },
+      epoch,
+      needed: 1,
+      rows,
+      brief: rows.map(([id, row]) => [id, row.isLarge ? row.head : row.bytes]),
+      onFailed: () => (pending.inFlight = 0), // the failed write recreates the hints
+      onQuorum: () => {
+        pending.inFlight = 0
+        for (const cause of causes) counts.repaired[cause]++
+        if (pending.ids.size > 0) return
+        this.#hints.delete(owner)
+        this.#convergedMs = this.#state.nowMs - pending.sinceMs
+      },
+    })
+  }
+
+  #handOffForeignRows(route: RangeRoute, ids: Set<string>, onEnd: () => void): void {
+    const state = this.#state
+    const { epoch, store } = state
+    const rows = this.#nextRows(ids)
+    this.#writes.begin({
+      route: { ...route, preferred: route.owners },
+      epoch,
+      needed: route.owners.length,
+      rows,
+      brief: rows.map(([id, row]) => [id, row.head]),
+      onFailed: onEnd,
+      onQuorum: () => {
+        onEnd()
+        const used = state.actorsInUse()
+        const held = rows.filter(([id, row]) => !used.has(id) && store.row(id).hasVersionOf(row.head))
+        if (epoch !== state.epoch || held.length === 0) return
+        invariant(!route.owners.includes(state.replica), "an owner never drops a row")
+        for (const [id] of held) ids.delete(id)
+        store.drop(held.map(([id]) => id))
+        state.rotateWriterId()
+      },
+    })
+  }
+
+  /** Returns the rows of as many leading `ids` as fit in one message. */
+  #nextRows(ids: Iterable<string>): ReadonlyArray<ActorRow> {
+    const rows: Array<ActorRow> = []
+    let size = 0
+    for (const id of ids) {
+      const row = this.#state.store.row(id)
+      size += row.size
+      if (rows.push([id, row]) >= this.#state.limits.rowsMax || size >= BYTES_MAX) break
+    }
+    return rows
+  }
+}

@@ -1,0 +1,69 @@
+import type { ReplicaId, Vote } from "@lockstep/core"
+import { ClientBatch, type SealedBatch } from "../../client/client-batch.ts"
+import type { SubmittedCall } from "../../protocol/mode.ts"
+import { PartAssembler } from "../../wire/part-assembler.ts"
+import { actorRowId } from "../../storage/row.ts"
+import { rangeOf } from "./placement-ring.ts"
+
+/**
+ * A client's attempt to execute a batch through one coordinator. For a command, the next attempt starts only
+ * when this one can never take effect.
+ */
+export interface ClientAttempt {
+  readonly number: number
+  readonly coordinator: ReplicaId
+  readonly session: string
+  /** Each witness, with the client's session there. */
+  readonly witnesses: ReadonlyArray<readonly [ReplicaId, string]>
+  readonly sinceMs: number
+  /** Numbers of the request copies that the coordinator may have received. */
+  readonly copies: Set<number>
+  /** Witnesses that have promised never to accept this attempt. */
+  readonly fenced: Set<ReplicaId>
+  /**
+   * True if the coordinator may proceed without a witness. Set when a witness is lost, because fencing can
+   * then never end the attempt.
+   */
+  isWaived: boolean
+  /** Replicas known to have the write on disk. Undefined until the attempt is known to have executed. */
+  holders: ReadonlySet<ReplicaId> | undefined
+  /** The fragments received so far of a reply that spans several messages. */
+  parts: PartAssembler | undefined
+  sends: number
+}
+
+/** A batch for which the leaderless client is awaiting a result. */
+export class InFlightBatch<Call extends SubmittedCall> extends ClientBatch<Call> {
+  /** The hash ranges of the batch's actors. */
+  readonly ranges = new Set<number>()
+  readonly r: number | undefined
+  /** True for an asynchronous command, which may have external side effects. */
+  readonly isLong: boolean
+  attempt: ClientAttempt | undefined
+  attempts = 0
+  retryAtMs = 0
+  /** True once the caller has retried the batch with `client.retry`. */
+  isRetried = false
+  /** The reason why a coordinator last declined the batch. */
+  declined: { readonly detail: string; readonly missing: ReadonlyArray<ReplicaId> } | undefined
+
+  constructor(batch: SealedBatch<Call>) {
+    super(batch)
+    for (const call of batch.calls)
+      if (call !== undefined) this.ranges.add(rangeOf(actorRowId(call.type, call.key)))
+    this.r = batch.calls[0]?.r
+    this.isLong = batch.kind === "command" && batch.calls[0]?.isLong === true
+  }
+
+  get isPrompt(): boolean {
+    return this.kind === "command" && this.attempts === 1 && this.attempt?.sends === 1
+  }
+}
+
+/** Adds a reply fragment to the attempt. Returns the encoded outcomes once all fragments have arrived. */
+export function reassembleOutcomes(attempt: ClientAttempt, { part, parts, bytes }: Vote): Buffer | undefined {
+  if (parts <= 1) return Buffer.from(bytes)
+  if (attempt.parts?.count !== parts) attempt.parts = new PartAssembler(parts)
+  attempt.parts.add(part, Buffer.from(bytes))
+  return attempt.parts.whole()
+}

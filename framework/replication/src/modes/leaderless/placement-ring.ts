@@ -1,0 +1,72 @@
+import { digest, type ReplicaId } from "@lockstep/core"
+import type { QuorumRules } from "./rules.ts"
+
+/**
+ * Actors are hashed into this many ranges, each with `BUCKETS_PER_RANGE` buckets. Clients and replicas of all
+ * releases must agree on everything in this file.
+ */
+export const RANGE_COUNT = 256
+export const BUCKETS_PER_RANGE = 16
+
+/** The replicas responsible for one range of actors. */
+export interface RangeRoute {
+  /** The n replicas that store the range, with the preferred coordinator first. */
+  readonly owners: ReadonlyArray<ReplicaId>
+  /** The preference list: the owners and, in a sloppy quorum, up to n substitutes. */
+  readonly preferred: ReadonlyArray<ReplicaId>
+  /** Key of the route. Actors whose routes have the same name can share a batch. */
+  readonly name: string
+}
+
+/**
+ * Assigns ranges to replicas by rendezvous hashing (Thaler and Ravishankar 1998). Adding or removing a
+ * replica moves only the ranges that it owns.
+ */
+export class PlacementRing {
+  readonly #seeds: ReadonlyArray<readonly [ReplicaId, number]>
+  readonly #rules: QuorumRules
+  readonly #routes: Array<RangeRoute | undefined> = Array.from({ length: RANGE_COUNT })
+
+  constructor(voters: ReadonlyArray<ReplicaId>, rules: QuorumRules) {
+    this.#seeds = voters.toSorted().map((voter) => [voter, Number.parseInt(digest(voter).slice(0, 8), 16)])
+    this.#rules = rules
+  }
+
+  route(range: number): RangeRoute {
+    return (this.#routes[range] ??= this.#rank(range))
+  }
+
+  /** Returns the route for an actor id. */
+  routeOf(id: string): RangeRoute {
+    return this.route(rangeOf(id))
+  }
+
+  #rank(range: number): RangeRoute {
+    const { n, sloppy } = this.#rules
+    const weight = (seed: number): number => mixBits(seed ^ mixBits(range + 1))
+    const ranked = this.#seeds.toSorted(([, a], [, b]) => weight(b) - weight(a)).map(([voter]) => voter)
+    const [owners, preferred] = [ranked.slice(0, n), ranked.slice(0, sloppy ? 2 * n : n)]
+    return { owners, preferred, name: [owners[0], ...owners.toSorted(), ...preferred.slice(n)].join() }
+  }
+}
+
+export function rangeOf(id: string): number {
+  return Math.floor(bucketOf(id) / BUCKETS_PER_RANGE)
+}
+
+/**
+ * Hashes an actor id to its bucket. Uses the fast FNV-1a hash, because every call needs it on the client and
+ * on each owner.
+ */
+export function bucketOf(id: string): number {
+  let hash = 0x81_1c_9d_c5
+  for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01_00_01_93)
+  return mixBits(hash) % (RANGE_COUNT * BUCKETS_PER_RANGE)
+}
+
+/** The MurmurHash3 finaliser: makes each output bit depend on all input bits. */
+function mixBits(bits: number): number {
+  const once = Math.imul(bits ^ (bits >>> 16), 0x85_eb_ca_6b)
+  const twice = Math.imul(once ^ (once >>> 13), 0xc2_b2_ae_35)
+  return (twice ^ (twice >>> 16)) >>> 0
+}

@@ -1,0 +1,26 @@
+import { Malformed } from "@lockstep/core"
+import type { RebalanceRules } from "../../protocol/mode.ts"
+import { decode } from "../../wire/codec.ts"
+import { LeaderlessPeerMessage } from "./message.ts"
+import type { QuorumRules } from "./rules.ts"
+
+/**
+ * Returns how many replicas may be unreachable during a rebalance, and how to read its progress from their
+ * heartbeats.
+ */
+export function rebalancingRulesOf({ n, r, w }: QuorumRules): RebalanceRules {
+  return {
+    silentMax: n - w,
+    // All ranges of a removed replica move, and each must be fetched from more former owners than this.
+    silentWithRemovedMax: n - Math.min(r, w),
+    reportIn(bytes) {
+      try {
+        const message = decode(LeaderlessPeerMessage, bytes)
+        return message._tag === "Heartbeat" ? message : undefined
+      } catch (cause) {
+        if (cause instanceof Malformed) return undefined
+        throw cause
+      }
+    },
+  }
+}

@@ -1,0 +1,125 @@
+import type { ClientId, ReplicaId } from "@lockstep/core"
+import type { AttemptId, LeaderlessRequest } from "./request.ts"
+import type { ActorRow } from "./row.ts"
+
+/**
+ * Approximate memory limit for all sessions. The constants below estimate the overhead of a session, an
+ * attempt and an actor id, excluding outcomes.
+ */
+const BYTES_MAX = 128 * 1024 * 1024
+const SESSION_BYTES = 1024
+const ATTEMPT_BYTES = 256
+const ACTOR_BYTES = 64
+
+/** The state of a client's attempt at a replica that is its coordinator or a witness. */
+export type AttemptState =
+  /** Waiting for a read quorum, for the actor locks or for execution. */
+  | { readonly _tag: "Begun" }
+  /** This replica will never execute or accept the attempt. */
+  | { readonly _tag: "Fenced" }
+  /** Executed here, but not yet confirmed by any witness. */
+  | { readonly _tag: "Proposed"; waive?: () => void }
+  /**
+   * No witness confirmed the attempt in time. The rows are applied only if the client waives the witnesses.
+   */
+  | {
+      readonly _tag: "Withheld"
+      readonly rows: ReadonlyArray<ActorRow>
+      readonly size: number
+      readonly taken: TakenAttempt
+    }
+  | TakenAttempt
+
+/** An attempt whose changes this replica has applied to the actors in `ids`. */
+export interface TakenAttempt {
+  readonly _tag: "Taken"
+  readonly ids: ReadonlyArray<string>
+  readonly outcomes: Uint8Array
+  /** Replicas known to have the write on disk. */
+  holders: ReadonlySet<ReplicaId>
+  stage: "idle" | "writing" | "acknowledged"
+}
+
+interface Session {
+  readonly name: string
+  readonly attempts: Map<number, AttemptState>
+  /** Number of the client's latest probe. */
+  probe: number
+  open: ReadonlySet<number>
+}
+
+/**
+ * Tracks each client's attempts, in memory only. The name of a session that was evicted or lost in a restart
+ * is never reused. An attempt that is absent from a live session has therefore never been seen.
+ */
+export class ReplicaSessions {
+  readonly #incarnation: string
+  /** Sessions by client, least recently probed first. */
+  readonly #sessions = new Map<ClientId, Session>()
+  #opened = 0
+  #bytes = 0
+
+  constructor(incarnation: string) {
+    this.#incarnation = incarnation
+  }
+
+  get size(): number {
+    return this.#sessions.size
+  }
+
+  /** Opens or refreshes the client's session and drops its finished attempts. Returns the session name. */
+  handleProbe({ client, probe, open }: LeaderlessRequest<"Probe">): string {
+    const session = this.#sessions.get(client) ?? this.#open()
+    this.#sessions.delete(client)
+    this.#sessions.set(client, session)
+    if (probe > session.probe) Object.assign(session, { probe, open: new Set(open) })
+    for (const [number, attempt] of session.attempts)
+      if (isOver(session, number) && session.attempts.delete(number)) this.#bytes -= bytesOf(attempt)
+    this.#evictOverLimit()
+    return session.name
+  }
+
+  /**
+   * Returns an attempt's state, or `"new"` if it is unknown, `"over"` if the client has finished with it, or
+   * `"stranger"` if the session is unknown.
+   */
+  find({ client, session: name, attempt }: AttemptId): AttemptState | "new" | "over" | "stranger" {
+    const session = this.#sessions.get(client)
+    if (session?.name !== name) return "stranger"
+    return session.attempts.get(attempt) ?? (isOver(session, attempt) ? "over" : "new")
+  }
+
+  set({ client, session: name, attempt: number }: AttemptId, attempt: AttemptState): void {
+    const session = this.#sessions.get(client)
+    if (session?.name !== name) return
+    const before = session.attempts.get(number)
+    session.attempts.set(number, attempt)
+    this.#bytes += bytesOf(attempt) - (before === undefined ? 0 : bytesOf(before))
+    this.#evictOverLimit()
+  }
+
+  #open(): Session {
+    this.#bytes += SESSION_BYTES
+    return { name: `${this.#incarnation}.${++this.#opened}`, attempts: new Map(), probe: 0, open: new Set() }
+  }
+
+  #evictOverLimit(): void {
+    for (const [client, { attempts }] of this.#sessions) {
+      if (this.#bytes <= BYTES_MAX) return
+      this.#sessions.delete(client)
+      this.#bytes -= [...attempts.values()].reduce((sum, attempt) => sum + bytesOf(attempt), SESSION_BYTES)
+    }
+  }
+}
+
+function isOver({ probe, open }: Session, attempt: number): boolean {
+  return attempt < probe && !open.has(attempt)
+}
+
+function bytesOf(attempt: AttemptState): number {
+  if (attempt._tag === "Withheld") return attempt.size + bytesOf(attempt.taken)
+  return (
+    ATTEMPT_BYTES +
+    (attempt._tag === "Taken" ? attempt.outcomes.length + attempt.ids.length * ACTOR_BYTES : 0)
+  )
+}

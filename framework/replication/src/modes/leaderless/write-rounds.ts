@@ -1,0 +1,248 @@
+import { invariant, type ReplicaId } from "@lockstep/core"
+import type { QuorumRoundResult } from "../../protocol/quorum.ts"
+import type { LeaderlessPeerMessage } from "./message.ts"
+import type { LeaderlessReplicaState } from "./replica-state.ts"
+import type { AttemptId } from "./request.ts"
+import type { RangeRoute } from "./placement-ring.ts"
+import type { ActorRow } from "./row.ts"
+import { type RowUpdate, updateVersionOf } from "./update.ts"
+
+/**
+ * Initial retry backoff for replicas that have not replied. Doubles until the round fails at `TIMEOUT_MS`.
+ */
+const RETRY_MS = 150
+const TIMEOUT_MS = 3000
+/** A round that has its quorum waits for the remaining owners until it is this old. */
+const LINGER_MS = 500
+
+/** A write that `needed` replicas must persist. */
+export interface QuorumWrite {
+  readonly route: RangeRoute
+  /**
+   * Epoch of `route`. Confirmations from other epochs do not count, because the next owners may already have
+   * fetched from that replica.
+   */
+  readonly epoch: number
+  readonly needed: number
+  readonly rows: ReadonlyArray<ActorRow>
+  /**
+   * Compact updates that are sent first instead of `rows`: small rows, deltas, or just the versions of rows
+   * that the peers probably have.
+   */
+  readonly brief: ReadonlyArray<RowUpdate>
+  readonly proposal?: Proposal
+  readonly observed?: ((end: QuorumRoundResult) => void) | undefined
+  /**
+   * Called when the coordinator has applied the rows to its own store. `holders` grows as replicas persist
+   * them.
+   */
+  readonly onTaken?: (holders: ReadonlySet<ReplicaId>) => void
+  readonly onQuorum: () => void
+  readonly onFailed: () => void
+  /** Called if all owners have the rows and none has a concurrent write. */
+  readonly onQuiet?: (() => void) | undefined
+}
+
+/**
+ * A write that no replica applies, not even the coordinator, until one of its witnesses has. A client that
+ * has fenced all witnesses therefore knows that the attempt will never take effect, without contacting the
+ * coordinator.
+ */
+interface Proposal extends Omit<AttemptId, "session"> {
+  readonly outcomes: Uint8Array
+  /** Each witness, with the client's session there. */
+  readonly witnesses: ReadonlyMap<ReplicaId, string>
+}
+
+interface Round {
+  readonly write: QuorumWrite
+  token: number
+  readonly sinceMs: number
+  readonly asked: Set<ReplicaId>
+  readonly holders: Set<ReplicaId>
+  readonly rejected: Set<ReplicaId>
+  readonly repaired: Set<ReplicaId>
+  stage: "proposed" | "taken" | "acknowledged"
+  /** True if a witness may have confirmed the proposal, lost its disk and recovered without it. */
+  isDoubted: boolean
+  isQuiet: boolean
+  retryAfterMs: number
+}
+
+/** Runs quorum writes: sends rows to their owners, retries, and reports the owners that missed them. */
+export class WriteRounds {
+  readonly #state: LeaderlessReplicaState
+  readonly #onMissed: (owner: ReplicaId, ids: ReadonlyArray<string>) => void
+  readonly #rounds = new Map<number, Round>()
+
+  constructor(
+    state: LeaderlessReplicaState,
+    onMissed: (owner: ReplicaId, ids: ReadonlyArray<string>) => void,
+  ) {
+    this.#state = state
+    this.#onMissed = onMissed
+  }
+
+  get isIdle(): boolean {
+    return this.#rounds.size === 0
+  }
+
+  /** Starts a write round. Returns a function that makes the round proceed without its witnesses. */
+  begin(write: QuorumWrite): () => void {
+    const round: Round = {
+      write,
+      token: this.#state.nextToken(),
+      sinceMs: this.#state.nowMs,
+      asked: new Set([this.#state.replica]),
+      holders: new Set(),
+      rejected: new Set(),
+      repaired: new Set(),
+      stage: "proposed",
+      isDoubted: false,
+      isQuiet: true,
+      retryAfterMs: RETRY_MS,
+    }
+    this.#rounds.set(round.token, round)
+    if (write.proposal === undefined) this.#applyLocally(round)
+    else for (const witness of write.proposal.witnesses.keys()) this.#send(round, witness)
+    const { token } = round
+    return () => this.#waive(token)
+  }
+
+  /**
+   * Handles a peer starting to fetch this replica's rows, perhaps after losing its disk. The fetch excludes
+   * proposals, so that peer's earlier confirmations cannot be trusted.
+   */
+  handlePeerCompare(peer: ReplicaId): void {
+    for (const round of this.#rounds.values())
+      if (round.stage === "proposed" && round.asked.has(peer)) round.isDoubted = true
+  }
+
+  handleReply(
+    from: ReplicaId,
+    reply: LeaderlessPeerMessage<"Written" | "Lacking" | "Behind" | "Rejected">,
+  ): void {
+    const round = this.#rounds.get(reply.token)
+    if (round === undefined) return
+    switch (reply._tag) {
+      case "Written":
+        round.isQuiet &&= reply.isQuiet
+        if (round.stage === "proposed") this.#applyLocally(round)
+        if (reply.token === round.token) this.#recordHolder(round, from, reply.epoch)
+        return
+      case "Lacking":
+      case "Behind":
+        round.repaired.add(from)
+        return this.#send(
+          round,
+          from,
+          missingUpdatesOf(round.write.rows, reply._tag === "Behind" ? reply.versions : []),
+        )
+      case "Rejected":
+        round.rejected.add(from)
+        if (round.stage === "proposed" && round.rejected.size === round.write.proposal?.witnesses.size)
+          this.#end(round)
+    }
+  }
+
+  tick(): void {
+    const { nowMs, epoch } = this.#state
+    for (const round of this.#rounds.values()) {
+      const { write, stage } = round
+      const ms = nowMs - round.sinceMs
+      const isOutdated = stage === "taken" && write.epoch !== epoch
+      if (isOutdated || ms >= (stage === "acknowledged" ? LINGER_MS : TIMEOUT_MS)) this.#end(round)
+      else if (stage !== "acknowledged" && ms >= round.retryAfterMs) {
+        round.retryAfterMs = 2 * ms
+        const targets = stage === "proposed" ? round.asked : this.#state.membersOf(write.route)
+        for (const replica of targets) if (!round.holders.has(replica)) this.#send(round, replica)
+      }
+    }
+  }
+
+  #waive(token: number): void {
+    const round = this.#rounds.get(token)
+    if (round?.stage === "proposed") this.#applyLocally(round)
+  }
+
+  #applyLocally(round: Round): void {
+    const { store, replica, epoch } = this.#state
+    const { write, asked, rejected } = round
+    invariant(round.stage === "proposed", "a write is applied locally only once")
+    round.stage = "taken"
+    if (round.isDoubted) {
+      // A new token invalidates all earlier confirmations.
+      this.#rounds.delete(round.token)
+      round.token = this.#state.nextToken()
+      this.#rounds.set(round.token, round)
+    }
+    for (const other of this.#state.membersOf(write.route))
+      if (round.isDoubted || !asked.has(other) || rejected.has(other)) this.#send(round, other)
+    store.mergeOwnRows(write.rows)
+    write.onTaken?.(round.holders)
+    const { token } = round
+    store.whenSynced(() => this.handleReply(replica, { _tag: "Written", token, epoch, isQuiet: true }))
+  }
+
+  #send({ write, token, asked, stage }: Round, to: ReplicaId, updates = write.brief): void {
+    if (to === this.#state.replica) return
+    const proposed = stage === "proposed" ? write.proposal : undefined
+    const proposal = proposed && { ...proposed, session: proposed.witnesses.get(to) ?? "" }
+    asked.add(to)
+    this.#state.sendToPeer(to, {
+      _tag: "Write",
+      token,
+      updates,
+      proposal,
+      asksQuiet: write.onQuiet !== undefined,
+    })
+  }
+
+  #recordHolder(round: Round, by: ReplicaId, epoch: number): void {
+    const { write, holders } = round
+    if (epoch !== write.epoch || !write.route.preferred.includes(by)) return
+    invariant(round.stage !== "proposed", "a write has holders only after its coordinator has applied it")
+    holders.add(by)
+    if (round.stage === "taken" && holders.size >= write.needed) {
+      round.stage = "acknowledged"
+      this.#observe(round)
+      write.onQuorum()
+    }
+    const isAwaited = (owner: ReplicaId): boolean =>
+      !holders.has(owner) && (owner === this.#state.replica || this.#state.peers.isPresent(owner))
+    if (round.stage === "acknowledged" && !write.route.owners.some(isAwaited)) this.#end(round)
+  }
+
+  #end(round: Round): void {
+    const { write, holders, stage } = round
+    if (!this.#rounds.delete(round.token)) return
+    const missing = write.route.owners.filter((owner) => !holders.has(owner))
+    if (missing.length === 0 && round.isQuiet) write.onQuiet?.()
+    if (stage !== "proposed")
+      for (const owner of missing)
+        this.#onMissed(
+          owner,
+          write.rows.map(([id]) => id),
+        )
+    if (stage === "acknowledged") return
+    this.#observe(round)
+    write.onFailed()
+  }
+
+  #observe({ write, stage, asked, holders, repaired }: Round): void {
+    const isReached = stage === "acknowledged"
+    write.observed?.({ isReached, asked: [...asked], answered: [...holders], repaired: [...repaired] })
+  }
+}
+
+/** Returns the updates that a replica at `versions` needs. Rows without a listed version are sent in full. */
+function missingUpdatesOf(
+  rows: ReadonlyArray<ActorRow>,
+  versions: ReadonlyArray<RowUpdate>,
+): ReadonlyArray<RowUpdate> {
+  const stated = new Map(versions)
+  return rows.map(([id, row]) => {
+    const theirs = stated.get(id)
+    return [id, theirs === undefined ? row.bytes : row.updateSince(updateVersionOf(theirs))]
+  })
+}

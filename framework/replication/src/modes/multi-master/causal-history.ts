@@ -1,0 +1,100 @@
+import type { ByteReader, ByteWriter } from "@lockstep/core"
+import { type Dot, VersionVector, type WriterId } from "../../crdt/version.ts"
+import type { IncarnationId } from "./message.ts"
+
+/** Incarnations remembered per writer. Older records are compared by sequence number only. */
+const INCARNATIONS_MAX = 16
+
+/** Marks that a writer's records from `seq` onwards were created by incarnation `run`. */
+interface IncarnationStart {
+  readonly seq: number
+  readonly run: IncarnationId
+}
+
+/**
+ * A version vector that also tracks which incarnation created each record.
+ *
+ * If a record is lost from every disk, a later incarnation of its writer reuses the sequence number. A client
+ * that observed the lost record must not mistake the new one for it. Raft uses terms in the same way to
+ * distinguish entries at one index.
+ */
+export class CausalHistory {
+  readonly vector: VersionVector
+  /** The first record of each incarnation, per writer, in ascending order. */
+  readonly #starts = new Map<WriterId, ReadonlyArray<IncarnationStart>>()
+
+  constructor(vector = new VersionVector()) {
+    this.vector = vector
+  }
+
+  /** Reads a history written by `encode()`. Throws {@link Malformed} if the bytes are invalid. */
+  static decode(reader: ByteReader): CausalHistory {
+    const history = new CausalHistory(VersionVector.decode(reader))
+    for (const [name] of history.vector.entries()) {
+      const starts: Array<IncarnationStart> = []
+      for (let left = reader.count(); left > 0; left--)
+        starts.push({ seq: reader.varint(), run: reader.string() })
+      history.#starts.set(name, starts)
+    }
+    return history
+  }
+
+  encode(writer: ByteWriter): void {
+    this.vector.encode(writer)
+    for (const [name] of this.vector.entries()) {
+      const starts = this.#starts.get(name) ?? []
+      writer.varint(starts.length)
+      for (const { seq, run } of starts) {
+        writer.varint(seq)
+        writer.string(run)
+      }
+    }
+  }
+
+  /** Adds a writer's next record, which incarnation `run` created. */
+  advance(dot: Dot, run: IncarnationId): void {
+    this.vector.advance(dot)
+    const starts = this.#starts.get(dot.writer) ?? []
+    if (starts.at(-1)?.run !== run)
+      this.#starts.set(dot.writer, [...starts, { seq: dot.seq, run }].slice(-INCARNATIONS_MAX))
+  }
+
+  /** Whether this history contains every record of `other`, created by the same incarnations. */
+  covers(other: CausalHistory): boolean {
+    if (!this.vector.covers(other.vector)) return false
+    for (const [writer, starts] of other.#starts) {
+      const [ours, theirs] = [this.#startOf(writer, other.vector.last(writer)), starts.at(-1)]
+      if (ours !== undefined && theirs !== undefined && ours.run !== theirs.run) return false
+    }
+    return true
+  }
+
+  /** Merges `other` into this history, keeping the longer history of each writer. */
+  merge(other: CausalHistory): void {
+    for (const [writer, starts] of other.#starts)
+      if (other.vector.last(writer) > this.vector.last(writer)) this.#starts.set(writer, starts)
+    this.vector.merge(other.vector)
+  }
+
+  /** Returns a copy truncated to `vector`. */
+  upTo(vector: VersionVector, incarnationsMax = INCARNATIONS_MAX): CausalHistory {
+    const part = new CausalHistory(this.vector.meet(vector))
+    for (const [writer, starts] of this.#starts) {
+      const last = part.vector.last(writer)
+      if (last > 0) part.#starts.set(writer, starts.filter(({ seq }) => seq <= last).slice(-incarnationsMax))
+    }
+    return part
+  }
+
+  /**
+   * Returns a copy truncated to `vector` for use in a client session. Keeps only the incarnation of each
+   * writer's last record.
+   */
+  sessionAt(vector: VersionVector): CausalHistory {
+    return this.upTo(vector, 1)
+  }
+
+  #startOf(writer: WriterId, seq: number): IncarnationStart | undefined {
+    return this.#starts.get(writer)?.findLast((start) => start.seq <= seq)
+  }
+}

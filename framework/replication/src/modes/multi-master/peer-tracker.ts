@@ -1,0 +1,208 @@
+import { invariant, type ReplicaId, type Roster } from "@lockstep/core"
+import { VersionVector } from "../../crdt/version.ts"
+import type { PeerMessage, IncarnationId } from "./message.ts"
+
+/** Superseded incarnations remembered per peer. */
+const SUPERSEDED_MAX = 16
+/**
+ * A peer that is silent for this long counts as unreachable. Every replica sends a message at least once a
+ * second.
+ */
+export const PEER_TIMEOUT_MS = 3000
+/**
+ * Delay before requesting missing records from a peer that has them, and the interval between such requests.
+ */
+const REPAIR_DELAY_MS = 50
+const REPAIR_RETRY_MS = 250
+
+interface Peer {
+  run: IncarnationId
+  /** Earlier incarnations of the peer, which `run` has superseded. */
+  former: ReadonlyArray<IncarnationId>
+  /** How often the peer's incarnation has changed. */
+  changes: number
+  /** The records on the peer's disk when it first acknowledged this incarnation as a roster member. */
+  baseline: VersionVector | undefined
+  lastMessageAtMs: number
+  /** The records on the peer's disk, as last reported. */
+  seen: VersionVector | undefined
+  /**
+   * Lower bound on the dependencies of any record still to arrive from the peer. The report in `next`
+   * replaces it once all records that the peer had at that time are applied here.
+   */
+  known: VersionVector | undefined
+  next: Pick<Seen, "seen" | "since"> | undefined
+  /** Time since which the peer has had records that are missing here. */
+  aheadSinceMs: number | undefined
+  requestedAtMs: number
+}
+
+type Seen = PeerMessage & { readonly _tag: "Seen" }
+
+/**
+ * Tracks the other replicas of the partition: their incarnations, their reachability, and the records that
+ * they have.
+ */
+export class PeerTracker {
+  readonly #peers = new Map<ReplicaId, Peer>()
+  readonly #replica: ReplicaId
+  readonly #run: IncarnationId
+  #voters: ReadonlyArray<ReplicaId> = []
+  #members: ReadonlyArray<ReplicaId> = []
+
+  constructor(replica: ReplicaId, run: IncarnationId, roster: Roster) {
+    this.#replica = replica
+    this.#run = run
+    this.updateRoster(roster)
+  }
+
+  /** The other voters. */
+  get voters(): ReadonlyArray<ReplicaId> {
+    return this.#voters
+  }
+
+  /** The other voters and standbys. */
+  get members(): ReadonlyArray<ReplicaId> {
+    return this.#members
+  }
+
+  /**
+   * The latest known incarnation of each member. Reporting an incarnation promises that no record becomes
+   * stable without it.
+   */
+  get heard(): ReadonlyMap<ReplicaId, IncarnationId> {
+    const members = [...this.#peers].filter(([replica]) => this.#members.includes(replica))
+    return new Map(members.map(([replica, { run }]) => [replica, run]))
+  }
+
+  updateRoster({ voters, standbys }: Roster): void {
+    this.#voters = voters.filter((other) => other !== this.#replica)
+    this.#members = [...voters, ...standbys].filter((other) => other !== this.#replica)
+  }
+
+  /** The other members, plus reachable replicas that are about to be added or were just removed. */
+  participants(nowMs: number): ReadonlyArray<ReplicaId> {
+    const all = [...this.#members]
+    for (const replica of this.#peers.keys())
+      if (!all.includes(replica) && this.isReachable(replica, nowMs)) all.push(replica)
+    return all
+  }
+
+  isReachable(replica: ReplicaId, nowMs: number): boolean {
+    const peer = this.#peers.get(replica)
+    return peer !== undefined && nowMs < peer.lastMessageAtMs + PEER_TIMEOUT_MS
+  }
+
+  baselineOf(replica: ReplicaId): VersionVector | undefined {
+    return this.#peers.get(replica)?.baseline
+  }
+
+  seenBy(replica: ReplicaId): VersionVector | undefined {
+    return this.#peers.get(replica)?.seen
+  }
+
+  /**
+   * Records a message from incarnation `run` of a peer. Returns `"former"` if a later incarnation has
+   * superseded it.
+   */
+  observeIncarnation(from: ReplicaId, run: IncarnationId, nowMs: number): "new" | "known" | "former" {
+    const peer = this.#peers.get(from)
+    if (peer?.run === run) {
+      peer.lastMessageAtMs = nowMs
+      return "known"
+    }
+    if (peer?.former.includes(run) === true) return "former"
+    this.#peers.set(from, {
+      run,
+      former: peer === undefined ? [] : [...peer.former, peer.run].slice(-SUPERSEDED_MAX),
+      changes: (peer?.changes ?? 0) + 1,
+      lastMessageAtMs: nowMs,
+      baseline: undefined,
+      seen: undefined,
+      known: undefined,
+      next: undefined,
+      aheadSinceMs: undefined,
+      requestedAtMs: Number.NEGATIVE_INFINITY,
+    })
+    return "new"
+  }
+
+  /**
+   * Returns the nonce for a `Probe`. Incarnation ids are unordered, so a delayed message can make a dead
+   * incarnation supersede the live one. An incarnation that echoes this nonce was alive after the last
+   * change, so it is the later one.
+   */
+  nonceFor(replica: ReplicaId): string {
+    return `${this.#run}.${this.#peers.get(replica)?.changes ?? 0}`
+  }
+
+  handleEcho(from: ReplicaId, { nonce, run }: PeerMessage & { readonly _tag: "Echo" }): void {
+    const peer = this.#peers.get(from)
+    if (peer !== undefined && nonce === this.nonceFor(from))
+      peer.former = peer.former.filter((other) => other !== run)
+  }
+
+  handleSeen(from: ReplicaId, { run, seen, since, heard }: Seen): void {
+    const peer = this.#peers.get(from)
+    invariant(peer?.run === run, "a Seen message must come from the peer's current incarnation")
+    peer.baseline = heard.get(this.#replica) === this.#run ? (peer.baseline ?? seen) : undefined
+    peer.seen = seen
+    peer.next ??= { seen, since }
+  }
+
+  /** Whether a reachable peer has records that are missing here. */
+  isAnyAhead(applied: VersionVector, nowMs: number): boolean {
+    return [...this.#peers.values()].some(
+      ({ seen, lastMessageAtMs }) =>
+        seen !== undefined && !applied.covers(seen) && nowMs < lastMessageAtMs + PEER_TIMEOUT_MS,
+    )
+  }
+
+  /** Whether at least one other voter has persisted every record in `seen`. */
+  isHeldByAnotherVoter(seen: VersionVector): boolean {
+    return this.#voters.some((voter) => this.seenBy(voter)?.covers(seen) === true)
+  }
+
+  /**
+   * Returns the causally stable vector: the records that all participants have, and for which every
+   * concurrent record is already applied here. See Baquero, Almeida and Shoker, Pure operation-based
+   * replicated data types, 2017.
+   */
+  stable(applied: VersionVector, since: VersionVector, nowMs: number): VersionVector {
+    let stable = since.copy()
+    for (const replica of this.participants(nowMs)) {
+      const peer = this.#peers.get(replica)
+      if (peer === undefined) return EMPTY_VECTOR
+      if (peer.next !== undefined && applied.covers(peer.next.seen)) {
+        peer.known = peer.next.since
+        peer.next = undefined
+      }
+      if (peer.known === undefined) return EMPTY_VECTOR
+      if (!peer.known.covers(stable)) stable = stable.meet(peer.known)
+    }
+    return stable
+  }
+
+  /** Returns a peer to request missing records from, once they have been missing for `REPAIR_DELAY_MS`. */
+  pickRepairSource(applied: VersionVector, nowMs: number): ReplicaId | undefined {
+    let found: ReplicaId | undefined
+    for (const [replica, peer] of this.#peers) {
+      if (peer.seen === undefined || !this.isReachable(replica, nowMs) || applied.covers(peer.seen))
+        peer.aheadSinceMs = undefined
+      else if (
+        nowMs >= (peer.aheadSinceMs ??= nowMs) + REPAIR_DELAY_MS &&
+        nowMs >= peer.requestedAtMs + REPAIR_RETRY_MS
+      )
+        found ??= replica
+    }
+    if (found !== undefined) this.markRequested(found, nowMs)
+    return found
+  }
+
+  markRequested(replica: ReplicaId, nowMs: number): void {
+    const peer = this.#peers.get(replica)
+    if (peer !== undefined) peer.requestedAtMs = nowMs
+  }
+}
+
+const EMPTY_VECTOR = new VersionVector()

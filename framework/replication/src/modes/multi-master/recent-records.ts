@@ -1,0 +1,87 @@
+import { VersionVector } from "../../crdt/version.ts"
+import type { EncodedRecord } from "./record.ts"
+
+/** Approximate size limit of one reply to a request for missing records. */
+const REPLY_BYTES = 512 * 1024
+/** Approximate limit on the bytes of records retained for unreachable peers. */
+const RECENT_BYTES_MAX = 64 * 1024 * 1024
+
+/**
+ * The records, from all writers, that peers may still request. Kept in the order in which this replica
+ * applied them.
+ */
+export class RecentRecords {
+  /** The records that are not available from this buffer. */
+  #discarded = new VersionVector()
+  #records: Array<EncodedRecord> = []
+  #bytes = 0
+  readonly #bytesMax: number
+
+  /**
+   * Retains up to two checkpoint intervals of records. A peer that is further behind must fetch a checkpoint.
+   */
+  constructor(checkpointEveryBytes = RECENT_BYTES_MAX) {
+    this.#bytesMax = Math.min(RECENT_BYTES_MAX, 2 * checkpointEveryBytes)
+  }
+
+  get size(): number {
+    return this.#records.length
+  }
+
+  /** Clears the buffer, and marks all records in `seen` as discarded. */
+  startAfter(seen: VersionVector): void {
+    this.#discarded = seen.copy()
+    this.#records = []
+    this.#bytes = 0
+  }
+
+  add(written: EncodedRecord): void {
+    if (this.#discarded.has(written.record.dot)) return
+    this.#records.push(written)
+    this.#bytes += written.bytes.length
+  }
+
+  /** Whether the buffer still holds every record that a peer at `seen` is missing. */
+  hasAllAfter(seen: VersionVector): boolean {
+    return seen.covers(this.#discarded)
+  }
+
+  /**
+   * Returns the records that a peer at `seen` is missing, in causal order. Returns undefined if some were
+   * discarded.
+   */
+  since(
+    seen: VersionVector,
+  ): { readonly records: ReadonlyArray<Uint8Array>; readonly isMore: boolean } | undefined {
+    if (!this.hasAllAfter(seen)) return undefined
+    const records: Array<Uint8Array> = []
+    let size = 0
+    for (const { record, bytes } of this.#records) {
+      if (seen.has(record.dot)) continue
+      if (size >= REPLY_BYTES) return { records, isMore: true }
+      records.push(bytes)
+      size += bytes.length
+    }
+    return { records, isMore: false }
+  }
+
+  /** Returns the first retained record that `seen` does not cover. */
+  firstAfter(seen: VersionVector): EncodedRecord | undefined {
+    return this.#records.find(({ record }) => !seen.has(record.dot))
+  }
+
+  /**
+   * Discards records that all peers have, and the oldest records while over the size limit. Never discards a
+   * record that is not in the persisted checkpoint (`kept`), because a peer would then have no way to get it.
+   */
+  trim(kept: VersionVector, stable: VersionVector): void {
+    let count = 0
+    for (const { record, bytes } of this.#records) {
+      if (!kept.has(record.dot) || (!stable.has(record.dot) && this.#bytes <= this.#bytesMax)) break
+      this.#discarded.advance(record.dot)
+      this.#bytes -= bytes.length
+      count++
+    }
+    if (count > 0) this.#records.splice(0, count)
+  }
+}

@@ -1,0 +1,157 @@
+import { NoQuorum, type ReplicaId, type Roster } from "@lockstep/core"
+import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
+import type { Reply } from "./request.ts"
+import type { ReplicaIncarnation } from "./in-flight-batch.ts"
+
+/**
+ * Interval between `Locate` rounds: `LOCATE_MS` while no replica is selected, `SUSPECT_MS` while the selected
+ * one is unresponsive.
+ */
+const LOCATE_MS = 100
+const SUSPECT_MS = 250
+/** A client sends `Locate` again after being idle, or after using a remote replica, for this long. */
+const STALE_MS = 3000
+/** After this many `Locate` rounds without a reply, the roster may be outdated and is read again. */
+const UNANSWERED_ROUNDS_MAX = 5
+/**
+ * Remote replicas are eligible from this `Locate` round onwards, which gives a local replica time to reply
+ * first.
+ */
+const LOCAL_ONLY_ROUNDS = 2
+
+/**
+ * Selects the replica that a client sends to, and keeps it until it becomes unreachable. Prefers a _local_
+ * replica, one connected to the same NATS server as the client, because a partition between sites cannot
+ * separate the two. Otherwise the first replica to reply wins.
+ */
+export class ReplicaSelector {
+  /** The NATS server that the client is connected to. */
+  server = ""
+  /** The NATS server that each replica last reported. */
+  readonly #servers = new Map<ReplicaId, string>()
+  readonly #rosterNews = new RosterRefreshBackoff()
+  #roster: Roster
+  #selected: ReplicaIncarnation | undefined
+  #locateAtMs = Number.NEGATIVE_INFINITY
+  /** Time of the first `Locate` round since the selected replica last replied. */
+  #suspectedAtMs: number | undefined
+  #unansweredRounds = 0
+  #lastReplyAtMs = 0
+  /** A local replica that replied while a remote one was selected. */
+  #local: { readonly place: ReplicaIncarnation; readonly heardAtMs: number } | undefined
+  #localSearchAtMs = 0
+  /** Number of `Locate` rounds left before remote replicas become eligible. */
+  #localOnlyRoundsLeft = LOCAL_ONLY_ROUNDS
+
+  constructor(roster: Roster) {
+    this.#roster = roster
+  }
+
+  get place(): ReplicaIncarnation | undefined {
+    return this.#selected
+  }
+
+  get voters(): ReadonlyArray<ReplicaId> {
+    return this.#roster.voters
+  }
+
+  /** Adopts the roster if its epoch is newer, and returns whether it did. */
+  updateRoster(roster: Roster): boolean {
+    if (roster.epoch <= this.#roster.epoch) return false
+    this.#roster = roster
+    this.#rosterNews.reset()
+    this.#local = undefined
+    if (this.#selected !== undefined && !roster.voters.includes(this.#selected.replica)) this.deselect()
+    return true
+  }
+
+  /** Whether to read the roster again now; backs off while it stays the same. */
+  isRosterDue(nowMs: number): boolean {
+    return this.#rosterNews.tryRefresh(nowMs)
+  }
+
+  /**
+   * Switches to a local replica if one was found, and drops a stale selection. Call only while nothing is in
+   * flight, so that a switch cannot reorder calls.
+   */
+  reconsider(nowMs: number): void {
+    if (this.#local !== undefined) this.#select(this.#local.place, this.#local.heardAtMs)
+    if (this.#selected === undefined || nowMs < this.#lastReplyAtMs + STALE_MS) return
+    // the replica may be down, and a command sent to it could end with an unknown outcome
+    if (this.#isLocal(this.#selected.replica)) this.#localOnlyRoundsLeft = LOCAL_ONLY_ROUNDS
+    this.deselect()
+  }
+
+  /**
+   * Whether to check now for a local replica. True at most once per `STALE_MS`, while a remote replica is
+   * selected.
+   */
+  shouldSearchForLocal(nowMs: number): boolean {
+    if (this.#selected === undefined || nowMs < this.#localSearchAtMs) return false
+    this.#localSearchAtMs = nowMs + STALE_MS
+    return !this.#isLocal(this.#selected.replica)
+  }
+
+  /** Clears the selection, and allows a `Locate` round immediately. */
+  deselect(): void {
+    this.#selected = this.#suspectedAtMs = undefined
+    this.#locateAtMs = Number.NEGATIVE_INFINITY
+  }
+
+  /**
+   * Returns the voters to send `Locate` to, and whether to read the roster again. Returns undefined if the
+   * last round was too recent.
+   */
+  startLocateRound(
+    nowMs: number,
+  ): { readonly voters: ReadonlyArray<ReplicaId>; readonly needsRoster: boolean } | undefined {
+    if (nowMs < this.#locateAtMs) return undefined
+    this.#locateAtMs = nowMs + (this.#selected === undefined ? LOCATE_MS : SUSPECT_MS)
+    if (this.#selected !== undefined) this.#suspectedAtMs ??= nowMs
+    if (this.#localOnlyRoundsLeft > 0) this.#localOnlyRoundsLeft--
+    const needsRoster = ++this.#unansweredRounds > UNANSWERED_ROUNDS_MAX && this.isRosterDue(nowMs)
+    return { voters: this.voters, needsRoster }
+  }
+
+  /** Updates the selection from a reply. Returns whether a different replica or incarnation was selected. */
+  handleReply(replica: ReplicaId, reply: Reply, nowMs: number): boolean {
+    if (reply._tag === "Unavailable") {
+      if (this.#local?.place.replica === replica) this.#local = undefined
+      if (this.#selected?.replica === replica) this.deselect()
+      return false
+    }
+    const { run } = reply
+    this.#unansweredRounds = 0
+    if (!this.voters.includes(replica)) return false
+    if (reply._tag === "Here") this.#servers.set(replica, reply.server)
+    const before = this.#selected
+    if (this.#localOnlyRoundsLeft > 0 && !this.#isLocal(replica)) return false
+    if (before !== undefined && this.#isLocal(replica) && !this.#isLocal(before.replica))
+      this.#local = { place: { replica, run }, heardAtMs: nowMs }
+    if (before === undefined || before.replica === replica) this.#lastReplyAtMs = nowMs
+    if (before?.replica === replica) this.#suspectedAtMs = undefined
+    const isGone = this.#suspectedAtMs !== undefined && nowMs >= this.#suspectedAtMs + SUSPECT_MS
+    if (before !== undefined && before.replica !== replica && !isGone) return false
+    if (before?.replica === replica && before.run === run) return false
+    this.#select({ replica, run }, nowMs)
+    return true
+  }
+
+  #select(place: ReplicaIncarnation, heardAtMs: number): void {
+    this.#selected = place
+    this.#lastReplyAtMs = heardAtMs
+    this.#localSearchAtMs = heardAtMs + STALE_MS
+    this.#suspectedAtMs = this.#local = undefined
+    this.#localOnlyRoundsLeft = 0
+  }
+
+  #isLocal(replica: ReplicaId): boolean {
+    return this.#servers.get(replica) === this.server
+  }
+
+  /** Creates the error for commands that no replica accepted before the deadline. They were not executed. */
+  unreachableError(): NoQuorum {
+    const [missing, detail] = [this.voters, "No replica replied before the deadline."]
+    return new NoQuorum({ needed: 1, testimonies: [], missing, command: undefined, seq: undefined, detail })
+  }
+}

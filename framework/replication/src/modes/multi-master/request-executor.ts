@@ -1,0 +1,317 @@
+import type { ExecutionResult } from "@lockstep/actor"
+import { type Batch, type ClientId, encodeVote, invariant, RecentMap } from "@lockstep/core"
+import type { HybridClock } from "../../crdt/clock.ts"
+import { VersionVector } from "../../crdt/version.ts"
+import { ActorLocks } from "../../replica/actor-locks.ts"
+import {
+  changedRows,
+  clientEnvelopeOf,
+  isQuery,
+  batchKeyOf,
+  encodeRefusals,
+  type BatchWork,
+  batchWorkOf,
+} from "../../replica/batch-work.ts"
+import { encodeRecord, type OperationRecord, type EncodedRecord } from "./record.ts"
+import type { ReplicaState } from "./replica-state.ts"
+import { type ExecuteRequest, encodeReply, type Reply } from "./request.ts"
+
+/** Maximum number of batches that are executing or waiting. */
+const EXECUTING_MAX = 4096
+/** Minimum interval between records that carry the stable vector. */
+const STABLE_INTERVAL_MS = 1000
+/** How long a batch waits for this replica to catch up with the client's session. */
+const SESSION_WAIT_MS = 1000
+/** Minimum number of recent refusals that are remembered. */
+const REFUSALS_RETAINED = 4 * EXECUTING_MAX
+
+/** A request that cannot start yet. */
+interface HeldRequest {
+  readonly request: ExecuteRequest
+  readonly sinceMs: number
+}
+
+/**
+ * A result that creates no record. It is sent once the journal is synced up to `position`, because the
+ * client's session covers only persisted records.
+ */
+interface PendingRead {
+  readonly position: number
+  readonly batch: Batch
+  readonly outcomes: Buffer
+}
+
+/** Executes client batches at this replica, each at most once, and replies when the result is persisted. */
+export class RequestExecutor {
+  readonly #state: ReplicaState
+  readonly #clock: HybridClock
+  readonly #locks = new ActorLocks()
+  /** Completion callbacks of running executions, by token. */
+  readonly #executing = new Map<number, (executed: ExecutionResult) => void>()
+  /** Keys (client, session, number) of the command batches that await a reply. */
+  readonly #inFlight = new Set<string>()
+  /**
+   * The causal dependencies of each started batch whose record is not yet persisted. Oldest first, so the
+   * first vector is the smallest.
+   */
+  readonly #dependencies = new Map<string, VersionVector>()
+  /** Recent refusals by batch key. Every other copy of a refused batch gets the same reply. */
+  readonly #refusals = new RecentMap<string, Reply>(2 * REFUSALS_RETAINED, () => 1)
+  /**
+   * For each redirected batch, the last copy number that was redirected. Copies up to that number are never
+   * executed here.
+   */
+  readonly #redirected = new RecentMap<string, { readonly copy: number }>(2 * REFUSALS_RETAINED, () => 1)
+  #announcedStable = EMPTY_VECTOR
+  #announcedStableAtMs = Number.NEGATIVE_INFINITY
+  #tokens = 0
+  #held: Array<HeldRequest> = []
+  #reads: Array<PendingRead> = []
+
+  constructor(state: ReplicaState, clock: HybridClock) {
+    this.#state = state
+    this.#clock = clock
+  }
+
+  /** Whether no client is waiting for a reply. */
+  get isIdle(): boolean {
+    return this.#executing.size + this.#inFlight.size + this.#held.length + this.#reads.length === 0
+  }
+
+  get #isFull(): boolean {
+    return this.#executing.size + this.#held.length + this.#reads.length >= EXECUTING_MAX
+  }
+
+  /**
+   * Returns the part of `seen` that every record yet to be persisted will depend on. Smaller than `seen`
+   * while older commands are still running.
+   */
+  dependencyFloor(seen: VersionVector): VersionVector {
+    const [oldest] = this.#dependencies.values()
+    return oldest === undefined ? seen : seen.meet(oldest)
+  }
+
+  handleRequest(request: ExecuteRequest, sinceMs = this.#state.nowMs): void {
+    const batch = clientEnvelopeOf(request.client, request.envelope)
+    if (batch?._tag !== "Batch") return
+    const { store: ledger, nowMs, identity, readiness } = this.#state
+    const isRead = isQuery(batch, this.#state.options.definitions)
+    if (!isRead && this.#handleIfDuplicate(batch, request)) return
+    const key = batchKeyOf(batch)
+    const refusal = this.#refusals.get(key)
+    if (refusal !== undefined) return this.#sendReply(batch.client, refusal)
+    if (readiness.isUnavailable || request.copy <= (this.#redirected.get(key)?.copy ?? -1))
+      return this.#redirect(batch, request)
+    const isBehind = !ledger.history.covers(request.seen)
+    if (isBehind && nowMs >= sinceMs + SESSION_WAIT_MS)
+      return this.#decline(batch, { _tag: "Behind", run: identity.run, number: batch.number })
+    if (this.#isFull)
+      return this.#refuse(batch, `the replica is at its limit of ${EXECUTING_MAX} pending batches`)
+    if (!readiness.isReady || isBehind || (!isRead && identity.writer(ledger.applied, nowMs) === undefined))
+      this.#held.push({ request, sinceMs })
+    else if (isRead) this.#read(batch)
+    else this.#execute(batch)
+  }
+
+  executed(executed: ExecutionResult): void {
+    const then = this.#executing.get(executed.token)
+    this.#executing.delete(executed.token)
+    then?.(executed)
+  }
+
+  /** Handles newly persisted records, and replies to the clients that wait for them. */
+  journaled(written: ReadonlyArray<EncodedRecord>): void {
+    for (const { record } of written) {
+      this.#dependencies.delete(batchKeyOf(record))
+      if (this.#inFlight.delete(batchKeyOf(record))) this.#replyWithOutcomes(record, record.outcomes)
+    }
+    this.#replyToDurableReads()
+  }
+
+  /** Retries the held requests. Call after a tick or any change that may unblock them. */
+  resumeHeld(): void {
+    const held = this.#held
+    if (held.length === 0) return
+    this.#held = []
+    for (const { request, sinceMs } of held) this.handleRequest(request, sinceMs)
+  }
+
+  /**
+   * Handles a batch that must not be executed because it is finished, in progress, or addressed to another
+   * incarnation. Returns false if the batch should be executed.
+   */
+  #handleIfDuplicate(batch: Batch, request: ExecuteRequest): boolean {
+    if (this.#inFlight.has(batchKeyOf(batch))) return true // the reply follows when the record is persisted
+    const found = this.#state.store.lookUp(batch)
+    switch (found._tag) {
+      case "Answered":
+        // otherwise the client resends
+        if (!this.#isFull) this.#replyOnceDurable(batch, found.answer.outcomes)
+        return true
+      case "Settled":
+        return true
+      case "Expired":
+      case "Overlapping":
+        this.#replyWithOutcomes(batch, encodeRefusals(batch, found._tag))
+        return true
+      case "Fresh":
+        if (request.run === this.#state.identity.run) return false
+        this.#replyUnrecorded(batch, request)
+        return true
+    }
+  }
+
+  #execute(batch: Batch): void {
+    const { store: ledger, readiness } = this.#state
+    invariant(
+      readiness.isRecovered && readiness.role === "voter",
+      "only a recovered voter may execute commands",
+    )
+    this.#inFlight.add(batchKeyOf(batch))
+    let [after, stable] = [ledger.applied, EMPTY_VECTOR]
+    let folds: ReadonlyArray<Uint8Array> = []
+    this.#launch(batch, "command", {
+      begin: (actors) => {
+        after = ledger.applied.copy()
+        this.#dependencies.set(batchKeyOf(batch), after)
+        stable = this.#newlyStable()
+        if (!stable.isEmpty) folds = actors.map(({ id }) => ledger.planCompaction(id, stable))
+      },
+      end: ({ outcomes, rows }, actors) => {
+        const { identity, nowMs, wallMs, emit: say } = this.#state
+        const writer = identity.writer(ledger.applied, nowMs)
+        invariant(writer !== undefined, "a replica must have a writer name before it executes commands")
+        invariant(after.covers(stable), "a record may compact only writes that its commands observed")
+        const { client, session, number, settledBelow, commands } = batch
+        const record: OperationRecord = {
+          dot: { writer, seq: ledger.applied.last(writer) + 1 },
+          stamp: { ...this.#clock.tick(wallMs), writer },
+          run: identity.run,
+          after,
+          stable,
+          folds: folds.filter((_, i) => rows[i] !== undefined),
+          client,
+          session,
+          number,
+          count: commands.length,
+          settledBelow,
+          outcomes,
+          rows: changedRows(actors, rows),
+        }
+        ledger.append([{ record, bytes: encodeRecord(record) }], say)
+        this.#state.shipments.recorded(record.dot, { position: ledger.position, traces: batch.traces })
+      },
+    })
+  }
+
+  /**
+   * Returns the stable vector to put in the next record, or an empty vector if it is unchanged or was
+   * included recently. Rate-limited because it makes records larger.
+   */
+  #newlyStable(): VersionVector {
+    const { stable, nowMs } = this.#state
+    if (nowMs < this.#announcedStableAtMs + STABLE_INTERVAL_MS || this.#announcedStable.covers(stable))
+      return EMPTY_VECTOR
+    this.#announcedStableAtMs = nowMs
+    return (this.#announcedStable = stable)
+  }
+
+  #read(batch: Batch): void {
+    this.#launch(batch, "query", {
+      begin: () => undefined,
+      end: ({ outcomes }) => this.#replyOnceDurable(batch, outcomes),
+    })
+  }
+
+  #replyOnceDurable(batch: Batch, outcomes: Buffer): void {
+    this.#reads.push({ position: this.#state.store.position, batch, outcomes })
+    this.#replyToDurableReads()
+  }
+
+  /** Runs the batch once it holds the locks on its actors, against their state at that time. */
+  #launch(
+    batch: Batch,
+    kind: "command" | "query",
+    then: {
+      begin: (actors: BatchWork["actors"]) => void
+      end: (executed: ExecutionResult, actors: BatchWork["actors"]) => void
+    },
+  ): void {
+    const { actors, commands } = batchWorkOf(batch)
+    const token = ++this.#tokens
+    const { client, session, number } = batch
+    let lock: ReturnType<ActorLocks["add"]> | undefined
+    // Register the callback first: the execution may start as soon as the locks are requested.
+    this.#executing.set(token, (executed) => {
+      this.#state.executed += batch.commands.length
+      then.end(executed, actors)
+      lock?.end()
+    })
+    lock = this.#locks.add({
+      actors,
+      begin: () => {
+        const { identity, store: ledger, nowMs, emit: say } = this.#state
+        const writer = kind === "command" ? identity.writer(ledger.applied, nowMs) : undefined
+        then.begin(actors)
+        const rows = actors.map((name) => ledger.copyForExecution(name))
+        const room = ledger.outcomeBytesMax(batch, kind)
+        say({
+          _tag: "Execute",
+          execution: { token, client, session, number, actors: rows, commands, room, kind, writer },
+        })
+      },
+    })
+  }
+
+  #replyToDurableReads(): void {
+    if (this.#reads.length === 0) return
+    const { synced } = this.#state.store
+    const ready = this.#reads.filter(({ position }) => position <= synced)
+    this.#reads = this.#reads.filter(({ position }) => position > synced)
+    for (const { batch, outcomes } of ready) this.#replyWithOutcomes(batch, outcomes)
+  }
+
+  #replyWithOutcomes({ client, number }: Pick<Batch, "client" | "number">, outcomes: Buffer): void {
+    const { identity, store: ledger } = this.#state
+    const seen = ledger.history.sessionAt(ledger.durable)
+    this.#sendReply(client, { _tag: "Answered", run: identity.run, number, seen }, outcomes)
+  }
+
+  #replyUnrecorded({ client, number }: Batch, { replica, copy }: ExecuteRequest): void {
+    const { identity, options, store: ledger } = this.#state
+    const isFinal = replica === options.replica && identity.hasAllOwnRecords(ledger.applied)
+    this.#sendReply(client, { _tag: "Unrecorded", run: identity.run, number, copy, isFinal })
+  }
+
+  #redirect(batch: Batch, { copy }: ExecuteRequest): void {
+    const { identity, readiness } = this.#state
+    const about = { run: identity.run, number: batch.number, copy }
+    this.#redirected.set(batchKeyOf(batch), {
+      copy: Math.max(copy, this.#redirected.get(batchKeyOf(batch))?.copy ?? 0),
+    })
+    // Older clients do not understand `Unavailable`. This reply makes them resend until the process has
+    // stopped.
+    if (readiness.leavingSinceMs !== undefined)
+      this.#sendReply(batch.client, { _tag: "Unrecorded", ...about, isFinal: false })
+    this.#sendReply(batch.client, { _tag: "Unavailable", ...about })
+  }
+
+  #refuse(batch: Batch, detail: string): void {
+    this.#decline(batch, { _tag: "Refused", run: this.#state.identity.run, number: batch.number, detail })
+  }
+
+  /** Sends a refusal, and guarantees that this incarnation executes no copy of the batch. */
+  #decline(batch: Batch, refusal: Reply): void {
+    this.#refusals.set(batchKeyOf(batch), refusal)
+    this.#sendReply(batch.client, refusal)
+  }
+
+  #sendReply(client: ClientId, reply: Reply, outcomes: Buffer = NO_OUTCOMES): void {
+    const { options, emit: say } = this.#state
+    for (const bytes of encodeVote(options.replica, encodeReply(reply), outcomes))
+      say({ _tag: "Send", to: client, bytes })
+  }
+}
+
+const NO_OUTCOMES = Buffer.alloc(0)
+const EMPTY_VECTOR = new VersionVector()

@@ -1,0 +1,390 @@
+import type { ActorToExecute } from "@lockstep/actor"
+import {
+  type BatchAdmission,
+  type Batch,
+  BATCH_OUTCOME_BYTES_MAX,
+  type Digest,
+  digest,
+  invariant,
+  Malformed,
+  SessionTable,
+  StateTree,
+} from "@lockstep/core"
+import {
+  RESIDENT_ACTOR_BYTES_MAX,
+  type Checkpoint,
+  type CheckpointChanges,
+} from "../../protocol/checkpoint.ts"
+import { CheckpointedRows } from "../../storage/checkpointed-rows.ts"
+import { CrdtDocument, type LostAssignment } from "../../crdt/document.ts"
+import { VersionVector, type WriterId } from "../../crdt/version.ts"
+import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
+import { actorRowIdPrefix, isActorRowId, sessionRowId, sessionOf } from "../../storage/row.ts"
+import type { ActorName } from "../../replica/batch-work.ts"
+import { StoreDamaged } from "../../storage/store-damaged.ts"
+import { DocumentCache } from "./document-cache.ts"
+import { isCausallyReady } from "./causal-buffer.ts"
+import { CausalHistory } from "./causal-history.ts"
+import { isWriterOf } from "./writer-identity.ts"
+import { decodeJoinEntry, encodeJoinEntry, type JoinEntry } from "./join-entry.ts"
+import { RecentRecords } from "./recent-records.ts"
+import { decodeRecord, type OperationRecord, type EncodedRecord } from "./record.ts"
+import { decodeSnapshot, prepareCheckpointHeader, type Snapshot } from "./snapshot.ts"
+
+/** A field assignment that was overwritten by a concurrent one, with the actor that it belongs to. */
+export interface OverwrittenField extends LostAssignment {
+  readonly type: string
+  readonly key: string
+}
+
+/** A journal write that is not yet synced to disk. */
+interface PendingWrite {
+  readonly write: number
+  readonly written: ReadonlyArray<EncodedRecord>
+  readonly joined: VersionVector | undefined
+}
+
+/**
+ * The state of a multi-master replica: actors, command outcomes, and the recent records that peers may still
+ * request. Applies each record once, after its causal dependencies.
+ */
+export class ReplicaStore {
+  /** The records applied to the actors. */
+  readonly history = new CausalHistory()
+  readonly applied = this.history.vector
+  /** The applied records that are also on this replica's disk: durable ≤ applied. */
+  readonly durable = new VersionVector()
+  readonly recent: RecentRecords
+  /**
+   * Journal records that could not be replayed because the checkpoint before them is damaged. They are
+   * applied once peers have sent their dependencies.
+   */
+  readonly unappliedRecords: Array<EncodedRecord> = []
+  readonly #replica: string
+  readonly #sessions: SessionTable
+  readonly #rows: CheckpointedRows
+  readonly #documents: DocumentCache
+  #writes: Array<PendingWrite> = []
+  #write = 0
+  #position = 0
+  #synced = 0
+  /** The writer name of this replica's latest record. */
+  #writer: WriterId | undefined
+  /** The latest timestamp of any applied record or merged checkpoint, in Unix milliseconds. */
+  #ms = 0
+  /**
+   * Version vectors of checkpoints: the last one started, those not yet persisted (by position), and the last
+   * one persisted.
+   */
+  #startedCheckpoint = new VersionVector()
+  #unpersistedCheckpoints = new Map<number, VersionVector>()
+  #persistedCheckpoint = new VersionVector()
+  /** A finished checkpoint, held back until the journal is synced up to its position. */
+  #complete: CheckpointChanges | undefined
+
+  constructor(options: ReplicaOptions) {
+    this.#replica = options.replica
+    this.#sessions = new SessionTable(options.sessionLimits)
+    this.#sessions.trackChanges()
+    this.#rows = new CheckpointedRows(options)
+    this.recent = new RecentRecords(options.checkpointEveryBytes)
+    this.#documents = new DocumentCache(
+      { read: (id) => this.#row(id), write: (id, row) => this.#rows.change(id, row, this.#position) },
+      options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX,
+    )
+    const snapshot = options.restore && this.#restore(options.restore)
+    for (const bytes of options.journal ?? []) this.#replay(bytes, snapshot)
+    this.#synced = this.#position
+    this.durable.merge(this.applied)
+  }
+
+  /** Number of journal entries, including those not yet synced. */
+  get position(): number {
+    return this.#position
+  }
+
+  /** Number of journal entries that are synced to disk. */
+  get synced(): number {
+    return this.#synced
+  }
+
+  get actors(): number {
+    return this.#rows.actors
+  }
+
+  get sessions(): number {
+    return this.#sessions.size
+  }
+
+  get writer(): WriterId | undefined {
+    return this.#writer
+  }
+
+  get ms(): number {
+    return this.#ms
+  }
+
+  /** Journal position of the last persisted checkpoint, or 0 if there is none. */
+  get checkpointed(): number {
+    return this.#rows.lastPersisted.position
+  }
+
+  /**
+   * Applies the records in order and emits their journal write. Each must be causally ready. Returns the
+   * assignments that concurrent ones overwrote.
+   */
+  append(
+    records: ReadonlyArray<EncodedRecord>,
+    emit: (output: ReplicaOutput) => void,
+  ): ReadonlyArray<OverwrittenField> {
+    const from = this.#position + 1
+    const lost = records.flatMap((written) => this.#apply(written))
+    const bytes = records.map((written) => written.bytes)
+    emit(this.#journal(from, bytes, { written: records, joined: undefined }))
+    return lost
+  }
+
+  /** Merges the state from a peer's checkpoint and emits its journal write. */
+  join(state: Omit<JoinEntry, "position">, emit: (output: ReplicaOutput) => void): void {
+    const join = { ...state, position: this.#position + 1 }
+    this.#join(join)
+    emit(this.#journal(join.position, [encodeJoinEntry(join)], { written: [], joined: join.seen.vector }))
+  }
+
+  /** Marks all journal writes up to `write` as synced, and returns their records. */
+  journaled(write: number): ReadonlyArray<EncodedRecord> {
+    const open = this.#writes.findIndex((other) => other.write > write)
+    const done = this.#writes.splice(0, open < 0 ? this.#writes.length : open)
+    for (const { written, joined } of done) {
+      for (const one of written) this.#markDurable(one)
+      if (joined !== undefined) {
+        this.durable.merge(joined)
+        this.recent.startAfter(this.durable)
+      }
+      this.#synced += written.length + (joined === undefined ? 0 : 1)
+    }
+    invariant(this.#synced <= this.#position, "the synced position must not exceed the journal position")
+    invariant(this.applied.covers(this.durable), "every durable record must be applied")
+    return done.flatMap(({ written }) => written)
+  }
+
+  /** Looks up a batch in the session table without modifying it. */
+  lookUp(batch: Batch): BatchAdmission {
+    return this.#sessions.isOpen(batch.client, batch.session) ? this.#sessions.peek(batch) : FRESH
+  }
+
+  /** Byte budget for the outcomes of a batch. Once it is used up, the remaining commands are postponed. */
+  outcomeBytesMax(batch: Batch, kind: "command" | "query"): number {
+    return kind === "query" ? BATCH_OUTCOME_BYTES_MAX : this.#sessions.outcomeCapacityBytes(batch)
+  }
+
+  /**
+   * Returns a copy of the actor's current state for an execution. Throws {@link StoreDamaged} if its row is
+   * corrupt.
+   */
+  copyForExecution(name: ActorName): ActorToExecute {
+    return this.#documents.copyForExecution(name)
+  }
+
+  /**
+   * Returns an encoded plan for compacting an actor's CRDT metadata up to `stable`. Throws
+   * {@link StoreDamaged} if its row is corrupt.
+   */
+  planCompaction(id: string, stable: VersionVector): Uint8Array {
+    return this.#documents.read(id).planCompaction(stable)
+  }
+
+  #row(id: string): Uint8Array | undefined {
+    try {
+      return this.#rows.get(id)
+    } catch (cause) {
+      if (cause instanceof Malformed) throw new StoreDamaged(cause.message, { cause })
+      throw cause
+    }
+  }
+
+  /**
+   * Digest of all actors. Equal on replicas that have applied the same records. Sessions are excluded,
+   * because each replica evicts sessions and outcomes independently.
+   */
+  digest(): Digest {
+    this.#documents.flush()
+    const tree = new StateTree()
+    for (const [id, bytes] of this.#rows.all()) tree.set(id, bytes)
+    return tree.root()
+  }
+
+  /** The encoded documents of one class. */
+  *documents(type: string): Iterable<Uint8Array> {
+    this.#documents.flush()
+    for (const [id, row] of this.#rows.all()) if (id.startsWith(actorRowIdPrefix(type))) yield row
+  }
+
+  /** The digest of each bucket of rows. */
+  buckets(): ReadonlyArray<Digest> {
+    this.#flush()
+    return this.#rows.tree().bucketDigests()
+  }
+
+  /**
+   * Returns a checkpoint that is ready to persist, if there is one. Starts a new checkpoint if one is due.
+   */
+  checkpoint(clockMs: number): CheckpointChanges | undefined {
+    // The batch count alone does not trigger a checkpoint of a large actor. The byte and command limits still
+    // do.
+    const position = this.#documents.isWorthCheckpoint ? this.#position : 0
+    if (this.#complete === undefined && this.#rows.isDue({ position, log: 0 })) this.#startCheckpoint(clockMs)
+    this.#complete ??= this.#rows.complete()
+    if (this.#complete === undefined || this.#complete.seq > this.#synced) return undefined
+    const complete = this.#complete
+    this.#complete = undefined
+    return complete
+  }
+
+  needsContinue(): boolean {
+    return this.#rows.needsContinue()
+  }
+
+  continueCheckpoint(): void {
+    this.#rows.proceed(this.#position)
+  }
+
+  tick(): void {
+    this.#rows.tick()
+  }
+
+  /**
+   * Whether the persisted checkpoint includes records that a peer at `seen` is missing. Also schedules a new
+   * checkpoint if state was merged since the last one, because no record carries that state.
+   */
+  canOfferCheckpoint(seen: VersionVector): boolean {
+    if (!this.recent.hasAllAfter(this.#startedCheckpoint)) this.#rows.wantsCheckpoint = true
+    return !seen.covers(this.#persistedCheckpoint)
+  }
+
+  /**
+   * Handles a persisted checkpoint. Returns the output that trims the journal up to the previous checkpoint.
+   */
+  persisted(position: number): ReadonlyArray<ReplicaOutput> {
+    if (!this.#rows.persisted(position)) return []
+    this.#persistedCheckpoint = this.#unpersistedCheckpoints.get(position) ?? this.#persistedCheckpoint
+    for (const taken of this.#unpersistedCheckpoints.keys())
+      if (taken <= position) this.#unpersistedCheckpoints.delete(taken)
+    return [{ _tag: "Trim", below: this.#rows.lastPersisted.before + 1 }]
+  }
+
+  /** Discards recent records that all peers have, or that exceed the retention limit. */
+  trim(stable: VersionVector): void {
+    invariant(this.durable.covers(stable), "every stable record must be on this replica's disk")
+    this.recent.trim(this.#persistedCheckpoint, stable)
+  }
+
+  #restore(checkpoint: Checkpoint): Snapshot {
+    const snapshot = decodeSnapshot(checkpoint.header)
+    const { position, seen, before, writer, ms, root } = snapshot
+    this.#sessions.restore(this.#rows.restore(checkpoint, root))
+    this.#rows.startAt({ position, log: 0 })
+    this.history.merge(seen)
+    this.recent.startAfter(before)
+    this.#persistedCheckpoint = this.#startedCheckpoint = seen.vector
+    this.#position = position
+    this.#writer = writer
+    this.#ms = ms
+    return snapshot
+  }
+
+  /** Replays one journal entry at startup. The restored checkpoint may already include it. */
+  #replay(bytes: Uint8Array, snapshot: Snapshot | undefined): void {
+    const join = decodeJoinEntry(bytes)
+    if (join !== undefined) {
+      if (join.position <= (snapshot?.position ?? 0)) return this.recent.startAfter(this.applied)
+      if (join.position !== this.#position + 1) return // the entry was based on rows that were not restored
+      this.#join(join)
+      return this.recent.startAfter(this.applied) // peers may be missing the merged state too
+    }
+    const written = { record: decodeRecord(bytes), bytes: Buffer.from(bytes) }
+    if (!this.applied.has(written.record.dot)) {
+      if (!isCausallyReady(written, this.applied)) return void this.unappliedRecords.push(written)
+      this.#apply(written)
+    }
+    this.recent.add(written)
+  }
+
+  #apply({ record, bytes }: EncodedRecord): ReadonlyArray<OverwrittenField> {
+    invariant(this.applied.covers(record.after), "a record must be applied after its causal dependencies")
+    this.#position++
+    const lost: Array<OverwrittenField> = []
+    for (const [i, { type, key, id, bytes: operations }] of record.rows.entries())
+      this.#documents.change(id, operations.length, (document) => {
+        for (const one of document.apply(operations, record)) lost.push({ type, key, ...one })
+        const plan = record.folds[i]
+        if (plan !== undefined) document.applyCompaction(record.stable, plan)
+      })
+    this.history.advance(record.dot, record.run)
+    this.#ms = Math.max(this.#ms, record.stamp.ms)
+    if (isWriterOf(record.dot.writer, this.#replica)) this.#writer = record.dot.writer
+    this.#recordOutcomes(record)
+    this.#rows.committed(record.count, bytes.length)
+    return lost
+  }
+
+  #join({ seen, ms, rows }: JoinEntry): void {
+    this.#position++
+    for (const [id, bytes] of rows) {
+      if (isActorRowId(id))
+        this.#documents.change(id, bytes.length, (ours) =>
+          ours.merge(CrdtDocument.decode(bytes), this.applied, seen.vector),
+        )
+      else this.#sessions.join(sessionOf(id), bytes)
+      this.#rows.committed(1, bytes.length)
+    }
+    this.history.merge(seen)
+    this.#ms = Math.max(this.#ms, ms)
+  }
+
+  /**
+   * Stores a record's outcomes in the session table, so that a resent batch gets the same result. Sessions
+   * are ordered by record timestamps, which are equal on all replicas.
+   */
+  #recordOutcomes({ client, session, number, count, settledBelow, outcomes, stamp }: OperationRecord): void {
+    if (!this.#sessions.isOpen(client, session)) this.#sessions.open(session, client)
+    const batch = { client, session, number, settledBelow, commands: { length: count } }
+    if (this.#sessions.admit(batch, stamp.ms)._tag !== "Fresh") return
+    this.#sessions.record({ seq: stamp.ms, chain: NO_CHAIN, session, number, count, outcomes })
+  }
+
+  #markDurable(written: EncodedRecord): void {
+    this.durable.advance(written.record.dot)
+    this.recent.add(written)
+  }
+
+  #journal(
+    from: number,
+    records: ReadonlyArray<Uint8Array>,
+    what: Omit<PendingWrite, "write">,
+  ): ReplicaOutput & { readonly _tag: "Journal" } {
+    this.#writes.push({ write: ++this.#write, ...what })
+    return { _tag: "Journal", write: this.#write, from, records }
+  }
+
+  /** Starts a checkpoint of everything applied so far. */
+  #startCheckpoint(ms: number): void {
+    this.#flush()
+    const [position, seen, before] = [this.#position, this.applied.copy(), this.#startedCheckpoint]
+    const seal = prepareCheckpointHeader({ position, seen: this.history, before, writer: this.#writer, ms })
+    this.#startedCheckpoint = seen
+    this.#unpersistedCheckpoints.set(position, seen)
+    this.#rows.begin({ position, log: 0 }, seal)
+  }
+
+  /** Writes pending changes of actors and sessions to their rows. */
+  #flush(): void {
+    this.#documents.flush()
+    for (const [session, bytes] of this.#sessions.takeChanges())
+      this.#rows.change(sessionRowId(session), bytes, this.#position)
+  }
+}
+
+const FRESH: BatchAdmission = { _tag: "Fresh" }
+/** Placeholder for the session table. Records are not voted on, so they have no hash chain. */
+const NO_CHAIN = digest("") // a stored result only needs a digest of the right length

@@ -1,0 +1,143 @@
+import { acknowledgedPosition, type Followers, durablePositionOf } from "./followers.ts"
+import type { ReplicaState } from "./replica-state.ts"
+import { isSameIncarnation, type TermState } from "./term-tracker.ts"
+import type { Incarnation } from "./term-entry.ts"
+
+/**
+ * Decides for the primary which backups keep up and belong in the in-sync set. A change takes effect only
+ * once a renewal records it in the log.
+ */
+export class InSyncTracker {
+  readonly #state: ReplicaState
+  readonly #followers: Followers
+  /** Time at which this replica became the primary. Backup timeouts count from no earlier than this. */
+  readonly #sinceMs: number
+  /**
+   * The highest `logBelow` that this primary has proposed. The log may be truncated to it as soon as that
+   * renewal is appended.
+   */
+  #proposedLogBelow = 0
+
+  constructor(state: ReplicaState, followers: Followers) {
+    this.#state = state
+    this.#followers = followers
+    this.#sinceMs = state.nowMs
+  }
+
+  /** Returns the in-sync set to propose in the next renewal, with the primary first. */
+  next(): ReadonlyArray<Incarnation> {
+    const { terms, identity } = this.#state
+    const joining = [...this.#followers.all].filter((follower) => this.#hasCaughtUp(follower.identity))
+    const inSync = [identity, ...joining.map((follower) => follower.identity)]
+    const late: Array<Incarnation> = []
+    for (const other of terms.current.inSync) {
+      if (inSync.some(({ replica }) => replica === other.replica)) continue
+      if (!terms.roster.voters.includes(other.replica) || this.#isLate(other)) late.push(other)
+      else inSync.push(other)
+    }
+    // below the minimum size nothing is acknowledged anyway, so keep late replicas: they may return and
+    // remain electable
+    if (inSync.length >= this.#sizeMin && this.#holdsAllAcknowledged(inSync)) return inSync
+    return [...inSync, ...late]
+  }
+
+  /** Whether the next in-sync set differs from the given one. */
+  differsFrom({ inSync }: Pick<TermState, "inSync">): boolean {
+    const next = this.next()
+    return (
+      next.length !== inSync.length ||
+      !next.every((identity) => inSync.some((other) => isSameIncarnation(other, identity)))
+    )
+  }
+
+  /** The reason to refuse writes if too few replicas are responding, otherwise undefined. */
+  get shortage(): string | undefined {
+    const { rules, terms, nowMs } = this.#state
+    const heard = [...this.#followers.all].filter(
+      ({ identity, lastMessageAtMs: heardAtMs }) =>
+        terms.roster.voters.includes(identity.replica) && nowMs - heardAtMs <= rules.backupTimeoutMs,
+    ).length
+    if (1 + heard >= this.#sizeMin) return undefined
+    return rules.replication === "synchronous"
+      ? `Too few replicas are in sync: ${1 + heard}, but \`inSyncMin\` is ${rules.inSyncMin}`
+      : `Too few backups are responding: ${heard}, but \`acknowledgements\` is ${rules.acknowledgements}`
+  }
+
+  /**
+   * How many more in-sync replicas, the primary included, can fail before writes are refused or no replica is
+   * left.
+   */
+  get margin(): number {
+    const { terms, rules, nowMs, identity } = this.#state
+    const isResponsive = (other: Incarnation): boolean => {
+      const follower = this.#followers.get(other)
+      return follower?.isLeaving === false && nowMs - follower.lastMessageAtMs <= rules.backupTimeoutMs
+    }
+    return (
+      terms.current.inSync.filter((other) => isSameIncarnation(other, identity) || isResponsive(other))
+        .length - this.#sizeMin
+    )
+  }
+
+  /**
+   * Returns the log position below which no in-sync replica needs entries. Remembers the value, because the
+   * next renewal announces it.
+   */
+  logBelow(inSync: ReadonlyArray<Incarnation>): number {
+    const { store: ledger, identity } = this.#state
+    const others = inSync.filter((other) => !isSameIncarnation(other, identity))
+    const below = Math.min(
+      ledger.lastCheckpoint.log,
+      ...others.map((other) => this.#followers.get(other)?.log ?? 0),
+    )
+    this.#proposedLogBelow = Math.max(this.#proposedLogBelow, below)
+    return below
+  }
+
+  /**
+   * Whether the given replicas alone hold enough copies of every acknowledged write, so that the others can
+   * be dropped.
+   */
+  #holdsAllAcknowledged(inSync: ReadonlyArray<Incarnation>): boolean {
+    const { store: ledger, terms, options } = this.#state
+    const acknowledgements = terms.acknowledgementsFor(inSync.length)
+    const at = (identity: Incarnation): number => durablePositionOf(this.#followers.get(identity))
+    const needed = Math.max(ledger.committed, terms.current.start)
+    const held = { here: needed, primary: options.replica, at }
+    return acknowledgedPosition({ inSync, acknowledgements }, held) >= needed
+  }
+
+  get #sizeMin(): number {
+    const { replication, inSyncMin, below, acknowledgements } = this.#state.rules
+    if (replication === "synchronous") return inSyncMin
+    return below === "refuse" ? acknowledgements + 1 : 1
+  }
+
+  /**
+   * Whether a backup can join the in-sync set: it must hold every acknowledged write. That includes all
+   * records up to the start of this term, because an earlier primary may have acknowledged them.
+   */
+  #hasCaughtUp(identity: Incarnation): boolean {
+    const { store: ledger, terms, nowMs, rules } = this.#state
+    const follower = this.#followers.get(identity)
+    return (
+      follower?.isAligned === true &&
+      !follower.isLeaving &&
+      terms.roster.voters.includes(identity.replica) &&
+      !terms.isInSync(identity) &&
+      follower.acknowledgedPosition >= Math.max(ledger.committed, terms.current.start) &&
+      follower.log >= Math.max(this.#proposedLogBelow, terms.current.logBelow) &&
+      nowMs - follower.lastMessageAtMs <= rules.backupTimeoutMs
+    )
+  }
+
+  #isLate(identity: Incarnation): boolean {
+    const { nowMs, rules, terms } = this.#state
+    const follower = this.#followers.get(identity)
+    if (follower?.isLeaving === true || (follower === undefined && terms.isFailedPrimary(identity)))
+      return true
+    const sinceMs =
+      follower === undefined ? this.#sinceMs : Math.min(follower.lastMessageAtMs, follower.progressAtMs)
+    return nowMs - Math.max(sinceMs, this.#sinceMs) > rules.backupTimeoutMs
+  }
+}

@@ -1,0 +1,91 @@
+import { NoQuorum, type ReplicaId, type Roster } from "@lockstep/core"
+import { RosterRefreshBackoff } from "../../client/roster-refresh-backoff.ts"
+import type { Reply } from "./request.ts"
+
+/**
+ * Interval between `Locate` rounds: `LOCATE_MS` while no primary is known, `SUSPECT_MS` while the known one
+ * may only be slow.
+ */
+const LOCATE_MS = 100
+const SUSPECT_MS = 250
+/** After this many `Locate` rounds without a new primary, the roster may be outdated and is read again. */
+const UNANSWERED_ROUNDS_MAX = 5
+
+/** Tracks a client's view of the current term and primary. */
+export class PrimaryLocator {
+  readonly #rosterNews = new RosterRefreshBackoff()
+  #voters: ReadonlyArray<ReplicaId>
+  #rosterEpoch: number
+  #term = 0
+  #primary: ReplicaId | undefined
+  #locateAtMs = Number.NEGATIVE_INFINITY
+  #unansweredRounds = 0
+  #nextBackupIndex = 0
+
+  constructor(roster: Roster) {
+    this.#voters = roster.voters
+    this.#rosterEpoch = roster.epoch
+  }
+
+  get term(): number {
+    return this.#term
+  }
+
+  get primary(): ReplicaId | undefined {
+    return this.#primary
+  }
+
+  get voters(): ReadonlyArray<ReplicaId> {
+    return this.#voters
+  }
+
+  /** Adopts the roster if its epoch is newer, and returns whether it did. */
+  updateRoster({ voters, epoch }: Roster): boolean {
+    if (epoch <= this.#rosterEpoch) return false
+    this.#voters = voters
+    this.#rosterEpoch = epoch
+    this.#rosterNews.reset()
+    return true
+  }
+
+  isLocateDue(nowMs: number): boolean {
+    return nowMs >= this.#locateAtMs
+  }
+
+  /** Returns the voters to send `Locate` to, and whether to read the roster again. */
+  startLocateRound(nowMs: number): {
+    readonly voters: ReadonlyArray<ReplicaId>
+    readonly needsRoster: boolean
+  } {
+    this.#locateAtMs = nowMs + (this.#primary === undefined ? LOCATE_MS : SUSPECT_MS)
+    const needsRoster = ++this.#unansweredRounds > UNANSWERED_ROUNDS_MAX && this.#rosterNews.tryRefresh(nowMs)
+    return { voters: this.#voters, needsRoster }
+  }
+
+  /** Creates the error for commands that no primary accepted before the deadline. They were not executed. */
+  unreachableError(): NoQuorum {
+    const [missing, detail] = [this.#voters, "No primary replied before the deadline."]
+    return new NoQuorum({ needed: 1, testimonies: [], missing, command: undefined, seq: undefined, detail })
+  }
+
+  /**
+   * Updates the primary from a reply, and returns whether it changed. A backup's reply to a bounded-staleness
+   * query does not identify the primary.
+   */
+  updatePrimary(reply: Reply, from: ReplicaId): boolean {
+    const isFromBackup = reply._tag === "Stale" || (this.#primary !== undefined && from !== this.#primary)
+    const primary = reply._tag === "Elsewhere" ? reply.primary : isFromBackup ? undefined : from
+    if (primary === undefined || reply.term < this.#term) return false
+    if (reply.term === this.#term && this.#primary !== undefined) return false
+    this.#term = reply.term
+    this.#primary = primary
+    this.#unansweredRounds = 0
+    return true
+  }
+
+  /** Returns the next backup in round-robin order, or the primary if there are no backups. */
+  nextBackup(primary: ReplicaId): ReplicaId {
+    const backups = this.#voters.filter((voter) => voter !== primary)
+    return backups[this.#nextBackupIndex++ % Math.max(1, backups.length)] ?? primary
+  }
+}

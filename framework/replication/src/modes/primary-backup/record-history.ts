@@ -1,0 +1,148 @@
+import { invariant } from "@lockstep/core"
+import type { TermSpan } from "./message.ts"
+import type { JournalRecord } from "./record.ts"
+
+/** A record together with its encoding, as shipped to backups and stored in the journal. */
+export interface EncodedRecord {
+  readonly record: JournalRecord
+  readonly bytes: Buffer
+}
+
+/** A record in memory. */
+interface Slot {
+  /** The decoded record. Dropped by `settle()`, because it takes about ten times the memory of its bytes. */
+  record: JournalRecord | undefined
+  readonly bytes: Buffer
+}
+
+/**
+ * Number of term spans remembered. A replica that shares none of them with the primary needs a checkpoint.
+ */
+const SPANS_MAX = 64
+
+/** The in-memory tail of a replica's records, reaching back to a checkpoint. */
+export class RecordHistory {
+  /** The last position that is not in memory. */
+  #before: number
+  #records: Array<Slot> = []
+  #spans: ReadonlyArray<TermSpan>
+
+  /**
+   * Creates an empty history that starts after position `before`. `spans` gives the terms of the records up
+   * to that position.
+   */
+  constructor(before = 0, spans: ReadonlyArray<TermSpan> = []) {
+    this.#before = before
+    this.#spans = spans
+  }
+
+  /** The position of the last record, or 0 if there is none. */
+  get last(): number {
+    return this.#before + this.#records.length
+  }
+
+  /** The term of the last record, or 0 if there is none. */
+  get lastTerm(): number {
+    return this.#spans.at(-1)?.term ?? 0
+  }
+
+  /** The position of the first record in memory, or of the next record if none is in memory. */
+  get first(): number {
+    return this.#before + 1
+  }
+
+  get spans(): ReadonlyArray<TermSpan> {
+    return this.#spans
+  }
+
+  /** Returns the term spans, truncated at `position`. */
+  spansUpTo(position: number): ReadonlyArray<TermSpan> {
+    const spans: Array<TermSpan> = []
+    let start = 0
+    for (const { term, last } of this.#spans) {
+      if (start >= position) break
+      spans.push({ term, last: Math.min(last, position) })
+      start = last
+    }
+    return spans
+  }
+
+  /** Returns the decoded record at `position`, or undefined if it is settled or not in memory. */
+  at(position: number): JournalRecord | undefined {
+    return this.#slotAt(position)?.record
+  }
+
+  /**
+   * Returns the record at `position` and drops its decoded form, keeping only the bytes. Returns undefined if
+   * it was already settled.
+   */
+  settle(position: number): EncodedRecord | undefined {
+    const kept = this.#slotAt(position)
+    if (kept?.record === undefined) return undefined
+    const { record, bytes } = kept
+    kept.record = undefined
+    return { record, bytes }
+  }
+
+  append({ record, bytes }: EncodedRecord): void {
+    const { position, term } = record
+    invariant(position === this.last + 1, "record positions must be contiguous")
+    invariant(term >= this.lastTerm, "record terms must not decrease")
+    this.#records.push({ record, bytes })
+    const kept = this.lastTerm === term ? this.#spans.slice(0, -1) : this.#spans.slice(1 - SPANS_MAX)
+    this.#spans = [...kept, { term, last: position }]
+  }
+
+  /** Returns the encoded records from `position` onwards, up to about `bytesMax` in total. */
+  from(position: number, bytesMax: number): ReadonlyArray<Buffer> {
+    const taken: Array<Buffer> = []
+    let size = 0
+    for (let at = position; at <= this.last && size < bytesMax; at++) {
+      const bytes = this.#slotAt(at)?.bytes
+      if (bytes === undefined) break
+      taken.push(bytes)
+      size += bytes.length
+    }
+    return taken
+  }
+
+  /** Returns the total size of the in-memory records up to `position`. */
+  bytesUpTo(position: number): number {
+    let sum = 0
+    for (let at = this.first; at <= position; at++) sum += this.#slotAt(at)?.bytes.length ?? 0
+    return sum
+  }
+
+  /** Discards all records after `position`. */
+  truncate(position: number): void {
+    invariant(position >= this.#before, "checkpointed records must not be truncated")
+    this.#records.length = Math.min(this.#records.length, position - this.#before)
+    this.#spans = this.spansUpTo(position)
+  }
+
+  /** Frees the records up to position `upTo` from memory. */
+  trim(upTo: number): void {
+    const count = Math.min(upTo, this.last) - this.#before
+    if (count <= 0) return
+    this.#records.splice(0, count)
+    this.#before += count
+  }
+
+  /**
+   * Returns the last position up to which this history matches another replica's, given that replica's term
+   * spans. Comparing spans suffices because one primary creates all records of a term. Returns undefined if
+   * the remembered spans do not reach back far enough.
+   */
+  commonPrefixWith(others: ReadonlyArray<TermSpan>): number | undefined {
+    for (const [i, { term, last }] of [...this.#spans.entries()].toReversed()) {
+      const other = others.find((span) => span.term === term)
+      if (other !== undefined) return Math.min(last, other.last)
+      if (i === 0 && this.#spans.length === SPANS_MAX) return undefined
+    }
+    return others.length === SPANS_MAX && this.last > 0 ? undefined : 0
+  }
+
+  #slotAt(position: number): Slot | undefined {
+    return this.#records[position - this.#before - 1]
+  }
+}

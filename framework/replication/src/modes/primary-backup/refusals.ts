@@ -1,0 +1,47 @@
+/** Number of recent refusals that are remembered. */
+const REFUSED_MAX = 4096
+
+/** The reason why the primary refused a batch without executing any of its commands. */
+export interface BatchRefusal {
+  readonly reason: "NotEnoughReplicas" | "Overloaded"
+  readonly detail: string
+}
+
+export const PRIMARY_BUSY: BatchRefusal = {
+  reason: "Overloaded",
+  detail: "The primary is at its limit of pending batches",
+}
+export const QUEUED_UNTIL_DEADLINE: BatchRefusal = {
+  reason: "Overloaded",
+  detail: "The call was queued behind other calls on the same actor until its deadline",
+}
+export const NOT_STARTED_BY_DEADLINE: BatchRefusal = {
+  reason: "Overloaded",
+  detail: "The primary had not started the call by its deadline",
+}
+export const QUERY_EXCEEDS_DEADLINE: BatchRefusal = {
+  reason: "Overloaded",
+  detail: "The query did not finish before its deadline",
+}
+export const ALREADY_REFUSED: BatchRefusal = {
+  reason: "Overloaded",
+  detail: "The primary already refused an earlier copy of this request",
+}
+
+/** The keys of recently refused batches, so that a delayed copy of one is refused too. */
+export class RefusedBatches {
+  readonly #keys = new Set<string>()
+
+  has(key: string): boolean {
+    return this.#keys.has(key)
+  }
+
+  add(key: string): void {
+    this.#keys.add(key)
+    if (this.#keys.size <= REFUSED_MAX) return
+    for (const oldest of this.#keys) {
+      this.#keys.delete(oldest)
+      return
+    }
+  }
+}

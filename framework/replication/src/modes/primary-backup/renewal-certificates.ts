@@ -1,0 +1,37 @@
+import type { Entry, Roster } from "@lockstep/core"
+import type { CheckpointCertificates } from "../../protocol/mode.ts"
+import type { PrimaryBackupRules } from "./rules.ts"
+import { authenticTermEntry } from "./term-entry.ts"
+import { isSameIncarnation, TermTracker } from "./term-tracker.ts"
+
+/**
+ * Derives from the primaries' renewals how far the log can be truncated. Ignores a renewal that was appended
+ * after another primary was elected.
+ */
+export class RenewalCertificates implements CheckpointCertificates {
+  readonly #terms: TermTracker
+
+  constructor(rules: PrimaryBackupRules, roster: Roster) {
+    this.#terms = new TermTracker(rules, roster)
+  }
+
+  read(entries: ReadonlyArray<Entry>): void {
+    for (const entry of entries) {
+      const envelope = authenticTermEntry(entry)
+      if (envelope === undefined) continue
+      const { term, primary } = this.#terms.current
+      // the log may have been truncated past this primary's election
+      const isUnknown =
+        envelope._tag === "Renewal" &&
+        (envelope.term > term ||
+          (envelope.term === term && primary !== undefined && !isSameIncarnation(primary, envelope.primary)))
+      if (isUnknown) this.#terms.startAt(envelope, entry.timeNs)
+      else this.#terms.apply(envelope, entry.source, entry.timeNs)
+    }
+  }
+
+  get durable(): { readonly seq: number } | undefined {
+    const { logBelow } = this.#terms.current
+    return logBelow > 0 ? { seq: logBelow } : undefined
+  }
+}

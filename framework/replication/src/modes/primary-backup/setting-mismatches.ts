@@ -1,0 +1,62 @@
+import { decodePeerReport, type ReplicaId } from "@lockstep/core"
+import { Backup } from "./backup.ts"
+import type { ReplicaState } from "./replica-state.ts"
+import type { PrimaryBackupRules } from "./rules.ts"
+import type { Primary } from "./primary.ts"
+
+/**
+ * Describes the options that all replicas of a group must share, because they determine how the log elects
+ * the primary and the in-sync set. Replicas compare this string.
+ */
+export function describeSetting({
+  replication,
+  acknowledgements,
+  below,
+  leaseMs,
+}: PrimaryBackupRules): string {
+  const fewer =
+    replication === "semi-synchronous" ? `, acknowledgements ${acknowledgements}, below ${below}` : ""
+  return `primary-backup, ${replication}${fewer}, leaseMs ${leaseMs}`
+}
+
+/**
+ * Tracks peers that report a different mode setting. Each replica interprets the log by its own setting and
+ * could derive a different primary, so a replica that disagrees with the group must halt.
+ */
+export class SettingMismatches {
+  readonly #state: ReplicaState
+  readonly #others = new Map<ReplicaId, string>()
+
+  constructor(state: ReplicaState) {
+    this.#state = state
+  }
+
+  /**
+   * Records the setting in a peer's report. Returns whether its mismatch appeared, changed or ended, which
+   * the peer may not know yet. Throws `Malformed` if the report is invalid.
+   */
+  handlePeerReport(from: string, bytes: Uint8Array): boolean {
+    const { replica, setting } = decodePeerReport(bytes)
+    if (replica !== from) return false
+    const before = this.#others.get(replica)
+    if (setting === describeSetting(this.#state.rules)) this.#others.delete(replica)
+    else this.#others.set(replica, setting)
+    return this.#others.get(replica) !== before
+  }
+
+  /**
+   * Returns the reason to halt if this replica's primary, or a majority of the voters, uses a different
+   * setting. Otherwise returns undefined.
+   */
+  haltReason(role: Primary | Backup): string | undefined {
+    if (this.#others.size === 0) return undefined
+    const { terms, rules } = this.#state
+    const { voters } = terms.roster
+    const others = voters.filter((voter) => this.#others.has(voter))
+    const leader =
+      role instanceof Backup && role.isFollowingPrimary ? terms.current.primary?.replica : undefined
+    if (others.length * 2 <= voters.length && !others.some((other) => other === leader)) return undefined
+    const theirs = others.map((other) => `${other} with ${this.#others.get(other) ?? ""}`)
+    return `this replica was started with ${describeSetting(rules)}, but ${theirs.join("; ")}. Start all replicas of a group with the same mode options`
+  }
+}

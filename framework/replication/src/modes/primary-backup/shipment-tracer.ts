@@ -1,0 +1,98 @@
+import type { ReplicaId } from "@lockstep/core"
+import type { DepartureReason } from "../../protocol/term.ts"
+import type { RecordObservation, ShipmentObservation, ShipmentObserver } from "../../protocol/shipment.ts"
+import type { JournalRecord } from "./record.ts"
+import type { Incarnation } from "./term-entry.ts"
+
+/** Maximum number of records traced at once per backup. */
+const TRACED_RECORDS_MAX = 8192
+
+/** A traced record that a backup has not yet persisted. */
+interface Shipment {
+  readonly position: number
+  readonly record: RecordObservation
+  /** Set when the record is first sent to the backup. */
+  observation: ShipmentObservation | undefined
+}
+
+/** The traced records that one incarnation of a backup has not yet persisted, in position order. */
+interface Outstanding {
+  readonly identity: Incarnation
+  shipments: Array<Shipment>
+  /** Number of `shipments` already sent. A resend starts no new observation. */
+  begun: number
+}
+
+/**
+ * Reports to the tracing observer how the records of traced commands propagate to each backup. Holds no state
+ * if tracing is off.
+ */
+export class ShipmentTracer {
+  readonly #observer: ShipmentObserver | undefined
+  readonly #outstanding = new Map<ReplicaId, Outstanding>()
+
+  constructor(observer: ShipmentObserver | undefined) {
+    this.#observer = observer
+  }
+
+  /** Starts tracing a new record that must reach these backups. */
+  recorded({ position, traces }: JournalRecord, backups: ReadonlyArray<Incarnation>): void {
+    const record = this.#observer?.recorded({ position, traces })
+    if (record === undefined) return
+    for (const identity of backups) {
+      this.observeIncarnation(identity)
+      const outstanding = this.#outstanding.get(identity.replica) ?? { identity, shipments: [], begun: 0 }
+      this.#outstanding.set(identity.replica, outstanding)
+      if (outstanding.shipments.length < TRACED_RECORDS_MAX)
+        outstanding.shipments.push({ position, record, observation: undefined })
+    }
+  }
+
+  /** Starts the observations of the records up to `upTo` that were sent to the backup for the first time. */
+  sent(identity: Incarnation, upTo: number): void {
+    const outstanding = this.#of(identity)
+    if (outstanding === undefined) return
+    const { shipments } = outstanding
+    for (; outstanding.begun < shipments.length; outstanding.begun++) {
+      const shipment = shipments[outstanding.begun]
+      if (shipment === undefined || shipment.position > upTo) return
+      shipment.observation = shipment.record.shipped(identity.replica)
+    }
+  }
+
+  /** Ends the observations of the records up to `upTo`, which the backup has persisted. */
+  held(identity: Incarnation, upTo: number): void {
+    const outstanding = this.#of(identity)
+    if (outstanding === undefined) return
+    const open = outstanding.shipments.findIndex(({ position }) => position > upTo)
+    const held = outstanding.shipments.splice(0, open < 0 ? outstanding.shipments.length : open)
+    outstanding.begun = Math.max(0, outstanding.begun - held.length)
+    for (const { observation } of held) observation?.end("held")
+    if (outstanding.shipments.length === 0) this.#outstanding.delete(identity.replica)
+  }
+
+  /** Ends the observations of any other incarnation of this replica, which will never acknowledge them. */
+  observeIncarnation(identity: Incarnation): void {
+    const outstanding = this.#outstanding.get(identity.replica)
+    if (outstanding !== undefined && outstanding.identity.incarnation !== identity.incarnation)
+      this.left(outstanding.identity, "restarted")
+  }
+
+  /** Ends the observations of a backup that has left the in-sync set. */
+  left(identity: Incarnation, why: DepartureReason): void {
+    const outstanding = this.#of(identity)
+    if (outstanding === undefined) return
+    this.#outstanding.delete(identity.replica)
+    for (const { observation } of outstanding.shipments) observation?.end(why)
+  }
+
+  /** Ends all observations when the term ends. */
+  end(why: DepartureReason): void {
+    for (const { identity } of this.#outstanding.values()) this.left(identity, why)
+  }
+
+  #of({ replica, incarnation }: Incarnation): Outstanding | undefined {
+    const outstanding = this.#outstanding.get(replica)
+    return outstanding?.identity.incarnation === incarnation ? outstanding : undefined
+  }
+}

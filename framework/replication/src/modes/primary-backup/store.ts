@@ -1,0 +1,290 @@
+import {
+  type BatchAdmission,
+  type StoredBatchResult,
+  type Batch,
+  BATCH_OUTCOME_BYTES_MAX,
+  type Digest,
+  digest,
+  type Entry,
+  invariant,
+  SessionTable,
+} from "@lockstep/core"
+import { type Checkpoint, type CheckpointChanges, ENTRY_OVERHEAD_BYTES } from "../../protocol/checkpoint.ts"
+import { type CheckpointExtent, CheckpointedRows } from "../../storage/checkpointed-rows.ts"
+import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
+import type { LogCursorPosition } from "../../replica/log-cursor.ts"
+import { sessionRowId } from "../../storage/row.ts"
+import { RecordHistory, type EncodedRecord } from "./record-history.ts"
+import { decodeRecord, type JournalRecord } from "./record.ts"
+import { decodeSnapshot, prepareCheckpointHeader } from "./snapshot.ts"
+import type { TermTracker } from "./term-tracker.ts"
+
+/**
+ * The state of a primary-backup replica: its records, of which a prefix is committed, and the resulting rows.
+ * Rows of uncommitted records are kept separately so that they can be rolled back.
+ */
+export class ReplicaStore {
+  readonly #options: ReplicaOptions
+  #history = new RecordHistory()
+  readonly #sessions: SessionTable
+  readonly #rows: CheckpointedRows
+  #committed = 0
+  /** Journal writes that are not yet synced, with the positions that each covers. */
+  #writes: Array<{ readonly write: number; readonly from: number; readonly last: number }> = []
+  #write = 0
+  #synced = 0
+  constructor(options: ReplicaOptions) {
+    this.#options = options
+    this.#sessions = new SessionTable(options.sessionLimits)
+    this.#rows = new CheckpointedRows(options)
+    if (options.shelf !== undefined) this.#sessions.trackChanges()
+  }
+
+  get history(): RecordHistory {
+    return this.#history
+  }
+
+  get sessions(): number {
+    return this.#sessions.size
+  }
+
+  get actors(): number {
+    return this.#rows.actors
+  }
+
+  /** The last position that this replica knows to be acknowledged. */
+  get committed(): number {
+    return this.#committed
+  }
+
+  /** The last position up to which all records are on this replica's disk. */
+  get durable(): number {
+    return Math.min(this.#synced, this.#history.last, ...this.#writes.map(({ from }) => from - 1))
+  }
+
+  /** The record position and log position of the last persisted checkpoint. */
+  get lastCheckpoint(): CheckpointExtent {
+    return this.#rows.lastPersisted
+  }
+
+  /**
+   * The record position of the last persisted checkpoint, or undefined if there is none. May be 0, because a
+   * checkpoint can cover log entries but no records.
+   */
+  get checkpointed(): number | undefined {
+    return this.lastCheckpoint.log === 0 ? undefined : this.lastCheckpoint.position
+  }
+
+  get wantsCheckpoint(): boolean {
+    return this.#rows.wantsCheckpoint
+  }
+
+  /** Requests a new checkpoint that covers more of the log. */
+  set wantsCheckpoint(wants: boolean) {
+    this.#rows.wantsCheckpoint = wants
+  }
+
+  /**
+   * Restores the state from the checkpoint and the journal, and returns the checkpoint's log position. Throws
+   * `Malformed` if the checkpoint is corrupt.
+   */
+  restore(checkpoint: Checkpoint | undefined, terms: TermTracker): LogCursorPosition | undefined {
+    const snapshot = checkpoint && decodeSnapshot(checkpoint.header, terms)
+    if (checkpoint !== undefined && snapshot !== undefined)
+      this.#sessions.restore(this.#rows.restore(checkpoint, snapshot.root))
+    const start = snapshot?.position ?? 0
+    this.#history = new RecordHistory(start, snapshot?.spans)
+    this.#committed = start
+    this.#rows.startAt({ position: start, log: snapshot?.log.seq ?? 0 })
+    for (const bytes of this.#options.journal ?? []) {
+      const record = decodeRecord(bytes)
+      const { last, lastTerm } = this.#history
+      // a record of an earlier primary that was being truncated when the process ended
+      const isStale = record.position > last && record.term < lastTerm
+      if (record.position > last + 1 || isStale) break
+      if (record.position > start) this.#history.append({ record, bytes: Buffer.from(bytes) })
+    }
+    this.#synced = this.#history.last
+    return snapshot?.log
+  }
+
+  /** Appends records to the history, and returns the output that journals them. */
+  append(records: ReadonlyArray<EncodedRecord>): ReplicaOutput {
+    const from = this.#history.last + 1
+    for (const written of records) this.#history.append(written)
+    return this.#journal(
+      from,
+      records.map(({ bytes }) => bytes),
+    )
+  }
+
+  /** Discards the uncommitted records after `position`, and returns the output that truncates the journal. */
+  truncate(position: number): ReplicaOutput {
+    invariant(position >= this.#committed, "committed records must not be truncated")
+    this.#history.truncate(position)
+    return this.#journal(position + 1, [])
+  }
+
+  journaled(write: number): void {
+    const done = this.#writes.filter((other) => other.write <= write)
+    this.#writes = this.#writes.slice(done.length)
+    for (const { last } of done) this.#synced = last
+  }
+
+  /** Makes the rows of an uncommitted record visible to later executions. */
+  exposeUncommitted({ position, rows }: JournalRecord): void {
+    for (const { id, bytes } of rows) this.#rows.setUncommitted(id, bytes, position)
+  }
+
+  /** Hides the rows of all uncommitted records from later executions. */
+  hideUncommitted(): void {
+    this.#rows.discardUncommitted()
+  }
+
+  /**
+   * Commits the records up to `position` as the caller iterates. Yields each record with its result for the
+   * client.
+   */
+  *commit(
+    position: number,
+  ): Generator<{ readonly record: JournalRecord; readonly answer: StoredBatchResult }> {
+    while (this.#committed < position) {
+      const written = this.#history.settle(this.#committed + 1)
+      invariant(written !== undefined, "a record must be in memory when it is committed")
+      this.#committed++
+      const { record, bytes: whole } = written
+      this.#rows.committed(record.count, whole.length)
+      const answer = answerOf(record)
+      if (record.count === 0) this.#sessions.open(record.session, record.client)
+      else {
+        const admission = this.#sessions.admit(batchOf(record), record.position)
+        if (admission._tag === "Fresh") this.#sessions.record(answer)
+      }
+      for (const { id, bytes } of record.rows) this.#rows.change(id, bytes, record.position)
+      yield { record, answer }
+    }
+  }
+
+  /** Looks up a batch in the session table without modifying it. */
+  lookUp(batch: Batch): BatchAdmission {
+    return this.#sessions.peek(batch)
+  }
+
+  /**
+   * Byte budget for the outcomes of a batch. Once it is used up, the remaining commands are postponed. Query
+   * outcomes are not retained, so their budget is fixed.
+   */
+  outcomeBytesMax(batch: Batch, kind: "command" | "query"): number {
+    return kind === "query" ? BATCH_OUTCOME_BYTES_MAX : this.#sessions.outcomeCapacityBytes(batch)
+  }
+
+  /**
+   * Returns an actor's row. `seen` selects whether uncommitted changes are included. Throws `Malformed` if
+   * the row in the checkpoint is corrupt.
+   */
+  row(id: string, seen: "committed" | "all"): Uint8Array | undefined {
+    return this.#rows.get(id, seen)
+  }
+
+  /**
+   * Returns a checkpoint that is ready to persist, if there is one. Starts a checkpoint of the committed
+   * state if one is due. A replica without a disk takes no checkpoints and keeps all records in memory.
+   */
+  checkpoint(log: LogCursorPosition, terms: TermTracker): CheckpointChanges | undefined {
+    const extent = { position: this.#committed, log: log.seq }
+    if (this.#rows.isDue(extent) && !this.#isTruncating) this.#startCheckpoint(log, terms)
+    return this.#rows.complete()
+  }
+
+  /**
+   * Whether to emit `Continue` to get time for checkpoint work. Returns true only once until the shell
+   * responds.
+   */
+  needsContinue(): boolean {
+    return this.#rows.needsContinue()
+  }
+
+  /** Does the next slice of work on the current checkpoint, paced to finish before the next one is due. */
+  continueCheckpoint(): void {
+    this.#rows.proceed(this.#committed)
+  }
+
+  /**
+   * Counts the size of a log entry towards the next checkpoint. Every entry occupies log space until a
+   * checkpoint covers it.
+   */
+  countLogEntry({ payload, source }: Entry): void {
+    this.#rows.read(payload.length + source.length + ENTRY_OVERHEAD_BYTES)
+  }
+
+  /**
+   * Whether a journal truncation is not yet synced. No checkpoint may start meanwhile: a restart from it
+   * would find the discarded records, but skip the log entry that invalidated them.
+   */
+  get #isTruncating(): boolean {
+    return this.#writes.some(({ from, last }) => last < from)
+  }
+
+  /**
+   * Handles a persisted checkpoint. Trims the records up to the previous checkpoint from memory and from the
+   * journal.
+   */
+  persisted(position: number, fetched = Number.POSITIVE_INFINITY): ReadonlyArray<ReplicaOutput> {
+    if (!this.#rows.persisted(position)) return []
+    const { before } = this.#rows.lastPersisted
+    // a peer that is fetching an older checkpoint needs the records after it; if it takes too long, it must
+    // fetch a newer one
+    const isOverLimit = this.#history.bytesUpTo(before) > FETCHED_BYTES_MAX
+    this.#history.trim(isOverLimit ? before : Math.min(before, fetched))
+    return [{ _tag: "Trim", below: before + 1 }]
+  }
+
+  /** Requests a new checkpoint if the last one has still not been persisted after a timeout. */
+  tick(): void {
+    this.#rows.tick()
+  }
+
+  /** Digest of the committed state. */
+  digest(): Digest {
+    this.#flushSessions()
+    return this.#rows.tree().root()
+  }
+
+  /** Starts a checkpoint of the committed state. */
+  #startCheckpoint(log: LogCursorPosition, terms: TermTracker): void {
+    this.#flushSessions()
+    const position = this.#committed
+    const seal = prepareCheckpointHeader({ position, spans: this.#history.spansUpTo(position), log }, terms)
+    this.#rows.begin({ position, log: log.seq }, seal)
+  }
+
+  #flushSessions(): void {
+    for (const [session, bytes] of this.#sessions.takeChanges())
+      this.#rows.change(sessionRowId(session), bytes, this.#committed)
+  }
+
+  #journal(from: number, records: ReadonlyArray<Buffer>): ReplicaOutput {
+    const write = ++this.#write
+    this.#writes.push({ write, from, last: from + records.length - 1 })
+    return { _tag: "Journal", write, from, records }
+  }
+}
+
+/**
+ * Limit on the records retained for a peer that is fetching a checkpoint. Beyond it, the peer must fetch a
+ * newer checkpoint.
+ */
+const FETCHED_BYTES_MAX = 256 * 1024 * 1024
+
+/** Placeholder for the session table. Records are not voted on, so they have no hash chain. */
+const NO_CHAIN = digest("") // a stored result only needs a digest of the right length
+
+function answerOf(record: JournalRecord): StoredBatchResult {
+  const { position: seq, session, number, count, outcomes } = record
+  return { seq, chain: NO_CHAIN, session, number, count, outcomes }
+}
+
+function batchOf(record: JournalRecord) {
+  const { client, session, number, settledBelow, count } = record
+  return { client, session, number, settledBelow, commands: { length: count } }
+}

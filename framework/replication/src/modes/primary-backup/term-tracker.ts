@@ -1,0 +1,401 @@
+import {
+  ByteReader,
+  ByteWriter,
+  rosterRejectionReason,
+  readRoster,
+  type ReplicaId,
+  type Roster,
+  writeRoster,
+} from "@lockstep/core"
+import type { PrimaryBackupRules } from "./rules.ts"
+import {
+  type Candidacy,
+  type Incarnation,
+  type TermEntry,
+  readCandidacy,
+  readIncarnation,
+  readIncarnations,
+  type Renewal,
+  writeCandidacy,
+  writeIncarnation,
+} from "./term-entry.ts"
+
+/** Minimum number of voters in a roster: the primary alone. */
+export const VOTERS_MIN = 1
+
+/** The state of one primary's term, according to the log entries read so far. */
+export interface TermState {
+  /** The term number, from 1. 0 before the first election. */
+  readonly term: number
+  readonly primary: Incarnation | undefined
+  /** The number of the last renewal that took effect in this term, or 0 if there is none. */
+  readonly number: number
+  /**
+   * The replicas known to hold every acknowledged write, including the primary. Before the first election,
+   * all voters.
+   */
+  readonly inSync: ReadonlyArray<Incarnation>
+  /** Number of in-sync backups that hold each acknowledged write. */
+  readonly acknowledgements: number
+  readonly committed: number
+  readonly horizon: number
+  /** The log timestamp before which no other primary can be elected. */
+  readonly leaseEndNs: bigint
+  /** The log can be truncated below this position. */
+  readonly logBelow: number
+  /** The primary's last position when it was elected. Its history up to there is authoritative. */
+  readonly start: number
+  /** Upper bound on the number of acknowledged records lost in the failover that started this term. */
+  readonly lossWindow: number
+}
+
+/** The effect of a log entry on the term state. */
+export type TermChange = "elected" | "renewed" | "candidacy" | "membership" | "nothing"
+
+/**
+ * With asynchronous replication, how long an election waits for more candidacies after the first. Measured by
+ * the log's timestamps.
+ */
+const GRACE_NS = 200_000_000n
+
+/**
+ * Derives the current primary, the in-sync set and election results from the log. It is deterministic, so all
+ * readers at the same log position agree. See
+ * docs/internals/decisions/0012-who-is-the-primary-is-in-the-log.md.
+ */
+export class TermTracker {
+  readonly #rules: PrimaryBackupRules
+  #roster: Roster
+  #current: TermState
+  /** Candidacies since the last renewal, by replica. */
+  #candidacies = new Map<ReplicaId, Candidacy>()
+  #firstCandidacyNs = 0n
+  /** The lease duration as declared by the primary, whose configuration may differ from this replica's. */
+  #leaseNs: bigint
+  /** The previous primary, if its term ended by failover and not by hand-over. */
+  #failedPrimary: Incarnation | undefined
+
+  constructor(rules: PrimaryBackupRules, roster: Roster) {
+    this.#rules = rules
+    this.#roster = roster
+    this.#leaseNs = BigInt(rules.leaseMs) * 1_000_000n
+    this.#current = {
+      term: 0,
+      primary: undefined,
+      number: 0,
+      inSync: roster.voters.map((replica) => ({ replica, incarnation: ANY_INCARNATION })),
+      acknowledgements: this.#acknowledgements(roster.voters.length),
+      committed: 0,
+      horizon: 0,
+      leaseEndNs: 0n,
+      logBelow: 0,
+      start: 0,
+      lossWindow: 0,
+    }
+  }
+
+  get current(): TermState {
+    return this.#current
+  }
+
+  get roster(): Roster {
+    return this.#roster
+  }
+
+  /** Whether this incarnation's candidacy is already registered. */
+  isCandidate(identity: Incarnation): boolean {
+    const candidacy = this.#candidacies.get(identity.replica)
+    return candidacy !== undefined && isSameIncarnation(candidacy.candidate, identity)
+  }
+
+  /** Whether this incarnation is in the current in-sync set. */
+  isInSync(identity: Incarnation): boolean {
+    return this.#current.inSync.some((other) => isSameIncarnation(other, identity))
+  }
+
+  /** Whether this is the previous primary, replaced by failover. The current primary need not wait for it. */
+  isFailedPrimary(identity: Incarnation): boolean {
+    return this.#failedPrimary !== undefined && isSameIncarnation(identity, this.#failedPrimary)
+  }
+
+  /** Returns how many backups must persist a write if `inSync` replicas are in sync. */
+  acknowledgementsFor(inSync: number): number {
+    return this.#acknowledgements(inSync)
+  }
+
+  /**
+   * Applies a log entry with its log timestamp. Returns undefined if the entry does not concern terms, or is
+   * a roster change that is rejected.
+   */
+  apply(entry: TermEntry, source: string, timeNs: bigint): TermChange | undefined {
+    switch (entry._tag) {
+      case "Renewal":
+        return this.renew(entry, timeNs)
+      case "Candidacy":
+        return this.candidacy(entry, timeNs)
+      case "Reconfiguration": {
+        const change = this.reconfigure(entry.roster, source, timeNs)
+        return change === "nothing" ? undefined : change
+      }
+      default:
+        return undefined
+    }
+  }
+
+  renew(renewal: Renewal, timeNs: bigint): TermChange {
+    const current = this.#current
+    const { primary, term, number, inSync } = renewal
+    const isPrimary =
+      current.primary !== undefined && isSameIncarnation(current.primary, primary) && term === current.term
+    if (!isPrimary || number <= current.number || !this.#isValid(renewal)) return "nothing"
+    this.#candidacies.clear()
+    this.#leaseNs = BigInt(renewal.leaseMs) * 1_000_000n
+    this.#current = {
+      ...current,
+      number,
+      inSync,
+      acknowledgements: renewal.acknowledgements,
+      committed: Math.max(current.committed, renewal.committed),
+      horizon: Math.max(current.horizon, renewal.horizon),
+      leaseEndNs: timeNs + this.#leaseNs,
+      logBelow: Math.max(current.logBelow, renewal.logBelow),
+    }
+    const successor = inSync.find(({ replica }) => replica === renewal.successor)
+    if (successor === undefined || isSameIncarnation(successor, primary)) return "renewed"
+    this.#startTerm(successor, {
+      heirs: [successor, primary],
+      position: renewal.committed,
+      timeNs,
+      lossWindow: 0,
+    })
+    return "elected"
+  }
+
+  /**
+   * Initialises the state from a renewal in the middle of a log. This works because each renewal carries the
+   * full term state.
+   */
+  startAt(renewal: Renewal, timeNs: bigint): void {
+    const { primary, term, number } = renewal
+    this.#current = {
+      ...this.#current,
+      primary,
+      term,
+      number: number - 1,
+      committed: 0,
+      horizon: 0,
+      logBelow: 0,
+    }
+    this.renew(renewal, timeNs)
+  }
+
+  candidacy(candidacy: Candidacy, timeNs: bigint): TermChange {
+    this.#clampDeadlines(timeNs)
+    const { term, number, inSync, leaseEndNs } = this.#current
+    const { candidate } = candidacy
+    const isNamed = inSync.some(({ replica }) => replica === candidate.replica)
+    if (candidacy.term !== term + 1 || candidacy.after !== number || timeNs < leaseEndNs || !isNamed)
+      return "nothing"
+    if (this.#candidacies.size === 0) this.#firstCandidacyNs = timeNs
+    this.#candidacies.set(candidate.replica, candidacy)
+    return this.#elect(timeNs) ? "elected" : "candidacy"
+  }
+
+  /** Applies an operator's roster change. */
+  reconfigure(next: Roster, source: string, timeNs: bigint): TermChange {
+    if (rosterRejectionReason(next, { source, current: this.#roster, quorum: VOTERS_MIN }) !== undefined)
+      return "nothing"
+    this.#roster = next
+    this.#clampDeadlines(timeNs)
+    const { inSync, term, leaseEndNs } = this.#current
+    // a live primary drops removed replicas from the in-sync set itself, once they are not needed
+    if (term > 0 && timeNs < leaseEndNs) return "membership"
+    const staying =
+      term === 0
+        ? next.voters.map((replica) => ({ replica, incarnation: ANY_INCARNATION }))
+        : inSync.filter(({ replica }) => next.voters.includes(replica))
+    // no other replica is electable, so keep the removed ones: they may return
+    if (staying.length === 0) return "membership"
+    // a removed replica may be one that holds acknowledged writes, so an election needs as many candidates as
+    // before
+    const left = inSync.length - staying.length
+    const acknowledgements =
+      term === 0 ? this.#acknowledgements(staying.length) : Math.max(0, this.#current.acknowledgements - left)
+    this.#current = { ...this.#current, inSync: staying, acknowledgements }
+    // all remaining replicas may already be candidates
+    return this.#elect(timeNs) ? "elected" : "membership"
+  }
+
+  encode(writer: ByteWriter): void {
+    const current = this.#current
+    writeRoster(writer, this.#roster)
+    writer.varint(current.term)
+    writer.byte(current.primary === undefined ? 0 : 1)
+    if (current.primary !== undefined) writeIncarnation(writer, current.primary)
+    writer.varint(current.number)
+    writer.varint(current.inSync.length)
+    for (const identity of current.inSync) writeIncarnation(writer, identity)
+    for (const value of [
+      current.acknowledgements,
+      current.committed,
+      current.horizon,
+      current.start,
+      current.lossWindow,
+      current.logBelow,
+    ])
+      writer.varint(value)
+    writer.uint64(current.leaseEndNs)
+    writer.uint64(this.#firstCandidacyNs)
+    writer.varint(this.#candidacies.size)
+    for (const candidacy of this.#candidacies.values()) writeCandidacy(writer, candidacy)
+    writer.uint64(this.#leaseNs)
+  }
+
+  /** Restores the state written by `encode()`. Throws `Malformed` if the bytes are invalid. */
+  restore(reader: ByteReader): void {
+    this.#roster = readRoster(reader)
+    const term = reader.varint()
+    const primary = reader.byte() === 1 ? readIncarnation(reader) : undefined
+    this.#current = {
+      term,
+      primary,
+      number: reader.varint(),
+      inSync: readIncarnations(reader),
+      acknowledgements: reader.varint(),
+      committed: reader.varint(),
+      horizon: reader.varint(),
+      start: reader.varint(),
+      lossWindow: reader.varint(),
+      logBelow: reader.varint(),
+      leaseEndNs: reader.uint64(),
+    }
+    this.#firstCandidacyNs = reader.uint64()
+    this.#candidacies = new Map()
+    for (let left = reader.count(); left > 0; left--) {
+      const candidacy = readCandidacy(reader)
+      this.#candidacies.set(candidacy.candidate.replica, candidacy)
+    }
+    if (reader.remaining > 0) this.#leaseNs = reader.uint64() // absent in checkpoints of older releases
+  }
+
+  /**
+   * Restarts the lease and the grace period if the log's clock has jumped back. Otherwise no election could
+   * happen until the clock caught up.
+   */
+  #clampDeadlines(timeNs: bigint): void {
+    const latestNs = timeNs + this.#leaseNs
+    if (this.#current.leaseEndNs > latestNs) this.#current = { ...this.#current, leaseEndNs: latestNs }
+    if (this.#firstCandidacyNs > timeNs) this.#firstCandidacyNs = timeNs
+  }
+
+  /** Starts a new term if the candidacies determine a winner, and returns whether they did. */
+  #elect(timeNs: bigint): boolean {
+    const winner = this.#winner(timeNs)
+    if (winner === undefined) return false
+    const { lastTerm, position } = winner
+    const { primary, horizon, inSync } = this.#current
+    const heirs = inSync
+      .flatMap(({ replica }) => this.#candidacies.get(replica) ?? [])
+      .filter((other) => other.lastTerm === lastTerm && other.position === position)
+      .map((other) => other.candidate)
+    const isLossy = this.#rules.replication === "asynchronous"
+    const lossWindow = isLossy ? Math.max(0, horizon - position) : 0
+    this.#startTerm(winner.candidate, { heirs, position, timeNs, lossWindow })
+    this.#failedPrimary = primary
+    return true
+  }
+
+  /**
+   * Returns the winning candidacy, if there is one yet. With k required acknowledgements, k + 1 of the s
+   * in-sync replicas hold each acknowledged write. Any s − k candidates therefore include a holder, and the
+   * most up-to-date one has all such writes. A candidate that restarted since it was in sync counts only once
+   * all s replicas are candidates.
+   */
+  #winner(timeNs: bigint): Candidacy | undefined {
+    const { inSync, acknowledgements, committed } = this.#current
+    const candidacies = inSync.flatMap(({ replica }) => this.#candidacies.get(replica) ?? [])
+    const allAreCandidates = candidacies.length === inSync.length
+    const eligible = allAreCandidates
+      ? candidacies
+      : candidacies.filter(({ candidate }) => this.isInSync(candidate))
+    const isLossy = this.#rules.replication === "asynchronous"
+    const needed = isLossy ? 1 : Math.max(1, inSync.length - acknowledgements)
+    if (!allAreCandidates && eligible.length < needed) return undefined
+    if (isLossy && !allAreCandidates && timeNs - this.#firstCandidacyNs < GRACE_NS) return undefined
+    const [first, ...others] = eligible
+    if (first === undefined) return undefined
+    const best = others.reduce((a, b) => (isFurther(b, a) ? b : a), first)
+    // if even the best candidate is missing acknowledged writes, data is lost and an operator must intervene
+    return isLossy || best.position >= committed ? best : undefined
+  }
+
+  #startTerm(
+    primary: Incarnation,
+    found: {
+      /** The replicas known to have the same history as the new primary. */
+      readonly heirs: ReadonlyArray<Incarnation>
+      readonly position: number
+      readonly timeNs: bigint
+      readonly lossWindow: number
+    },
+  ): void {
+    const current = this.#current
+    const { heirs, position, timeNs, lossWindow } = found
+    // Replicas that did not stand may also hold acknowledged writes, and another disk may fail now. They stay
+    // in the in-sync set until the new primary drops them. Dead incarnations stay too, so that the next
+    // election needs as many candidates as this one.
+    const areAll = current.acknowledgements >= current.inSync.length - 1
+    const areAsMany =
+      this.#rules.replication !== "asynchronous" &&
+      current.acknowledgements === this.#acknowledgements(current.inSync.length)
+    const others =
+      areAll || areAsMany ? current.inSync.filter(({ incarnation }) => incarnation !== ANY_INCARNATION) : []
+    const inSync = [primary]
+    for (const identity of [...heirs, ...others])
+      if (!inSync.some(({ replica }) => replica === identity.replica)) inSync.push(identity)
+    this.#candidacies.clear()
+    this.#leaseNs = BigInt(this.#rules.leaseMs) * 1_000_000n
+    this.#failedPrimary = undefined
+    this.#current = {
+      term: current.term + 1,
+      primary,
+      number: 0,
+      inSync,
+      acknowledgements: this.#acknowledgements(inSync.length),
+      committed: Math.min(current.committed, position),
+      horizon: position,
+      leaseEndNs: timeNs + this.#leaseNs,
+      logBelow: current.logBelow,
+      start: position,
+      lossWindow,
+    }
+  }
+
+  /** Whether a renewal's in-sync set and acknowledgement count are consistent with the rules. */
+  #isValid({ primary, inSync, acknowledgements }: Renewal): boolean {
+    const names = new Set(inSync.map(({ replica }) => replica))
+    return (
+      names.size === inSync.length &&
+      inSync.some((identity) => isSameIncarnation(identity, primary)) &&
+      acknowledgements === this.#acknowledgements(inSync.length)
+    )
+  }
+
+  #acknowledgements(inSync: number): number {
+    const { acknowledgements: k, below } = this.#rules
+    return below === "refuse" ? k : Math.min(k, Math.max(0, inSync - 1))
+  }
+}
+
+export function isSameIncarnation(a: Incarnation, b: Incarnation): boolean {
+  return a.replica === b.replica && (a.incarnation === b.incarnation || a.incarnation === ANY_INCARNATION)
+}
+
+/**
+ * Wildcard that matches every incarnation. Used before the first election, when no incarnation is known yet.
+ */
+const ANY_INCARNATION = ""
+
+function isFurther(a: Candidacy, b: Candidacy): boolean {
+  return a.lastTerm > b.lastTerm || (a.lastTerm === b.lastTerm && a.position > b.position)
+}

@@ -1,0 +1,421 @@
+import {
+  type Attestation,
+  type Build,
+  type ClassSummary,
+  ByteReader,
+  ByteWriter,
+  type Digest,
+  type Envelope,
+  invariant,
+  isSameVersions,
+  Malformed,
+  OPERATOR,
+  readBuild,
+  ReplicaId,
+  type Roster,
+  type BuildAnnouncementEntry,
+  type Schema,
+  writeBuild,
+} from "@lockstep/core"
+import { AttestationTally, type StableCheckpoint } from "./attestation-tally.ts"
+
+/**
+ * After this much log time without a build change, results are sent at once again if f+1 voters run the
+ * active build, whatever the others run.
+ */
+const SETTLED_NS = 600_000_000_000n
+
+/** The log's record of which build is active, and since which entry. */
+export interface BuildStatement {
+  readonly build: Build
+  /**
+   * The build starts from the checkpoint at this position and executes all later entries. 0 for the first
+   * build.
+   */
+  readonly since: number
+  /** Position of the entry that activated the build. */
+  readonly at: number
+  /** Whether the build's class versions differ from the previous build's. */
+  readonly isUpgrade: boolean
+  readonly before: Build | undefined
+}
+
+/** A replica's latest announcement of the build it runs. */
+interface BuildAnnouncement {
+  readonly build: Build
+  readonly isLeaving: boolean
+  readonly knowsAll: boolean
+  readonly at: number
+}
+
+/**
+ * Derives the active build, the one that executes the log, from the log itself. All replicas process the same
+ * entries whatever they run, so they agree at every position.
+ *
+ * While all voters run one build, they reply at once. Otherwise a result is withheld until f+1 of them have
+ * persisted a checkpoint at or after its entry. Every result that callers have seen is thus certified, and
+ * another build can start from the last certified checkpoint. The old build's results after it were never
+ * sent, and are discarded.
+ *
+ * No build is active until every voter has announced its build and confirmed the others' announcements. Until
+ * then, some replicas may be of a release without this protocol.
+ */
+export class ActiveBuildTracker {
+  readonly #votes: number
+  #roster: Roster
+  #stated: BuildStatement | undefined
+  readonly #announcements = new Map<ReplicaId, BuildAnnouncement>()
+  #certificates: AttestationTally
+  /** Position of a requested checkpoint that is not yet certified; 0 if there is none. */
+  #mark = 0
+  /** Position of the last entry that a caller expects a result for. */
+  #lastCall = 0
+  /** Callers may have received uncertified results up to this position. */
+  #answered = 0
+  #isImmediate = false
+  /** Position and log time of the last change to the roster or to a replica's build. */
+  #changedAt = 0
+  #changedNs = 0n
+  /** An operator has declared other class versions, so the active build executes nothing more. */
+  #hasEnded = false
+
+  /** `votes` equal attestations certify a checkpoint. */
+  constructor(votes: number, roster: Roster) {
+    this.#votes = votes
+    this.#roster = roster
+    this.#certificates = this.#newCertificates()
+  }
+
+  /**
+   * The active build. Undefined before the first is activated; until then each replica executes with its own.
+   */
+  get statement(): BuildStatement | undefined {
+    return this.#stated
+  }
+
+  /** The latest checkpoint that f+1 replicas have persisted, taken by the active build or its predecessor. */
+  get certified(): StableCheckpoint | undefined {
+    return this.#certificates.durable
+  }
+
+  /** Whether replicas must take a checkpoint at this entry. */
+  isMarked(seq: number): boolean {
+    return this.#mark === seq && seq > 0
+  }
+
+  /** Whether the active build's result for this entry may be sent to callers. */
+  mayAnswer(seq: number): boolean {
+    return (
+      this.#stated === undefined || this.#isImmediate || seq <= this.#answered || seq <= this.#certifiedSeq
+    )
+  }
+
+  /**
+   * The range of entries whose results callers may have seen, but that no certified checkpoint covers yet.
+   */
+  get uncertified(): { readonly from: number; readonly to: number } | undefined {
+    const from = this.#certifiedSeq + 1
+    return this.#stated === undefined || this.#isImmediate || this.#answered < from
+      ? undefined
+      : { from, to: this.#answered }
+  }
+
+  /**
+   * The last position of results that can never be certified, because no voter runs the active build and a
+   * successor is waiting. Undefined otherwise.
+   */
+  get abandonedUpTo(): number | undefined {
+    const { uncertified } = this
+    const isGone = this.#countVotersOn(this.#stated?.build.digest) === 0
+    return uncertified !== undefined && isGone && this.#successor() !== undefined ? uncertified.to : undefined
+  }
+
+  /** Returns a replica's latest announcement in the log. */
+  announcementOf(
+    replica: ReplicaId,
+  ): Pick<BuildAnnouncement, "build" | "isLeaving" | "knowsAll"> | undefined {
+    return this.#announcements.get(replica)
+  }
+
+  /** Whether every voter has announced its build. */
+  get knowsAll(): boolean {
+    return this.#roster.voters.every((voter) => this.#announcements.has(voter))
+  }
+
+  /**
+   * Whether a replica may shut down: the log shows that it is leaving, and all results sent so far are
+   * certified.
+   */
+  mayLeave(replica: ReplicaId): boolean {
+    if (this.#stated === undefined) return true
+    if (this.#announcements.get(replica)?.isLeaving !== true || this.uncertified !== undefined) return false
+    const staying = this.#roster.voters.filter((voter) => this.#announcements.get(voter)?.isLeaving === false)
+    // With a quorum of one, the only attestation may be the leaving replica's own.
+    return (
+      this.#votes > 1 ||
+      staying.length === 0 ||
+      staying.some((voter) => this.#certificates.attested(this.#certifiedSeq, voter)?.durable === true)
+    )
+  }
+
+  /** Processes a log entry. Returns the new statement if the entry changes the active build. */
+  read(
+    seq: number,
+    timeNs: bigint,
+    envelope: Envelope | undefined,
+    source: string,
+  ): BuildStatement | undefined {
+    if (envelope?._tag === "Runs") this.#handleAnnouncement(envelope, seq, timeNs)
+    if (this.#stated === undefined) return envelope?._tag === "Runs" ? this.#begin(seq, timeNs) : undefined
+    if (envelope?._tag === "Batch" || envelope?._tag === "Opening") {
+      if (!this.#hasEnded) this.#lastCall = seq
+    } else if (envelope?._tag === "Attestation") this.#attest(envelope)
+    else if (envelope?._tag === "Waiver" && source === OPERATOR && envelope.answered === this.#answered)
+      this.#answered = Math.min(this.#answered, this.#certifiedSeq)
+    return this.#isImmediate ? undefined : this.#settle(seq, timeNs)
+  }
+
+  /** Switches to a new roster. */
+  reconfigured(roster: Roster, seq: number, timeNs: bigint): void {
+    this.#roster = roster
+    this.#certificates.adopt(roster.voters)
+    const names = new Set([...roster.voters, ...roster.standbys])
+    for (const replica of this.#announcements.keys())
+      if (!names.has(replica)) this.#announcements.delete(replica)
+    if (this.#stated !== undefined) this.#holdResults(seq, timeNs)
+  }
+
+  /**
+   * Handles an operator's schema entry. If the active build has other versions, it stops at this entry and
+   * takes its last checkpoint there.
+   */
+  upgraded({ versions }: Schema): void {
+    const { classes = new Map<string, ClassSummary>() } = this.#stated?.build ?? {}
+    const own = new Map([...classes].map(([type, { version }]) => [type, version]))
+    if (this.#stated !== undefined && !isSameVersions(own, versions)) this.#hasEnded = true
+  }
+
+  /** Whether an attestation was made by the active build. */
+  counts({ replica, seq }: Attestation): boolean {
+    if (this.#stated === undefined) return true
+    return (
+      this.#announcements.get(replica)?.build.digest === this.#stated.build.digest && seq >= this.#stated.at
+    )
+  }
+
+  #handleAnnouncement(announcement: BuildAnnouncementEntry, seq: number, timeNs: bigint): void {
+    const { replica, build, isLeaving, knowsAll, seen } = announcement
+    const { voters, standbys } = this.#roster
+    const before = this.#announcements.get(replica)
+    const isNamed = voters.includes(replica) || standbys.includes(replica)
+    // Ignore stale announcements: a later incarnation of a replica has read those of the earlier one.
+    if (!isNamed || seen < (before?.at ?? 0)) return
+    this.#announcements.set(replica, { build, isLeaving, knowsAll, at: seq })
+    const isChanged = before?.build.digest !== build.digest || before.isLeaving !== isLeaving
+    if (isChanged && this.#stated !== undefined) this.#holdResults(seq, timeNs)
+  }
+
+  /** Withholds results from this entry on, until they are certified. */
+  #holdResults(seq: number, timeNs: bigint): void {
+    if (this.#isImmediate) {
+      this.#answered = this.#lastCall
+      this.#isImmediate = false
+    }
+    this.#changedAt = seq
+    this.#changedNs = timeNs
+  }
+
+  /** Activates the first build, once all voters run it and each has seen the others' announcements. */
+  #begin(seq: number, timeNs: bigint): BuildStatement | undefined {
+    const { voters } = this.#roster
+    const announcements = voters.map((voter) => this.#announcements.get(voter))
+    const build = announcements[0]?.build
+    const isUnanimous = announcements.every(
+      (announcement) =>
+        announcement?.build.digest === build?.digest &&
+        announcement?.knowsAll === true &&
+        !announcement.isLeaving,
+    )
+    if (build === undefined || !isUnanimous) return undefined
+    // Drop the announcements of non-voters, which not every replica has read.
+    for (const replica of this.#announcements.keys())
+      if (!voters.includes(replica)) this.#announcements.delete(replica)
+    this.#certificates = this.#newCertificates()
+    this.#lastCall = this.#answered = this.#changedAt = this.#mark = seq
+    this.#changedNs = timeNs
+    return (this.#stated = { build, since: 0, at: seq, isUpgrade: false, before: undefined })
+  }
+
+  /**
+   * Counts an attestation if it is from the active build and the current epoch. Another build's state proves
+   * nothing about the active one.
+   */
+  #attest(attestation: Attestation): void {
+    if (this.counts(attestation) && attestation.epoch === this.#roster.epoch)
+      this.#certificates.add(attestation)
+  }
+
+  /**
+   * Runs after each entry while results are withheld: activates a successor, resumes immediate replies, or
+   * requests a checkpoint.
+   */
+  #settle(seq: number, timeNs: bigint): BuildStatement | undefined {
+    const certified = this.#certifiedSeq
+    if (certified >= this.#mark) this.#mark = 0
+    const successor = certified >= this.#answered ? this.#successor() : undefined
+    if (successor !== undefined) {
+      const before = this.#stated?.build
+      const isUpgrade = before !== undefined && !canSucceed(before.classes, successor.classes)
+      this.#certificates.adopt(this.#roster.voters)
+      this.#mark = this.#changedAt = seq
+      this.#changedNs = timeNs
+      this.#hasEnded = false
+      return (this.#stated = { build: successor, since: certified, at: seq, isUpgrade, before })
+    }
+    const running = this.#countVotersOn(this.#stated?.build.digest)
+    const isSettled = timeNs - this.#changedNs > SETTLED_NS && running >= this.#votes
+    if (certified >= this.#changedAt && (running === this.#roster.voters.length || isSettled)) {
+      this.#isImmediate = true
+      this.#mark = 0
+    } else if (this.#mark === 0 && Math.max(this.#lastCall, this.#changedAt) > certified) this.#mark = seq
+    return undefined
+  }
+
+  /**
+   * Returns the build that should take over, if any: a quorum of voters runs it, and more than run the active
+   * build. In a tie, the build announced last wins.
+   */
+  #successor(): Build | undefined {
+    const stated = this.#stated?.build
+    invariant(stated !== undefined, "a successor requires an active build")
+    let found: { readonly build: Build; readonly count: number; readonly at: number } | undefined
+    for (const build of new Map(
+      this.#roster.voters.flatMap((voter) => {
+        const announcement = this.#announcements.get(voter)
+        return announcement === undefined || announcement.isLeaving
+          ? []
+          : [[announcement.build.digest, announcement.build]]
+      }),
+    ).values()) {
+      const candidate = {
+        build,
+        count: this.#countVotersOn(build.digest),
+        at: this.#lastAnnouncedAt(build.digest),
+      }
+      const isAhead =
+        found === undefined ||
+        candidate.count > found.count ||
+        (candidate.count === found.count && candidate.at > found.at)
+      const isAble = candidate.count >= this.#votes && canSucceed(build.classes, stated.classes)
+      if (isAhead && (isAble || build.digest === stated.digest)) found = candidate
+    }
+    return found?.build.digest === stated.digest ? undefined : found?.build
+  }
+
+  /** Counts the voters that run this build and are not leaving. */
+  #countVotersOn(digest: Digest | undefined): number {
+    return this.#roster.voters.filter((voter) => {
+      const announcement = this.#announcements.get(voter)
+      return announcement?.build.digest === digest && !announcement?.isLeaving
+    }).length
+  }
+
+  #lastAnnouncedAt(digest: Digest): number {
+    const heard = this.#roster.voters.flatMap((voter) => {
+      const announcement = this.#announcements.get(voter)
+      return announcement?.build.digest === digest ? announcement.at : []
+    })
+    return Math.max(0, ...heard)
+  }
+
+  get #certifiedSeq(): number {
+    return this.#certificates.durable?.seq ?? 0
+  }
+
+  #newCertificates(): AttestationTally {
+    return new AttestationTally({ votes: this.#votes, holders: this.#votes }, this.#roster.voters)
+  }
+
+  /** Serializes the whole state for a checkpoint header. Undefined until a build is active. */
+  encode(): Uint8Array | undefined {
+    if (this.#stated === undefined) return undefined
+    const { build, since, at } = this.#stated
+    // Replicas attest these bytes, so use roster order, not order of arrival.
+    const announcements = [...this.#roster.voters, ...this.#roster.standbys].flatMap((replica) => {
+      const announcement = this.#announcements.get(replica)
+      return announcement === undefined ? [] : [{ replica, ...announcement }]
+    })
+    const builds = new Map(
+      [build, ...announcements.map((announcement) => announcement.build)].map((each) => [each.digest, each]),
+    )
+    const digests = [...builds.keys()]
+    writer.reset()
+    writer.varint(builds.size)
+    for (const each of builds.values()) writeBuild(writer, each)
+    for (const number of [since, at, this.#mark, this.#lastCall, this.#answered, this.#changedAt])
+      writer.varint(number)
+    writer.uint64(this.#changedNs)
+    writer.byte(this.#isImmediate ? 1 : 0)
+    writer.byte(this.#hasEnded ? 1 : 0)
+    writer.varint(announcements.length)
+    for (const announcement of announcements) {
+      writer.string(announcement.replica)
+      writer.varint(digests.indexOf(announcement.build.digest))
+      writer.byte(announcement.isLeaving ? 1 : 0)
+      writer.byte(announcement.knowsAll ? 1 : 0)
+      writer.varint(announcement.at)
+    }
+    this.#certificates.write(writer)
+    return writer.take()
+  }
+
+  /** Restores the state from a checkpoint header. Throws Malformed. */
+  restore(bytes: Uint8Array, roster: Roster): void {
+    const reader = new ByteReader(bytes)
+    const builds = Array.from({ length: reader.count() }, () => readBuild(reader))
+    const buildAt = (index: number): Build => {
+      const build = builds[index]
+      if (build === undefined)
+        throw new Malformed("the checkpoint header refers to a build that it does not contain")
+      return build
+    }
+    this.#roster = roster
+    this.#stated = {
+      build: buildAt(0),
+      since: reader.varint(),
+      at: reader.varint(),
+      isUpgrade: false,
+      before: undefined,
+    }
+    this.#mark = reader.varint()
+    this.#lastCall = reader.varint()
+    this.#answered = reader.varint()
+    this.#changedAt = reader.varint()
+    this.#changedNs = reader.uint64()
+    this.#isImmediate = reader.flag()
+    this.#hasEnded = reader.flag()
+    this.#announcements.clear()
+    for (let left = reader.count(); left > 0; left--) {
+      const replica = reader.name(ReplicaId)
+      const build = buildAt(reader.varint())
+      const [isLeaving, knowsAll] = [reader.flag(), reader.flag()]
+      this.#announcements.set(replica, { build, isLeaving, knowsAll, at: reader.varint() })
+    }
+    this.#certificates = this.#newCertificates()
+    this.#certificates.read(reader)
+    reader.end()
+  }
+}
+
+/**
+ * Whether a build with the classes `next` can use the state left by one with the classes `before`: no class
+ * is removed or has a lower version.
+ */
+export function canSucceed(
+  next: ReadonlyMap<string, ClassSummary>,
+  before: ReadonlyMap<string, ClassSummary>,
+): boolean {
+  return [...before].every(([type, { version }]) => version <= (next.get(type)?.version ?? 0))
+}
+
+const writer = new ByteWriter(1024)

@@ -1,0 +1,172 @@
+import {
+  type Attestation,
+  type ByteReader,
+  type ByteWriter,
+  type Digest,
+  type Epoch,
+  readDigest,
+  ReplicaId,
+} from "@lockstep/core"
+
+/**
+ * A checkpoint with f+1 equal attestations. At least one comes from a correct replica, so the checkpoint is
+ * correct.
+ */
+export interface StableCheckpoint {
+  readonly seq: number
+  readonly chain: Digest
+  readonly state: Digest
+}
+
+/** The numbers of replicas that make a checkpoint stable and durable. */
+export interface CheckpointQuorum {
+  /** Equal attestations needed to include a correct replica: f+1 if replicas may lie, otherwise 1. */
+  readonly votes: number
+  /**
+   * Replicas that must persist a checkpoint for it to survive f failures: f+1 for whole copies, `data` + f
+   * for shards.
+   */
+  readonly holders: number
+}
+
+/**
+ * Number of attested positions remembered per voter. Older ones are dropped, so that a lagging replica does
+ * not hold up the others.
+ */
+const PENDING_MAX = 16
+
+/**
+ * Counts the checkpoint attestations in the log. All replicas read the same log, so they see a checkpoint
+ * become stable at the same entry.
+ */
+export class AttestationTally {
+  readonly #quorum: CheckpointQuorum
+  #voters: ReadonlyArray<ReplicaId>
+  /** Attestations by position and voter. A voter's first attestation of a position is binding. */
+  readonly #attestations = new Map<number, Map<ReplicaId, Attestation>>()
+  #stable: StableCheckpoint | undefined
+  #durable: StableCheckpoint | undefined
+
+  constructor(quorum: CheckpointQuorum, voters: ReadonlyArray<ReplicaId>) {
+    this.#quorum = quorum
+    this.#voters = voters
+  }
+
+  /** The latest checkpoint that f+1 replicas agree on. */
+  get stable(): StableCheckpoint | undefined {
+    return this.#stable
+  }
+
+  /** The latest checkpoint that `holders` replicas have persisted. The log before it may be truncated. */
+  get durable(): StableCheckpoint | undefined {
+    return this.#durable
+  }
+
+  /** Returns a replica's attestation of this position, if it is still remembered. */
+  attested(seq: number, replica: ReplicaId): Attestation | undefined {
+    return this.#attestations.get(seq)?.get(replica)
+  }
+
+  /**
+   * Switches to new voters. Attestations from different epochs are never added up, but certified checkpoints
+   * stay certified.
+   */
+  adopt(voters: ReadonlyArray<ReplicaId>): void {
+    this.#voters = voters
+    this.#attestations.clear()
+  }
+
+  add(attestation: Attestation): void {
+    const { replica, seq } = attestation
+    if (!this.#voters.includes(replica) || seq < (this.#durable?.seq ?? 0)) return
+    let attested = this.#attestations.get(seq)
+    if (attested === undefined) this.#attestations.set(seq, (attested = new Map()))
+    const earlier = attested.get(replica)
+    // A replica may upgrade its attestation to durable, but not change the digests.
+    if (earlier !== undefined && (!attestation.durable || !isSame(earlier, attestation))) return
+    attested.set(replica, attestation)
+    const alike = this.#alike(attestation)
+    const checkpoint = { seq, chain: attestation.chain, state: attestation.state }
+    if (alike.length >= this.#quorum.votes && seq > (this.#stable?.seq ?? 0)) this.#stable = checkpoint
+    if (
+      alike.filter(({ durable }) => durable).length >= this.#quorum.holders &&
+      seq > (this.#durable?.seq ?? 0)
+    )
+      this.#durable = checkpoint
+    this.#forget(replica)
+  }
+
+  /**
+   * Serializes the whole tally, so that a replica that restores it counts exactly like one that read the log.
+   */
+  write(writer: ByteWriter): void {
+    for (const checkpoint of [this.#stable, this.#durable]) {
+      writer.varint(checkpoint?.seq ?? 0)
+      if (checkpoint !== undefined) writeState(writer, checkpoint)
+    }
+    writer.varint(this.#attestations.size)
+    for (const [seq, byReplica] of this.#attestations) {
+      writer.varint(seq)
+      writer.varint(byReplica.size)
+      for (const [replica, { epoch, durable, chain, state }] of byReplica) {
+        writer.string(replica)
+        writer.varint(epoch)
+        writer.byte(durable ? 1 : 0)
+        writeState(writer, { chain, state })
+      }
+    }
+  }
+
+  /** Restores the state serialized by `write`. Throws Malformed. */
+  read(reader: ByteReader): void {
+    const checkpoint = (): StableCheckpoint | undefined => {
+      const seq = reader.varint()
+      return seq === 0 ? undefined : { seq, ...readState(reader) }
+    }
+    this.#stable = checkpoint()
+    this.#durable = checkpoint()
+    this.#attestations.clear()
+    for (let left = reader.count(); left > 0; left--) {
+      const seq = reader.varint()
+      const byReplica = new Map<ReplicaId, Attestation>()
+      for (let more = reader.count(); more > 0; more--) {
+        const replica = reader.name(ReplicaId)
+        const epoch = reader.varint() as Epoch // written from an Epoch
+        const durable = reader.flag()
+        byReplica.set(replica, { _tag: "Attestation", replica, epoch, seq, durable, ...readState(reader) })
+      }
+      this.#attestations.set(seq, byReplica)
+    }
+  }
+
+  #alike(attestation: Attestation): ReadonlyArray<Attestation> {
+    const attested = this.#attestations.get(attestation.seq)?.values() ?? []
+    return [...attested].filter((other) => isSame(other, attestation))
+  }
+
+  /**
+   * Drops old attestations. The limit is per voter, because a faulty one may attest any number of positions.
+   */
+  #forget(replica: ReplicaId): void {
+    for (const seq of this.#attestations.keys())
+      if (seq < (this.#durable?.seq ?? 0)) this.#attestations.delete(seq)
+    const own = [...this.#attestations].filter(([, byReplica]) => byReplica.has(replica))
+    for (const [seq, byReplica] of own.slice(0, Math.max(0, own.length - PENDING_MAX))) {
+      byReplica.delete(replica)
+      if (byReplica.size === 0) this.#attestations.delete(seq)
+    }
+  }
+}
+
+function isSame(a: Attestation, b: Attestation): boolean {
+  return a.state === b.state && a.chain === b.chain
+}
+
+function writeState(writer: ByteWriter, { chain, state }: Pick<StableCheckpoint, "chain" | "state">): void {
+  writer.ascii(chain)
+  writer.ascii(state)
+}
+
+function readState(reader: ByteReader): Pick<StableCheckpoint, "chain" | "state"> {
+  return { chain: readDigest(reader), state: readDigest(reader) }
+}

@@ -1,0 +1,206 @@
+import {
+  type ActorTable,
+  isSampled,
+  type CommandObservation,
+  type CommandObserver,
+  type CommandPosition,
+  type Stopwatch,
+  type ResolvedMethod,
+} from "@lockstep/actor"
+import {
+  type StoredBatchResult,
+  type Batch,
+  type BatchCommand,
+  ByteWriter,
+  type SessionOpening,
+  type RefusalReason,
+  SessionId,
+  type SessionTable,
+  SPAN_ID_LENGTH_MAX,
+  commandTraceOf,
+  VOTE_SPANS_MAX,
+  type VoteSpans,
+  writeRefused,
+} from "@lockstep/core"
+import type { LogCursor } from "../../replica/log-cursor.ts"
+
+/**
+ * Executes the batches and session openings in the log, at the cursor's position. A batch is executed once,
+ * however often it appears.
+ */
+export class BatchExecutor {
+  readonly #log: string
+  readonly #cursor: LogCursor
+  readonly #actors: ActorTable
+  readonly #sessions: SessionTable
+  readonly #observer: CommandObserver | undefined
+  readonly #stopwatch: Stopwatch | undefined
+  readonly #outcomes = new ByteWriter(64 * 1024)
+  /**
+   * Span ids of traced commands, by result. They differ between replicas, so they are kept outside the
+   * replicated state.
+   */
+  readonly #spans = new WeakMap<StoredBatchResult, VoteSpans>()
+  #executed = 0
+  #repeated = 0
+
+  constructor(options: {
+    readonly log: string
+    readonly past: LogCursor
+    readonly actors: ActorTable
+    readonly sessions: SessionTable
+    readonly observer: CommandObserver | undefined
+    readonly stopwatch: Stopwatch | undefined
+  }) {
+    this.#log = options.log
+    this.#cursor = options.past
+    this.#actors = options.actors
+    this.#sessions = options.sessions
+    this.#observer = options.observer
+    this.#stopwatch = options.stopwatch
+  }
+
+  /** Number of commands executed. */
+  get executed(): number {
+    return this.#executed
+  }
+
+  /** Number of duplicate batches, which were not executed again. */
+  get repeated(): number {
+    return this.#repeated
+  }
+
+  /** Returns this replica's span ids for the traced commands of a result. */
+  spansOf(answer: StoredBatchResult): VoteSpans | undefined {
+    return this.#spans.get(answer)
+  }
+
+  /** Opens a session. Its id is the current log position. */
+  open(opening: SessionOpening): StoredBatchResult {
+    const session = SessionId(this.#cursor.seq)
+    this.#sessions.open(session, opening.client)
+    return this.#resultAtCursor(session, opening.number, 0, NO_OUTCOMES)
+  }
+
+  /**
+   * Executes a batch unless the session table has seen it (exactly once). Returns its result; undefined if
+   * the client has already settled it. A batch replayed after a restart is neither traced nor timed.
+   */
+  admit(batch: Batch, isReplayed: boolean, semantics: number): StoredBatchResult | undefined {
+    const admission = this.#sessions.admit(batch, this.#cursor.seq)
+    switch (admission._tag) {
+      case "Fresh": {
+        const answer = this.#apply(
+          batch,
+          semantics,
+          isReplayed ? undefined : this.#observer,
+          isReplayed ? undefined : this.#stopwatch,
+        )
+        this.#sessions.record(answer)
+        return answer
+      }
+      case "Answered":
+        this.#repeated++
+        return admission.answer
+      case "Settled":
+        this.#repeated++
+        return undefined
+      case "Expired":
+        return this.#refuse(batch, "SessionExpired", "the session or the answer is no longer kept")
+      case "Overlapping":
+        return this.#refuse(batch, "NumberReused", "numbers of this batch belong to another one")
+    }
+  }
+
+  #apply(
+    batch: Batch,
+    semantics: number,
+    observer: CommandObserver | undefined,
+    stopwatch: Stopwatch | undefined,
+  ): StoredBatchResult {
+    const writer = this.#outcomes
+    writer.reset()
+    const room = this.#sessions.outcomeCapacityBytes(batch)
+    const nowMs = Number(this.#cursor.timeNs / 1_000_000n)
+    const targets = batch.methods.map(({ type, member }) => this.#actors.find(type, member, semantics))
+    const { client: caller, session, number } = batch
+    // One object is reused for all commands: nothing reads it after a command ends.
+    const position = { log: this.#log, seq: this.#cursor.seq, index: 0, nowMs, caller, session, number }
+    observer?.batchBegins?.(this.#cursor.seq, nowMs)
+    let spans: Map<number, string> | undefined
+    for (let index = 0; index < batch.commands.length; index++) {
+      if (writer.length >= room) {
+        writeRefused(writer, "Postponed", "")
+        continue
+      }
+      const command = batch.commands[index] as BatchCommand // the index is in bounds
+      const target = targets[command.method] as ResolvedMethod | "UnknownActor" | "UnknownMethod" // the decoder checked the index
+      if (typeof target === "string") {
+        const name = batch.methods[command.method]
+        writeRefused(writer, target, `this group hosts no ${name?.type}/${name?.member}`)
+        continue
+      }
+      position.index = index
+      position.number = batch.number + index
+      const trace = observer && commandTraceOf(batch, command)
+      const { definition, member } = target
+      const lap = stopwatch?.start()
+      const start = writer.length
+      if (observer === undefined || trace === undefined || !isSampled(trace)) {
+        this.#actors.execute(writer, target, command, position)
+        lap?.(definition.type, member, writer.view().subarray(start))
+        continue
+      }
+      const observation = this.#observe(observer, trace, { target, command, position })
+      lap?.(definition.type, member, writer.view().subarray(start))
+      observation.end(writer.view().subarray(start))
+      if (!isNamed(observation.span)) continue
+      spans ??= new Map()
+      if (spans.size < VOTE_SPANS_MAX) spans.set(index, observation.span)
+    }
+    this.#executed += batch.commands.length
+    const answer = this.#resultAtCursor(batch.session, batch.number, batch.commands.length, writer.take())
+    if (spans !== undefined) this.#spans.set(answer, spans)
+    observer?.batchEnds?.(answer.outcomes, answer.count)
+    return answer
+  }
+
+  /**
+   * Executes a traced command. A separate method, because a closure in the loop above would allocate a
+   * context for every command, traced or not.
+   */
+  #observe(
+    observer: CommandObserver,
+    trace: string,
+    run: {
+      readonly target: ResolvedMethod
+      readonly command: BatchCommand
+      readonly position: CommandPosition
+    },
+  ): CommandObservation {
+    const { target, command, position } = run
+    const { key } = command
+    const { type } = target.definition
+    const { seq, nowMs: orderedMs } = position
+    const observation = observer.begin({ trace, type, member: target.member.name, key, seq, orderedMs })
+    observation.run(() => this.#actors.execute(this.#outcomes, target, command, position))
+    return observation
+  }
+
+  #refuse(batch: Batch, reason: RefusalReason, detail: string): StoredBatchResult {
+    const writer = this.#outcomes
+    writer.reset()
+    for (let i = 0; i < batch.commands.length; i++) writeRefused(writer, reason, detail)
+    return this.#resultAtCursor(batch.session, batch.number, batch.commands.length, writer.take())
+  }
+
+  #resultAtCursor(session: SessionId, number: number, count: number, outcomes: Buffer): StoredBatchResult {
+    return { seq: this.#cursor.seq, chain: this.#cursor.chain, session, number, count, outcomes }
+  }
+}
+
+function isNamed(span: string | undefined): span is string {
+  return span !== undefined && span.length > 0 && span.length <= SPAN_ID_LENGTH_MAX
+}
+
+const NO_OUTCOMES = Buffer.alloc(0)

@@ -1,0 +1,329 @@
+import { WrongBuild } from "@lockstep/actor"
+import {
+  type StoredBatchResult,
+  type Attestation,
+  type Build,
+  type ClientId,
+  type Digest,
+  buildDifferences,
+  encodeBuildAnnouncement,
+  encodeBuildWaiver,
+  type Envelope,
+  type ReplicaId,
+  type Roster,
+  type Schema,
+  SEMANTICS_VERSION,
+  semanticsVersionOf,
+} from "@lockstep/core"
+import type { ReplicaOptions } from "../../protocol/mode.ts"
+import type { BuildStatus } from "../../protocol/status.ts"
+import type { CheckpointHeader } from "./checkpoint.ts"
+import type { StableCheckpoint } from "./attestation-tally.ts"
+import { canSucceed, ActiveBuildTracker, type BuildStatement } from "./active-build-tracker.ts"
+
+/** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
+const ANNOUNCE_RETRY_TICKS = 2
+
+/** A result that is withheld from its caller until it is certified. */
+interface HeldResult {
+  readonly client: ClientId
+  readonly answer: StoredBatchResult
+}
+
+/**
+ * One replica's side of a build change. The replica executes and votes while it runs the active build.
+ * Otherwise it follows the log without executing.
+ */
+export class BuildCutover {
+  readonly #replica: ReplicaId
+  readonly #built: Build | undefined
+  readonly #acceptsEngines: boolean
+  readonly #mayWaive: boolean
+  readonly #firstSemantics: number
+  readonly #stated: ActiveBuildTracker
+  /**
+   * Whether this replica announces its build. It does so only if it persists whole checkpoints that others
+   * could start from.
+   */
+  readonly #participates: boolean
+  /**
+   * During a takeover, the replica re-executes the previous build's entries up to this position, and sends no
+   * results.
+   */
+  #takesOverAt: number | undefined
+  #isFollowing = false
+  #isLeaving = false
+  #held: Array<HeldResult> = []
+  #lastAnnounced = ""
+  #ticks = 0
+
+  constructor(
+    options: ReplicaOptions,
+    how: { readonly votes: number; readonly roster: Roster; readonly keepsCopies: boolean },
+  ) {
+    const { replica, build, acceptsEngines, mayWaive, takesOverAt, shelf, checkpointEveryBatches } = options
+    this.#firstSemantics = options.semantics ?? SEMANTICS_VERSION
+    this.#replica = replica
+    this.#built = build
+    this.#acceptsEngines = acceptsEngines === true
+    this.#mayWaive = mayWaive === true
+    this.#takesOverAt = takesOverAt
+    this.#stated = new ActiveBuildTracker(how.votes, how.roster)
+    this.#participates = shelf !== undefined && checkpointEveryBatches !== undefined && how.keepsCopies
+  }
+
+  /**
+   * The build that this replica announces. With `acceptsEngines`, that is the active build if only the engine
+   * differs.
+   */
+  get #own(): Build | undefined {
+    const stated = this.#stated.statement?.build
+    return this.#acceptsEngines && stated?.code === this.#built?.code ? stated : this.#built
+  }
+
+  /** Whether the replica reads the log without executing it. */
+  get isFollowing(): boolean {
+    return this.#isFollowing
+  }
+
+  /**
+   * Whether a rolling restart may proceed to the next replica: this replica executes, or its build is in the
+   * log and all earlier results are certified. A supervisor waits for this.
+   */
+  get isReady(): boolean {
+    if (!this.#isFollowing) return true
+    const isAnnounced = this.#stated.announcementOf(this.#replica)?.build.digest === this.#own?.digest
+    return isAnnounced && this.#stated.uncertified === undefined
+  }
+
+  /** Whether the replica is re-executing the previous build's entries, and still withholds the results. */
+  get takesOver(): boolean {
+    return this.#takesOverAt !== undefined
+  }
+
+  /**
+   * The version of the execution rules for the last entry read. It is derived from the log, so a replay uses
+   * the same version.
+   */
+  get semantics(): number {
+    const { statement } = this.#stated
+    return statement === undefined ? this.#firstSemantics : semanticsVersionOf(statement.build)
+  }
+
+  get isStated(): boolean {
+    return this.#stated.statement !== undefined
+  }
+
+  /** The build state, encoded for a checkpoint header. */
+  get encoded(): Uint8Array | undefined {
+    return this.#stated.encode()
+  }
+
+  /**
+   * Restores the build state from a checkpoint header. Throws WrongBuild if this build could never use that
+   * checkpoint.
+   */
+  restore({ builds, roster, seq }: CheckpointHeader): void {
+    if (builds === undefined) return
+    this.#stated.restore(builds, roster)
+    this.#isFollowing = this.#takesOverAt === undefined && !this.#isOwnBuildActive
+    const { statement } = this.#stated
+    if (this.#own !== undefined && statement !== undefined && !this.#isOwnBuildActive)
+      assertCanSucceed(this.#own, statement.build, seq)
+  }
+
+  /**
+   * Processes a log entry before it is executed. Returns the new statement if the entry changes the active
+   * build.
+   */
+  read(
+    entry: { readonly seq: number; readonly timeNs: bigint; readonly source: string },
+    envelope: Envelope | undefined,
+  ): BuildStatement | undefined {
+    const change = this.#stated.read(entry.seq, entry.timeNs, envelope, entry.source)
+    if (this.#takesOverAt !== undefined) {
+      if (entry.seq < this.#takesOverAt) return change
+      this.#takesOverAt = undefined
+      this.#isFollowing = !this.#isOwnBuildActive
+    } else if (change !== undefined) {
+      // A replica that has run the first active build from the start just continues.
+      this.#isFollowing = this.#isFollowing || change.since > 0 || !this.#isOwnBuildActive
+    }
+    if (this.#isFollowing) this.#held = []
+    return change
+  }
+
+  reconfigured(roster: Roster, seq: number, timeNs: bigint): void {
+    this.#stated.reconfigured(roster, seq, timeNs)
+  }
+
+  /** Handles an operator's schema entry. */
+  upgraded(schema: Schema): void {
+    this.#stated.upgraded(schema)
+  }
+
+  /** Whether an attestation was made by the active build. Those of other builds are ignored. */
+  counts(attestation: Attestation): boolean {
+    return this.#stated.counts(attestation)
+  }
+
+  /** Whether this replica must take a checkpoint at this entry, like all that execute. */
+  isMarked(seq: number): boolean {
+    return this.#takesOverAt === undefined && !this.#isFollowing && this.#stated.isMarked(seq)
+  }
+
+  /** Whether a result may be sent now. If not, and `isDue` is set, it is held until `released` returns it. */
+  mayReply(client: ClientId, answer: StoredBatchResult, isDue = false): boolean {
+    if (!this.#isFollowing && this.#takesOverAt === undefined && this.#stated.mayAnswer(answer.seq))
+      return true
+    if (isDue && !this.#isFollowing) this.#held.push({ client, answer })
+    return false
+  }
+
+  /** Removes and returns the held results that may now be sent. */
+  *released(): Generator<HeldResult> {
+    while (this.#held.length > 0 && this.#takesOverAt === undefined) {
+      const [next] = this.#held
+      if (next === undefined || !this.#stated.mayAnswer(next.answer.seq)) return
+      this.#held.shift()
+      yield next
+    }
+  }
+
+  /** The checkpoint to fetch, if this replica's build has become active and needs its starting state. */
+  get due(): { readonly certified: StableCheckpoint; readonly takesOverAt: number | undefined } | undefined {
+    const { certified, statement } = this.#stated
+    if (!this.#isFollowing || !this.#isOwnBuildActive || certified === undefined || statement === undefined)
+      return undefined
+    // A checkpoint at or after the activation was already taken by this build.
+    return { certified, takesOverAt: certified.seq < statement.at ? statement.at : undefined }
+  }
+
+  /** Marks the replica as shutting down. Its next announcement carries that flag. */
+  leave(): void {
+    this.#isLeaving = true
+  }
+
+  get mayLeave(): boolean | undefined {
+    return this.#own === undefined || !this.#participates ? undefined : this.#stated.mayLeave(this.#replica)
+  }
+
+  tick(): void {
+    this.#ticks++
+  }
+
+  /**
+   * Returns the build announcement to append to the log; undefined if it is already there or was just sent.
+   * `seen` is the last position read.
+   */
+  announcement(seen: number): Uint8Array | undefined {
+    if (this.#own === undefined || !this.#participates) return undefined
+    const { knowsAll } = this.#stated
+    const logged = this.#stated.announcementOf(this.#replica)
+    const isKnown =
+      logged?.build.digest === this.#own.digest &&
+      logged.isLeaving === this.#isLeaving &&
+      (logged.knowsAll || !knowsAll || this.isStated)
+    const wanted = `${this.#isLeaving} ${knowsAll}`
+    if (isKnown || (this.#lastAnnounced === wanted && this.#ticks < ANNOUNCE_RETRY_TICKS)) return undefined
+    this.#lastAnnounced = wanted
+    this.#ticks = 0
+    return encodeBuildAnnouncement({
+      replica: this.#replica,
+      build: this.#own,
+      isLeaving: this.#isLeaving,
+      knowsAll,
+      seen,
+    })
+  }
+
+  /**
+   * A log entry that gives up the results no replica can certify. Produced only with `mayWaive`, for setups
+   * without an operator.
+   */
+  get waiver(): Uint8Array | undefined {
+    const { abandonedUpTo } = this.#stated
+    if (!this.#mayWaive || abandonedUpTo === undefined || this.#ticks < ANNOUNCE_RETRY_TICKS) return undefined
+    this.#ticks = 0
+    return encodeBuildWaiver(abandonedUpTo)
+  }
+
+  get status(): BuildStatus | undefined {
+    const { statement } = this.#stated
+    if (statement === undefined) return undefined
+    return {
+      stated: statement.build.digest,
+      own: this.#built?.digest,
+      executes: !this.#isFollowing && this.#takesOverAt === undefined,
+      since: statement.since,
+      differences: this.#differences,
+    }
+  }
+
+  /**
+   * Why the replica does not execute and what to do about it, for operators; undefined if it runs the active
+   * build.
+   */
+  get waitReason(): string | undefined {
+    const { statement, uncertified } = this.#stated
+    if (!this.#isFollowing || statement === undefined || this.#isOwnBuildActive) return undefined
+    const what = `this replica's build differs from the group's active build (${summarizeDifferences(this.#differences)})`
+    if (uncertified === undefined)
+      return `${what}. It follows the log without executing, and takes over once enough replicas run its build`
+    const { from, to } = uncertified
+    const engine = statement.build.parts.get("Node")
+    return `${what}. Build ${statement.build.digest.slice(0, 8)}${engine === undefined ? "" : ` (Node ${engine})`} may have returned results for entries ${from} to ${to}, and too few replicas have checkpointed them. Start one more replica with that build, wait until it is ready, then restart it with the new build`
+  }
+
+  get #differences(): ReadonlyArray<string> {
+    const { statement } = this.#stated
+    return statement === undefined || this.#built === undefined
+      ? []
+      : buildDifferences(statement.build, this.#built)
+  }
+
+  get #isOwnBuildActive(): boolean {
+    const stated: Digest | undefined = this.#stated.statement?.build.digest
+    return stated === undefined || this.#own === undefined || stated === this.#own.digest
+  }
+}
+
+/** Throws WrongBuild if the build `own` can never use the state left by the active build. */
+function assertCanSucceed(own: Build, stated: Build, seq: number): void {
+  for (const [type, { version, fields }] of stated.classes) {
+    const next = own.classes.get(type)
+    if (next === undefined)
+      throw new WrongBuild(type, "which is not hosted here", "start the build that hosts it")
+    if (next.version < version)
+      throw new WrongBuild(
+        type,
+        `at version ${version}, but this build has only version ${next.version} of its class`,
+        "start the build that wrote it, or a later one",
+      )
+    if (next.version > version) continue
+    const missing = fields.filter((field) => !next.fields.includes(field))
+    const added = next.fields.filter((field) => !fields.includes(field))
+    if (missing.length + added.length > 0)
+      throw new WrongBuild(
+        type,
+        `at version ${version} (entry ${seq}), but in this build the class ${describeFieldChanges(missing, added)} at the same version`,
+        `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
+      )
+  }
+  if (!canSucceed(own.classes, stated.classes))
+    throw new Error("internal error: an incompatible build passed the build checks")
+}
+
+function describeFieldChanges(missing: ReadonlyArray<string>, added: ReadonlyArray<string>): string {
+  const phrases = [
+    ...(added.length > 0 ? [`also has ${added.map((field) => `\`${field}\``).join(", ")}`] : []),
+    ...(missing.length > 0 ? [`lacks ${missing.map((field) => `\`${field}\``).join(", ")}`] : []),
+  ]
+  return phrases.join(" and ")
+}
+
+/** Lists the first three differences, because a framework update may change everything. */
+function summarizeDifferences(all: ReadonlyArray<string>): string {
+  const [shown, more] = [all.slice(0, 3), all.length - 3]
+  return more > 0 ? `${shown.join(", ")} and ${more} more` : shown.join(", ") || "its digest differs"
+}

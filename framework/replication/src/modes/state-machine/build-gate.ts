@@ -1,0 +1,194 @@
+import { ActorTable } from "@lockstep/actor"
+import {
+  type StoredBatchResult,
+  type Batch,
+  type Entry,
+  type ReplicaId,
+  SEMANTICS_VERSION,
+  SessionTable,
+} from "@lockstep/core"
+import { authenticEnvelopeOf } from "../../replica/authentic-envelope.ts"
+import type { Checkpoint, TransferReply } from "../../protocol/checkpoint.ts"
+import type { LogAttached } from "../../protocol/log.ts"
+import type { ReplicaOptions } from "../../protocol/mode.ts"
+import { LogCursor } from "../../replica/log-cursor.ts"
+import { InMemoryStaging } from "../../storage/in-memory-staging.ts"
+import { SchemaTracker } from "./schema-tracker.ts"
+import { Checkpointer, decodeCheckpointHeader } from "./checkpoint.ts"
+import { OutcomeComparator, type MethodComparison } from "./outcome-comparator.ts"
+import { BatchExecutor } from "./batch-executor.ts"
+import type { CheckpointQuorum } from "./attestation-tally.ts"
+import { type TransferRequestOutput, StateTransfer } from "./state-transfer.ts"
+import { BuildCutover } from "./build-cutover.ts"
+
+/** Inputs of a `BuildGate`: log entries, checkpoint transfer replies, the voters' votes, and ticks. */
+export type BuildGateInput =
+  | { readonly _tag: "Attached"; readonly log: Pick<LogAttached, "lastSeq"> }
+  | { readonly _tag: "Entries"; readonly entries: ReadonlyArray<Entry> }
+  | { readonly _tag: "Answer"; readonly from: ReplicaId; readonly answer: TransferReply }
+  | { readonly _tag: "Reply"; readonly from: string; readonly bytes: Uint8Array }
+  | { readonly _tag: "Tick" }
+
+/** Outputs of a `BuildGate`. It only reads from peers and the log, and never appends. */
+export type BuildGateOutput = TransferRequestOutput | { readonly _tag: "Reattach" }
+
+/** A `BuildGate`'s progress and comparison results. */
+export interface BuildGateStatus {
+  /** The log position to read from. */
+  readonly from: number
+  /** Position of the checkpoint that the gate started from; undefined while it is being fetched. */
+  readonly checkpoint: number | undefined
+  readonly caughtUp: boolean
+  /** Number of calls executed. */
+  readonly executed: number
+  /** Comparison results, keyed by `type.member`. */
+  readonly methods: ReadonlyMap<string, MethodComparison>
+}
+
+/**
+ * Tests a candidate build against one partition of a live group. It executes the log from a certified
+ * checkpoint without voting, and compares its results with the voters'.
+ */
+export class BuildGate {
+  readonly #options: ReplicaOptions
+  readonly #votes: number
+  readonly #transfer: StateTransfer
+  readonly #stage = new InMemoryStaging()
+  readonly #cursor: LogCursor
+  readonly #own: ShadowState
+  readonly #stated: ShadowState | undefined
+  readonly #comparison: OutcomeComparator
+  #checkpoint: number | undefined
+  #lastSeq = Number.POSITIVE_INFINITY
+
+  /**
+   * `options.roster` is the current roster. The log is scanned for attestations from position `from`. Old
+   * votes are not stored, but can be recomputed: given the active build's classes in `stated`, the gate
+   * executes those too, and compares every entry since the checkpoint.
+   */
+  constructor(
+    options: ReplicaOptions,
+    {
+      from,
+      stated,
+      ...quorum
+    }: CheckpointQuorum & {
+      readonly from: number
+      readonly stated: ReplicaOptions["definitions"] | undefined
+    },
+  ) {
+    this.#options = options
+    this.#votes = quorum.votes
+    const [holding, build] = [{ ...quorum, coding: undefined }, new SchemaTracker(options.definitions)]
+    this.#transfer = new StateTransfer({ ...options, from, holding, build, staged: [] })
+    this.#cursor = new LogCursor(options)
+    this.#own = new ShadowState(options, this.#cursor)
+    this.#stated = stated && new ShadowState({ ...options, definitions: stated }, this.#cursor)
+    this.#comparison = new OutcomeComparator(options, quorum.votes)
+  }
+
+  get status(): BuildGateStatus {
+    const checkpoint = this.#checkpoint
+    return {
+      from: checkpoint === undefined ? this.#transfer.from : this.#cursor.seq + 1,
+      checkpoint,
+      caughtUp: checkpoint !== undefined && this.#cursor.seq >= this.#lastSeq,
+      executed: this.#own.executed,
+      methods: this.#comparison.methods,
+    }
+  }
+
+  /**
+   * Throws WrongBuild if replicas would refuse to start with this build, and Error if the log skips entries.
+   */
+  step(input: BuildGateInput): ReadonlyArray<BuildGateOutput> {
+    const isFetching = this.#checkpoint === undefined
+    switch (input._tag) {
+      case "Attached":
+        this.#lastSeq = input.log.lastSeq
+        return []
+      case "Entries":
+        if (isFetching) this.#transfer.read(input.entries)
+        else for (const entry of input.entries) this.#execute(entry)
+        return []
+      case "Reply":
+        this.#comparison.handleVote(input.from, input.bytes)
+        return []
+      case "Answer":
+        return isFetching ? this.#fetch(input.from, input.answer) : []
+      case "Tick":
+        return isFetching ? this.#transfer.tick() : []
+    }
+  }
+
+  #fetch(from: ReplicaId, answer: TransferReply): ReadonlyArray<BuildGateOutput> {
+    const { staged, asks } = this.#transfer.handleReply(from, answer)
+    if (staged !== undefined) this.#stage.add(staged)
+    const { complete } = this.#transfer
+    if (complete === undefined) return asks
+    this.#restore({ header: complete.header, rows: this.#stage.take(complete) })
+    return [{ _tag: "Reattach" }]
+  }
+
+  #restore(checkpoint: Checkpoint): void {
+    const header = decodeCheckpointHeader(checkpoint.header)
+    // Apply the same build checks as a replica does at startup.
+    const cutover = new BuildCutover(this.#options, {
+      votes: this.#votes,
+      roster: header.roster,
+      keepsCopies: true,
+    })
+    cutover.restore(header)
+    if (this.#stated !== undefined) this.#stated.semantics = cutover.semantics
+    this.#own.restore(checkpoint)
+    this.#stated?.restore(checkpoint)
+    this.#cursor.restore(header)
+    this.#checkpoint = header.seq
+    this.#lastSeq = Number.POSITIVE_INFINITY
+  }
+
+  #execute(entry: Entry): void {
+    if (this.#cursor.follow(entry) !== "next")
+      throw new Error(
+        `the log skipped from entry ${this.#cursor.seq} to entry ${entry.seq}; it may have been truncated`,
+      )
+    const [own, stated] = [this.#own.execute(entry), this.#stated?.execute(entry)]
+    if (own === undefined) return
+    if (stated === undefined) this.#comparison.executed(own.batch, own.answer, entry.payload.length)
+    else this.#comparison.compare(own.batch, own.answer, stated.answer.outcomes)
+  }
+}
+
+/** The actors and sessions that one build computes from the log. */
+class ShadowState {
+  semantics: number = SEMANTICS_VERSION
+  readonly #actors: ActorTable
+  readonly #sessions = new SessionTable()
+  readonly #execution: BatchExecutor
+
+  constructor(options: ReplicaOptions, past: LogCursor) {
+    this.#actors = new ActorTable(options)
+    const state = { log: options.logId, past, actors: this.#actors, sessions: this.#sessions }
+    this.#execution = new BatchExecutor({ ...state, observer: undefined, stopwatch: undefined })
+  }
+
+  get executed(): number {
+    return this.#execution.executed
+  }
+
+  restore(checkpoint: Checkpoint): void {
+    const { sessions } = new Checkpointer().restore(checkpoint, (row) => this.#actors.restore(row))
+    this.#sessions.restore(sessions)
+  }
+
+  /** Executes an entry. Returns undefined unless it holds a batch that was not executed before. */
+  execute(entry: Entry): { readonly batch: Batch; readonly answer: StoredBatchResult } | undefined {
+    const envelope = authenticEnvelopeOf(entry)
+    if (envelope?._tag === "Opening") this.#execution.open(envelope)
+    if (envelope?._tag !== "Batch") return undefined
+    const before = this.executed
+    const answer = this.#execution.admit(envelope, true, this.semantics)
+    this.#actors.takeUncaught() // already part of the outcomes
+    return answer !== undefined && this.executed > before ? { batch: envelope, answer } : undefined
+  }
+}

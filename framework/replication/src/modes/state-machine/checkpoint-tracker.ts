@@ -1,0 +1,417 @@
+import type { ActorTable, ChangeTracker } from "@lockstep/actor"
+import {
+  type Attestation,
+  type Digest,
+  encodeAttestation,
+  type Entry,
+  type Envelope,
+  type Epoch,
+  type Roster,
+  type SessionTable,
+} from "@lockstep/core"
+import {
+  RESIDENT_ACTOR_BYTES_MAX,
+  BUCKET_DIGESTS_PER_STEP,
+  CHECKPOINT_ROWS_PER_STEP,
+  type Checkpoint,
+  CHECKPOINT_COMMANDS_MAX,
+  type CheckpointChanges,
+  ENTRY_OVERHEAD_BYTES,
+} from "../../protocol/checkpoint.ts"
+import type { Coding } from "../../storage/erasure-coded.ts"
+import type { ReplicaOptions } from "../../protocol/mode.ts"
+import { Checkpointer, type CheckpointHeader } from "./checkpoint.ts"
+import type { Voter } from "./voter.ts"
+import { type CheckpointQuorum, AttestationTally } from "./attestation-tally.ts"
+
+/**
+ * Retry interval, in ticks, for an attestation that is not yet in the log, and for a checkpoint write that
+ * has not completed.
+ */
+const ATTEST_RETRY_TICKS = 4
+
+/** The quorum sizes for checkpoints, and how replicas store them. */
+export interface CheckpointPolicy extends CheckpointQuorum {
+  /** The erasure code; undefined if each replica stores a whole copy. */
+  readonly coding: Coding | undefined
+}
+
+/**
+ * Attestations per checkpoint interval that do not count towards the next checkpoint. Otherwise an idle group
+ * would take checkpoints forever.
+ */
+const ATTESTATIONS_FREE = 1024
+
+/** A checkpoint that this replica computed or restored. */
+interface OwnCheckpoint {
+  readonly chain: Digest
+  readonly state: Digest
+  /**
+   * Restored, or taken while replaying old entries. Others have attested it already, or none will in that
+   * epoch.
+   */
+  readonly isReplayed: boolean
+  /**
+   * Other replicas wait for this checkpoint or may start from it, so it is attested even if it was replayed.
+   */
+  readonly isAwaited: boolean
+  /** The epoch in which the checkpoint was taken. */
+  readonly epoch: Epoch
+  /** Whether this replica stores something that others can use: a whole copy or a shard. */
+  readonly isKept: boolean
+  durable: boolean
+}
+
+/** The consequences of an attestation for this replica. */
+export interface AttestationResult {
+  /** Set if f+1 replicas attest a state that differs from this replica's. Describes the mismatch. */
+  readonly diverged?: string
+  /** f+1 replicas attest the state that this replica has just computed. */
+  readonly confirmed?: boolean
+  /** The log may be truncated below this position. */
+  readonly truncatable?: number
+}
+
+/** The fields of a checkpoint header that are known before its rows are digested. */
+export type CheckpointPosition = Omit<CheckpointHeader, "root">
+
+/** A checkpoint whose rows are still being collected. */
+interface PartialCheckpoint {
+  readonly position: CheckpointPosition
+  readonly slot: number
+  readonly isReplayed: boolean
+  readonly isAwaited: boolean
+  /** Number of rows to collect when the checkpoint began. */
+  readonly rows: number
+}
+
+/** Schedules and takes this replica's checkpoints, and compares them with the attestations in the log. */
+export class CheckpointTracker {
+  readonly #options: ReplicaOptions
+  readonly #voter: Voter
+  readonly #actors: ActorTable
+  readonly #sessions: SessionTable
+  /**
+   * Returns the position of the last entry read. A function, so that it is computed per checkpoint and not
+   * per batch.
+   */
+  readonly #currentPosition: () => CheckpointPosition
+  readonly #checkpointer: Checkpointer
+  readonly #stability: AttestationTally
+  /** This replica's checkpoints since the latest durable one, by position. */
+  readonly #taken = new Map<number, OwnCheckpoint>()
+  /** Number of shards per checkpoint; 0 for whole copies. */
+  readonly #shards: number
+  /** Counters since the last checkpoint: batches, commands, entry bytes and attestations. */
+  #batches = 0
+  #commands = 0
+  #bytes = 0
+  #attestations = 0
+  /** Entry bytes read since the changed actors were last serialized. */
+  #bytesSinceSerialized = 0
+  /**
+   * Position of the last checkpoint. That entry is not counted, because a replica that starts from the
+   * checkpoint would not count it either.
+   */
+  #markedAt = 0
+  #ticks = 0
+  readonly #changes: ChangeTracker | undefined
+  #partial: PartialCheckpoint | undefined
+  /** Whether a `Continue` was requested and has not arrived yet. */
+  #isContinuePending = false
+  /**
+   * A checkpoint at an operator's entry that is not yet on disk. Its write is retried, because the next
+   * checkpoint may be far off.
+   */
+  #unpersisted: CheckpointChanges | undefined
+
+  constructor(
+    options: ReplicaOptions,
+    holding: CheckpointPolicy,
+    voter: Voter,
+    actors: ActorTable,
+    sessions: SessionTable,
+    here: () => CheckpointPosition,
+  ) {
+    this.#options = options
+    this.#currentPosition = here
+    this.#voter = voter
+    this.#actors = actors
+    this.#sessions = sessions
+    this.#stability = new AttestationTally(holding, voter.roster.voters)
+    this.#checkpointer = new Checkpointer(holding.coding)
+    const { data = 0, parity = 0 } = holding.coding ?? {}
+    this.#shards = data + parity
+    if (options.checkpointEveryBatches === undefined) return
+    const { shelf, actorBytesMax: bytesMax = RESIDENT_ACTOR_BYTES_MAX } = options
+    // actors cannot be reloaded from a shard
+    const mayLeave = shelf !== undefined && holding.coding === undefined
+    this.#changes = actors.trackChanges(
+      mayLeave ? { rowSource: this.#checkpointer.actorsOn(shelf), bytesMax } : undefined,
+    )
+    sessions.trackChanges()
+  }
+
+  /** Position of the latest checkpoint that f+1 replicas agree on; 0 before the first. */
+  get stable(): number {
+    return this.#stability.stable?.seq ?? 0
+  }
+
+  /** Position of the latest checkpoint that enough replicas have persisted; 0 before the first. */
+  get durable(): number {
+    return this.#stability.durable?.seq ?? 0
+  }
+
+  /** Restores actors and sessions from a checkpoint. Throws Malformed if it is damaged. */
+  restore(checkpoint: Checkpoint): CheckpointHeader {
+    const { header, state, sessions } = this.#checkpointer.restore(checkpoint, (row) =>
+      this.#actors.restore(row),
+    )
+    this.#sessions.restore(sessions)
+    const { seq, chain, roster, since, builds } = header
+    const isAwaited = since === seq || builds !== undefined
+    const { epoch } = roster
+    // A whole copy is already on this replica's disk, if it has one. Shards must still be written.
+    const durable = this.#shards === 0 && this.#options.shelf !== undefined
+    const isKept = this.#shards === 0 || this.#slotIn(roster) >= 0
+    this.#taken.set(seq, { chain, state, isReplayed: true, isAwaited, epoch, isKept, durable })
+    return header
+  }
+
+  /**
+   * Returns the empty checkpoint to persist before anything is executed. Until the first real one, it is the
+   * only record of which class versions ran here.
+   */
+  takeInitial(): CheckpointChanges | undefined {
+    if (this.#options.checkpointEveryBatches === undefined) return undefined
+    return this.#checkpointer.take(this.#currentPosition(), this.#slot)
+  }
+
+  /**
+   * Returns this replica's shards of the restored checkpoint, to be persisted. Undefined if replicas store
+   * whole copies.
+   */
+  initialShards(checkpoint: Checkpoint): CheckpointChanges | undefined {
+    return this.#checkpointer.initialShards(checkpoint, this.#slot)
+  }
+
+  /**
+   * Counts an entry, and begins a checkpoint if one is due; all replicas do so at the same entry. Also
+   * advances the checkpoint in progress fast enough to finish before the next is due, whether by batches,
+   * commands or bytes. Returns the checkpoints completed. Invalid entries count too: they use log space,
+   * which only a checkpoint frees.
+   */
+  read(
+    { seq, payload, source }: Entry,
+    envelope: Envelope | undefined,
+    isReplayed: boolean,
+  ): ReadonlyArray<CheckpointChanges> {
+    const { checkpointEveryBatches, checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
+    if (checkpointEveryBatches === undefined || seq === this.#markedAt) return NONE
+    if (envelope?._tag === "Attestation" && ++this.#attestations <= ATTESTATIONS_FREE) return NONE
+    const bytes = payload.length + source.length + ENTRY_OVERHEAD_BYTES
+    const [batches, commands] = envelope?._tag === "Batch" ? [1, envelope.commands.length] : [0, 0]
+    const share = Math.max(
+      batches / checkpointEveryBatches,
+      commands / CHECKPOINT_COMMANDS_MAX,
+      bytes / checkpointEveryBytes,
+    )
+    const complete = this.#takeRows(Math.ceil((this.#partial?.rows ?? 0) * share))
+    this.#commands += commands
+    this.#bytes += bytes
+    this.#batches += batches
+    const isDue =
+      this.#batches >= checkpointEveryBatches ||
+      this.#commands >= CHECKPOINT_COMMANDS_MAX ||
+      this.#bytes >= checkpointEveryBytes
+    if (!isDue) {
+      this.#serializeIfLarge(bytes)
+      return complete
+    }
+    return [...complete, ...this.#mark(isReplayed, this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP)]
+  }
+
+  /**
+   * Serializes the changed actors once enough entry bytes have been read. They must stay in memory until a
+   * checkpoint is persisted, but as live objects may use only half of `actorBytesMax`: the previous
+   * checkpoint may hold the other half. Replicas need not do this at the same entry.
+   */
+  #serializeIfLarge(bytes: number): void {
+    this.#bytesSinceSerialized += bytes
+    if (this.#bytesSinceSerialized <= (this.#options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX) / 2) return
+    this.#bytesSinceSerialized = 0
+    this.#changes?.deactivateTouched()
+  }
+
+  /**
+   * Takes a complete checkpoint at an entry that changes the schema or the shard assignment. All replicas do
+   * so, because the new builds or voters start from it.
+   */
+  takeNow(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
+    if (this.#options.checkpointEveryBatches === undefined) return NONE
+    const complete = this.#mark(isReplayed, Number.POSITIVE_INFINITY)
+    this.#unpersisted = complete.at(-1)
+    return complete
+  }
+
+  /**
+   * Begins a checkpoint at an entry marked during a build cutover. Results are withheld until f+1 replicas
+   * have persisted it.
+   */
+  takeAtMark(isReplayed: boolean): ReadonlyArray<CheckpointChanges> {
+    return this.#mark(isReplayed, this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP, true)
+  }
+
+  /** Call once per tick. Returns the checkpoint whose write should be retried now, if any. */
+  persistRetries(): ReadonlyArray<CheckpointChanges> {
+    const isTime = this.#ticks % ATTEST_RETRY_TICKS === ATTEST_RETRY_TICKS - 1
+    return isTime && this.#unpersisted !== undefined ? [this.#unpersisted] : NONE
+  }
+
+  /**
+   * Finishes any checkpoint in progress, then begins one of the current state and collects up to `rows` of
+   * its rows.
+   */
+  #mark(isReplayed: boolean, rows: number, isAwaited = false): ReadonlyArray<CheckpointChanges> {
+    const position = this.#currentPosition()
+    this.#markedAt = position.seq
+    this.#batches = this.#commands = this.#bytes = this.#bytesSinceSerialized = this.#attestations = 0
+    const before = this.#takeRows(Number.POSITIVE_INFINITY)
+    this.#changes?.mark(position.seq)
+    this.#checkpointer.gather({ sessions: this.#sessions.takeChanges() })
+    this.#partial = { position, slot: this.#slot, isReplayed, isAwaited, rows: this.#changes?.owed ?? 0 }
+    return [...before, ...this.#takeRows(rows)]
+  }
+
+  /**
+   * Handles `Continue`: collects more rows of the checkpoint in progress. Returns the checkpoint once it is
+   * complete.
+   */
+  proceed(): ReadonlyArray<CheckpointChanges> {
+    this.#isContinuePending = false
+    return this.#takeRows(this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP)
+  }
+
+  /**
+   * Whether to emit `Continue` for the checkpoint in progress. Returns true only once until `proceed` is
+   * called.
+   */
+  needsContinue(): boolean {
+    if (this.#partial === undefined || this.#isContinuePending) return false
+    return (this.#isContinuePending = true)
+  }
+
+  #takeRows(countMax: number): ReadonlyArray<CheckpointChanges> {
+    if (this.#partial === undefined || this.#changes === undefined) return NONE
+    this.#checkpointer.gather({ actors: this.#changes.take(countMax) })
+    if (this.#changes.owed > 0 || !this.#checkpointer.digestSome(Math.max(countMax, BUCKET_DIGESTS_PER_STEP)))
+      return NONE
+    const { position, slot, isReplayed, isAwaited } = this.#partial
+    this.#partial = undefined
+    const changes = this.#checkpointer.take(position, slot)
+    const { seq, chain, since } = position
+    const { epoch } = position.roster
+    const { state } = changes
+    const isKept = this.#shards === 0 || slot >= 0
+    this.#taken.set(seq, {
+      chain,
+      state,
+      isReplayed,
+      isAwaited: isAwaited || since === seq,
+      epoch,
+      isKept,
+      durable: false,
+    })
+    this.#ticks = 0
+    this.#unpersisted = undefined // superseded by this checkpoint
+    return [changes]
+  }
+
+  /**
+   * Records that the checkpoint at `seq` is on this replica's disk. Returns the attestation to append, if
+   * any.
+   */
+  persisted(seq: number): Uint8Array | undefined {
+    const taken = this.#taken.get(seq)
+    if (taken === undefined) return undefined
+    if (this.#unpersisted !== undefined && seq >= this.#unpersisted.seq) this.#unpersisted = undefined
+    taken.durable = taken.isKept
+    this.#actors.evictCheckpointed(seq)
+    return this.attestation(seq)
+  }
+
+  /**
+   * Handles a roster change: discards the old epoch's attestations that did not reach a quorum. The last
+   * checkpoint is then attested again, so that replicas that join later find it attested by voters they know.
+   */
+  reconfigured(): void {
+    this.#stability.adopt(this.#voter.roster.voters)
+    this.#ticks = 0
+  }
+
+  /**
+   * Returns the encoded attestation of a checkpoint. Undefined if this replica may not vote, or merely
+   * replayed the checkpoint in this epoch.
+   */
+  attestation(seq: number): Uint8Array | undefined {
+    const taken = this.#taken.get(seq)
+    const { epoch } = this.#voter.roster
+    if (taken === undefined || !this.#voter.mayVote) return undefined
+    if (taken.isReplayed && taken.epoch === epoch && !taken.isAwaited) return undefined
+    const { replica } = this.#options
+    const { chain, state, durable } = taken
+    return encodeAttestation({ replica, epoch, seq, chain, state, durable })
+  }
+
+  /** Returns the attestation of the latest checkpoint, which may be missing from the log. */
+  last(): Uint8Array | undefined {
+    const [last] = [...this.#taken.keys()].slice(-1)
+    return last === undefined ? undefined : this.attestation(last)
+  }
+
+  /** Call once per tick. Returns an attestation to resend, if it has not appeared in the log. */
+  tick(): Uint8Array | undefined {
+    const [last] = [...this.#taken.keys()].slice(-1)
+    if (last === undefined || ++this.#ticks % ATTEST_RETRY_TICKS !== 0) return undefined
+    const taken = this.#taken.get(last)
+    const logged = this.#stability.attested(last, this.#options.replica)
+    return taken === undefined || (logged !== undefined && logged.durable === taken.durable)
+      ? undefined
+      : this.attestation(last)
+  }
+
+  /** This replica's shard index; −1 if it stores no shard. */
+  get #slot(): number {
+    return this.#slotIn(this.#voter.roster)
+  }
+
+  #slotIn({ voters }: Roster): number {
+    const slot = voters.indexOf(this.#options.replica)
+    return slot < this.#shards ? slot : -1
+  }
+
+  handleAttestation(attestation: Attestation): AttestationResult {
+    if (attestation.epoch !== this.#voter.roster.epoch) return {}
+    const before = this.durable
+    this.#stability.add(attestation)
+    const { durable } = this.#stability
+    const compared = this.compare()
+    if (compared.diverged !== undefined || durable === undefined || durable.seq <= before) return compared
+    for (const seq of this.#taken.keys()) if (seq < durable.seq) this.#taken.delete(seq)
+    return { ...compared, truncatable: durable.seq }
+  }
+
+  /** Compares the latest stable checkpoint with this replica's own. Either may be completed first. */
+  compare(): AttestationResult {
+    const { stable } = this.#stability
+    const own = stable && this.#taken.get(stable.seq)
+    if (stable !== undefined && own !== undefined && own.state !== stable.state)
+      return {
+        diverged: `this replica's state digest at entry ${stable.seq} is ${own.state.slice(0, 12)}, but a quorum of replicas attests ${stable.state.slice(0, 12)}`,
+      }
+    const confirmed = own !== undefined && !own.isReplayed
+    return { confirmed }
+  }
+}
+
+const NONE: ReadonlyArray<never> = []

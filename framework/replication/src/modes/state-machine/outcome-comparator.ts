@@ -1,0 +1,149 @@
+import {
+  type StoredBatchResult,
+  type Batch,
+  decodeOutcomes,
+  decodeStatement,
+  decodeVote,
+  invariant,
+  Malformed,
+  type Outcome,
+  splitOutcomes,
+} from "@lockstep/core"
+import type { ReplicaOptions } from "../../protocol/mode.ts"
+import { Ballot } from "./ballot.ts"
+
+/** A call for which the build under test produced a different outcome than the voters. */
+export interface OutcomeDifference {
+  readonly seq: number
+  readonly type: string
+  readonly key: string
+  readonly member: string
+  readonly voted: Outcome
+  readonly own: Outcome
+}
+
+/** Comparison results for one method: how many calls were compared, and how many differed. */
+export interface MethodComparison {
+  readonly compared: number
+  readonly differing: number
+  /** The differing call with the lowest log position. */
+  readonly first: OutcomeDifference | undefined
+}
+
+/** A batch that is still waiting for the voters' decision or for the local result. */
+interface OpenBatch {
+  readonly ballot: Ballot
+  own?: { readonly batch: Batch; readonly answer: StoredBatchResult }
+  bytes: number
+}
+
+/** Approximate memory limit for open batches. Beyond it, the oldest are dropped without being compared. */
+const BYTES_MAX = 64 * 1024 * 1024
+const OVERHEAD_BYTES = 1024
+
+/**
+ * Compares a build's results with those that f+1 voters sent to callers. The two may arrive in either order.
+ */
+export class OutcomeComparator {
+  readonly #of: Pick<ReplicaOptions, "partition" | "roster">
+  readonly #needed: number
+  readonly #open = new Map<string, OpenBatch>()
+  readonly #methods = new Map<string, MethodComparison>()
+  #bytes = 0
+
+  constructor(of: Pick<ReplicaOptions, "partition" | "roster">, needed: number) {
+    this.#of = of
+    this.#needed = needed
+  }
+
+  /** Comparison results, keyed by `type.member`. */
+  get methods(): ReadonlyMap<string, MethodComparison> {
+    return this.#methods
+  }
+
+  /** Records the local result of a batch, and compares it once the votes are decided. */
+  executed(batch: Batch, answer: StoredBatchResult, entryBytes: number): void {
+    const open = this.#grow(answer, entryBytes + answer.outcomes.length)
+    open.own = { batch, answer }
+    this.#settle(open)
+  }
+
+  /** Records a vote that a replica sent to any caller. */
+  handleVote(from: string, bytes: Uint8Array): void {
+    const { partition, roster } = this.#of
+    try {
+      const vote = decodeVote(bytes)
+      const statement = decodeStatement(vote.statement)
+      if (vote.replica !== from || !roster.voters.includes(vote.replica)) return
+      if (statement.partition !== partition || statement.epoch !== roster.epoch) return
+      const open = this.#grow(statement, bytes.length)
+      open.ballot.add({ vote, statement })
+      this.#settle(open)
+    } catch (cause) {
+      if (!(cause instanceof Malformed)) throw cause
+    }
+  }
+
+  #grow(of: Named, bytes: number): OpenBatch {
+    for (const name of this.#open.keys()) {
+      if (this.#bytes <= BYTES_MAX) break
+      this.#close(name)
+    }
+    const open = this.#open.get(nameOf(of)) ?? {
+      ballot: new Ballot({ needed: this.#needed, replicas: this.#of.roster.voters, count: of.count }),
+      bytes: 0,
+    }
+    this.#open.set(nameOf(of), open)
+    open.bytes += bytes + OVERHEAD_BYTES
+    this.#bytes += bytes + OVERHEAD_BYTES
+    return open
+  }
+
+  #close(name: string): void {
+    this.#bytes -= this.#open.get(name)?.bytes ?? 0
+    this.#open.delete(name)
+  }
+
+  #settle({ own, ballot: { decided } }: OpenBatch): void {
+    if (own === undefined || decided === undefined) return
+    this.#close(nameOf(own.answer))
+    this.compare(own.batch, own.answer, decided)
+  }
+
+  /** Compares the local result of a batch with its decided outcomes, call by call. */
+  compare(batch: Batch, { seq, count, outcomes }: StoredBatchResult, decided: Uint8Array): void {
+    const [theirs, ours] = [splitOutcomes(decided, count), splitOutcomes(outcomes, count)]
+    for (const [index, { method, key }] of batch.commands.entries()) {
+      const [name, voted, mine] = [batch.methods[method], theirs[index], ours[index]]
+      invariant(
+        name !== undefined && voted !== undefined && mine !== undefined,
+        "each call must have an outcome",
+      )
+      const difference = voted.equals(mine)
+        ? undefined
+        : { seq, ...name, key, voted: outcomeIn(voted), own: outcomeIn(mine) }
+      this.#note(`${name.type}.${name.member}`, difference)
+    }
+  }
+
+  #note(method: string, difference: OutcomeDifference | undefined): void {
+    const { compared = 0, differing = 0, first } = this.#methods.get(method) ?? {}
+    this.#methods.set(method, {
+      compared: compared + 1,
+      differing: differing + (difference === undefined ? 0 : 1),
+      first:
+        difference !== undefined && (first === undefined || difference.seq < first.seq) ? difference : first,
+    })
+  }
+}
+
+type Named = Pick<StoredBatchResult, "seq" | "count">
+
+/** Returns the key of a batch. Its position identifies it, because an entry holds one batch. */
+function nameOf({ seq, count }: Named): string {
+  return `${seq} ${count}`
+}
+
+function outcomeIn(bytes: Uint8Array): Outcome {
+  return decodeOutcomes(bytes, 1)[0] as Outcome // exactly one was decoded
+}

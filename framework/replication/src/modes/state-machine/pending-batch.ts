@@ -1,0 +1,223 @@
+import {
+  decodeOutcomes,
+  Diverged,
+  Malformed,
+  NoQuorum,
+  type Outcome,
+  OutcomeUnknown,
+  type Partition,
+  type ReplicaId,
+  type VoteStatement,
+} from "@lockstep/core"
+import { ClientBatch, type SealedBatch } from "../../client/client-batch.ts"
+import { Ballot } from "./ballot.ts"
+
+/** Delay before resending an entry that the log has not acknowledged. */
+export const APPEND_RETRY_MS = 1000
+/** Delay before resending an entry whose append failed with an unknown result. */
+const APPEND_UNKNOWN_MS = 100
+/** Initial delay before requesting missing votes; doubles up to `VOTE_REQUEST_MS_MAX`. */
+const VOTE_REQUEST_MS = 100
+const VOTE_REQUEST_MS_MAX = 1000
+/** Delay before requesting the outcome bytes of a decided batch, if no replica has sent them. */
+const BYTES_REQUEST_MS = 20
+/**
+ * After this many rounds of requests a batch is late: it may be waiting for replicas that have left the
+ * roster.
+ */
+const LATE_AFTER_REQUESTS = 3
+/**
+ * While a multi-part vote is arriving, missing votes may be queued behind it. Requests are deferred for at
+ * most this long.
+ */
+const PARTS_GRACE_MS = 1000
+
+/** A batch that was sent to the log and is waiting for a quorum of votes. */
+export class PendingBatch<Call> extends ClientBatch<Call> {
+  ballot: Ballot
+  /** Number of times the batch was sent to the log. */
+  appends = 0
+  ackedSeq: number | undefined
+  /**
+   * The batch may need resending: the log has not acknowledged it since it was first sent or the vote was
+   * restarted.
+   */
+  unconfirmed = true
+  appendAtMs = 0
+  requestAtMs = 0
+  /** After this time, missing votes are requested even while a multi-part vote is arriving. */
+  #graceUntilMs: number | undefined
+  /** The log's last error for an append of this batch. */
+  #appendError: string | undefined
+  requests = 0
+  #quorum: VoteQuorum
+  /** f+1 voters of an earlier epoch voted on the batch, which proves that it is in the log. */
+  #wasOrdered = false
+
+  constructor(batch: SealedBatch<Call>, quorum: VoteQuorum) {
+    super(batch)
+    this.#quorum = quorum
+    this.ballot = this.#newBallot()
+  }
+
+  #newBallot(): Ballot {
+    return new Ballot({ ...this.#quorum, count: this.calls.length })
+  }
+
+  /**
+   * Whether the batch is known to be in the log: the log acknowledged it, or at least one correct replica
+   * executed it.
+   */
+  get isOrdered(): boolean {
+    return this.ackedSeq !== undefined || this.#wasOrdered || this.ballot.ordered
+  }
+
+  /**
+   * Whether a statement matches this batch. The session is not compared for an opening, whose votes carry the
+   * new session's id.
+   */
+  isAnsweredBy(statement: VoteStatement): boolean {
+    const isOurs = this.kind === "opening" || statement.session === this.session
+    return isOurs && statement.count === this.calls.length
+  }
+
+  /** Starts the retry timers after the batch was sent to the log. */
+  sent(nowMs: number): void {
+    this.appendAtMs = nowMs + APPEND_RETRY_MS
+    this.requestAtMs = Math.max(this.requestAtMs, nowMs + VOTE_REQUEST_MS)
+    this.#graceUntilMs ??= nowMs + PARTS_GRACE_MS
+  }
+
+  /**
+   * Schedules an early resend after an append with an unknown result. `detail` is the log's error, if any.
+   */
+  appendSoon(nowMs: number, detail?: string): void {
+    this.#appendError = detail ?? this.#appendError
+    this.appendAtMs = nowMs + APPEND_UNKNOWN_MS
+  }
+
+  get isLate(): boolean {
+    return this.requests >= LATE_AFTER_REQUESTS
+  }
+
+  /** Whether the batch was sent once, recently, so that its votes are expected soon. */
+  get isPrompt(): boolean {
+    return this.appends === 1 && !this.isLate
+  }
+
+  get isDecided(): boolean {
+    return this.ballot.decided !== undefined
+  }
+
+  /** Schedules an early request for a batch that is decided but whose outcome bytes are missing. */
+  requestBytesSoon(nowMs: number): void {
+    this.requestAtMs = Math.min(this.requestAtMs, nowMs + BYTES_REQUEST_MS)
+  }
+
+  /**
+   * Whether to request missing votes now. `partMs` is when a non-final part of any multi-part vote last
+   * arrived.
+   */
+  shouldRequest({ nowMs, heardMs }: TickTimes, partMs: number): boolean {
+    const mayCome = nowMs < partMs + VOTE_REQUEST_MS && nowMs < (this.#graceUntilMs ?? 0)
+    return heardMs >= this.requestAtMs && !mayCome
+  }
+
+  requestSent(nowMs: number): void {
+    this.requestAtMs = nowMs + Math.min(VOTE_REQUEST_MS * 2 ** this.requests++, VOTE_REQUEST_MS_MAX)
+  }
+
+  /**
+   * Decodes the decided outcomes. Returns undefined if they are malformed, which means that a replica did
+   * worse than crash under the `"crash"` fault model.
+   */
+  outcomesIn(bytes: Buffer): ReadonlyArray<Outcome> | undefined {
+    try {
+      return this.kind === "opening" ? [] : decodeOutcomes(bytes, this.calls.length)
+    } catch (cause) {
+      if (cause instanceof Malformed) return undefined
+      throw cause
+    }
+  }
+
+  /**
+   * Switches to a new quorum. Unless the batch is decided, discards its votes and schedules a request to all
+   * voters.
+   */
+  adopt(quorum: VoteQuorum, nowMs: number): void {
+    this.#wasOrdered ||= this.ballot.ordered
+    if (this.#wasOrdered) this.unconfirmed = false
+    this.#quorum = quorum
+    if (this.isDecided) return // replicas may already consider it settled
+    this.ballot = this.#newBallot()
+    this.requests = 0
+    this.requestAtMs = nowMs
+  }
+
+  /**
+   * Discards the votes, because faulty replicas may have been repaired since. Also marks the batch for
+   * resending, even if it is in the log: replicas that have discarded its result then all report that at the
+   * same entry.
+   */
+  restartVote(): void {
+    this.unconfirmed = true
+    this.ballot = this.#newBallot()
+  }
+
+  /**
+   * Returns the error for a command that waited for this session opening, which too few replicas confirmed.
+   */
+  sessionError(): NoQuorum {
+    return new NoQuorum({
+      needed: this.#quorum.needed,
+      testimonies: this.ballot.testimonies(0),
+      missing: this.ballot.missing,
+      command: undefined,
+      seq: undefined,
+      detail: "Could not open a session for the command: too few replicas confirmed it.",
+    })
+  }
+
+  /** Returns the error for the command at `index` when the batch has no decision. */
+  error(
+    reason: "diverged" | "too-late",
+    index: number,
+    partition: Partition,
+  ): Diverged | NoQuorum | OutcomeUnknown {
+    const testimonies = this.ballot.testimonies(index)
+    const undecided = {
+      needed: this.#quorum.needed,
+      testimonies,
+      missing: this.ballot.missing,
+      command: { partition, session: this.session, number: this.number + index },
+    }
+    const seq = this.ackedSeq ?? testimonies[0]?.seq ?? 0
+    if (reason === "diverged")
+      return new Diverged({
+        ...undecided,
+        detail: `The replicas returned different results for the command at log position ${seq}.`,
+      })
+    const doubt = this.#appendError === undefined ? "" : ` (last error: ${this.#appendError})`
+    return this.isOrdered
+      ? new NoQuorum({
+          ...undecided,
+          seq,
+          detail: `Too few matching votes arrived for the command at log position ${seq}.`,
+        })
+      : new OutcomeUnknown({ ...undecided, detail: `The log did not confirm the command in time${doubt}.` })
+  }
+}
+
+export interface TickTimes {
+  readonly nowMs: number
+  /**
+   * All messages that the server had for this client by this time have arrived. A vote that was due by then
+   * must be requested.
+   */
+  readonly heardMs: number
+}
+
+export interface VoteQuorum {
+  readonly needed: number
+  readonly replicas: ReadonlyArray<ReplicaId>
+}

@@ -1,0 +1,180 @@
+import { type ActorDefinition, WrongBuild } from "@lockstep/actor"
+import {
+  invariant,
+  isSameVersions,
+  schemaRejectionReason,
+  type Schema,
+  SCHEMA_TYPES_MAX,
+} from "@lockstep/core"
+import type { CheckpointHeader } from "./checkpoint.ts"
+import type { BuildStatement } from "./active-build-tracker.ts"
+
+/** How a schema entry in the log affects this replica. */
+export type SchemaEffect =
+  /** The entry is rejected, for example because another operator's upgrade came first. */
+  | "ignored"
+  /** The schema matches this build, which continues to execute. */
+  | "goes-on"
+  /** Another build must execute from here on. The state up to here is valid. */
+  | "stops"
+  /** Another build should have executed all earlier entries, so this replica's state is invalid. */
+  | "wrong-past"
+
+/** How a replica starts, given the checkpoint on its disk. */
+export type StartupAction =
+  /** Execute from that checkpoint, or from the first entry if the replica has only a shard. */
+  | "goes-on"
+  /** Load that checkpoint but execute nothing: it was taken at an upgrade to another build. */
+  | "stops"
+  /** Fetch a checkpoint that this build can use from peers. */
+  | "fetches"
+
+/**
+ * Compares this build's class versions with the schema that the log declares. Invariant: a replica executes
+ * an entry only if its build matches the schema at that entry.
+ */
+export class SchemaTracker {
+  readonly #versions: Schema["versions"]
+  #schema: Schema
+  #since = 0
+  /** Why this build cannot execute, for operators; undefined if it can. */
+  waitReason: string | undefined
+
+  constructor(definitions: ReadonlyMap<string, ActorDefinition>) {
+    invariant(
+      definitions.size <= SCHEMA_TYPES_MAX,
+      "a group must not host more classes than a schema can hold",
+    )
+    this.#versions = new Map([...definitions].map(([type, { version }]) => [type, version]))
+    this.#schema = { number: 0, versions: this.#versions }
+  }
+
+  /** The schema at the last executed position. */
+  get schema(): Schema {
+    return this.#schema
+  }
+
+  /** The schema fields of a checkpoint header. */
+  get stated(): Pick<CheckpointHeader, "schema" | "since"> {
+    return { schema: this.#schema, since: this.#since }
+  }
+
+  /**
+   * Decides how to start, given the checkpoint on disk. Throws WrongBuild if the checkpoint requires a later
+   * build. For other mismatches, the replica waits.
+   */
+  startFrom(header: CheckpointHeader, kept: "whole" | "shard"): StartupAction {
+    const { schema } = header
+    if (this.fits(header)) {
+      // A replica with a shard replays from the first entry, which only the first schema covers.
+      if (kept === "shard") return schema.number <= 1 ? "goes-on" : this.#fetch(header)
+      this.adopt(header)
+      return "goes-on"
+    }
+    // A checkpoint at position 0 may come from a later build started here by mistake: ask the peers.
+    if (!this.#isOlderThan(schema) || header.seq === 0) return this.#fetch(header)
+    const later = this.#findMismatch(schema)
+    if (later !== undefined && !this.endsWith(header)) throw wrongBuild(later)
+    if (kept === "shard") return "goes-on"
+    this.adopt(header)
+    this.waitReason = this.#describeMismatch(header)
+    return "stops"
+  }
+
+  /** Whether a checkpoint's schema matches `versions` (default: this build's). */
+  fits({ schema }: Pick<CheckpointHeader, "schema">, versions = this.#versions): boolean {
+    return isSameVersions(schema.versions, versions)
+  }
+
+  /**
+   * Whether a checkpoint was taken exactly at an upgrade to a later build. This build may store that
+   * checkpoint for its successor, but no other one of that schema.
+   */
+  endsWith({ schema, since, seq }: Pick<CheckpointHeader, "schema" | "since" | "seq">): boolean {
+    return seq === since && seq > 0 && this.#isOlderThan(schema)
+  }
+
+  /** Applies a schema entry of the log, and returns its effect on this replica. */
+  follow(next: Schema, stated: { readonly source: string; readonly seq: number }): SchemaEffect {
+    const { source, seq } = stated
+    const current = this.#schema
+    if (schemaRejectionReason(next, { source, current }) !== undefined) return "ignored"
+    this.adopt({ schema: next, since: seq })
+    if (this.fits({ schema: next })) return "goes-on"
+    this.waitReason = this.#describeMismatch({ schema: next, since: seq })
+    return current.number === 0 ? "wrong-past" : "stops"
+  }
+
+  /** Handles a change of the active build, which may bring new class versions. */
+  handleBuildChange({ build, at, isUpgrade }: BuildStatement): void {
+    this.waitReason = undefined
+    const versions = new Map([...build.classes].map(([type, { version }]) => [type, version]))
+    // Until an operator declares a schema, each replica knows only its own versions.
+    if (this.#schema.number === 0 ? !isUpgrade : this.fits({ schema: this.#schema }, versions)) return
+    this.adopt({ schema: { number: this.#schema.number + 1, versions }, since: at })
+  }
+
+  /** Records that the peers offer a checkpoint that this build cannot use. */
+  handleUnusableCheckpoint(header: CheckpointHeader): void {
+    this.waitReason = this.#describeMismatch(header)
+  }
+
+  /** Sets the current schema, from a checkpoint, a schema entry or a build change. */
+  adopt({ schema, since }: Pick<CheckpointHeader, "schema" | "since">): void {
+    this.#schema = schema
+    this.#since = since
+  }
+
+  #fetch(header: CheckpointHeader): "fetches" {
+    this.waitReason = this.#describeMismatch(header)
+    return "fetches"
+  }
+
+  #isOlderThan({ versions }: Schema): boolean {
+    return [...this.#versions].every(([type, version]) => version <= (versions.get(type) ?? 0))
+  }
+
+  #describeMismatch({ schema, since }: Pick<CheckpointHeader, "schema" | "since">): string {
+    const found = this.#findMismatch(schema)
+    if (found === undefined) return "this replica is waiting for a checkpoint from its peers"
+    const { type, theirs, own } = found
+    const what =
+      theirs === undefined
+        ? `class ${type} is not part of the schema`
+        : `class ${type} is at version ${theirs}`
+    const where = since === 0 ? "the group's replicas report that" : `log entry ${since} declares that`
+    const here = own === undefined ? "this build does not host it" : `this build has version ${own}`
+    const isOld = (theirs ?? 0) > (own ?? 0)
+    const remedy = isOld
+      ? "start a build with that version"
+      : "this replica waits for a checkpoint taken at the upgrade. Call upgradeSchema() while enough replicas still run the previous build"
+    return `${where} ${what}, and ${here}: ${remedy}`
+  }
+
+  /**
+   * Returns a class whose version differs from the schema's, preferring one for which this build is behind.
+   */
+  #findMismatch({ versions }: Schema): VersionMismatch | undefined {
+    const types = new Set([...versions.keys(), ...this.#versions.keys()])
+    const differences = [...types]
+      .map((type): VersionMismatch => ({ type, theirs: versions.get(type), own: this.#versions.get(type) }))
+      .filter(({ theirs, own }) => theirs !== own)
+    return differences.find(({ theirs = 0, own = 0 }) => theirs > own) ?? differences[0]
+  }
+}
+
+interface VersionMismatch {
+  readonly type: string
+  readonly theirs: number | undefined
+  readonly own: number | undefined
+}
+
+function wrongBuild({ type, theirs, own }: VersionMismatch): WrongBuild {
+  return own === undefined
+    ? new WrongBuild(type, "which is not hosted here", "start the build that hosts it")
+    : new WrongBuild(
+        type,
+        `at version ${theirs}, but this build has only version ${own} of its class`,
+        "start the build that wrote it, or a later one",
+      )
+}

@@ -1,0 +1,274 @@
+import {
+  bucketDigest,
+  BUCKET_COUNT,
+  type Digest,
+  digest,
+  type Entry,
+  Malformed,
+  type ReplicaId,
+  type Roster,
+  rootDigestOf,
+} from "@lockstep/core"
+import { decodeBucket } from "../../storage/bucket.ts"
+import { BUCKETS_PER_REQUEST_MAX } from "../../storage/transfer-replies.ts"
+import type { StagedBucket, StagedCheckpoint, TransferReply } from "../../protocol/checkpoint.ts"
+import type { ReplicaOutput } from "../../protocol/mode.ts"
+import { CertificateReader } from "./certificate-reader.ts"
+import type { SchemaTracker } from "./schema-tracker.ts"
+import { decodeCheckpointHeader } from "./checkpoint.ts"
+import type { CheckpointPolicy } from "./checkpoint-tracker.ts"
+import { TransferPeer } from "./transfer-peer.ts"
+import { CheckpointShards } from "./shards.ts"
+import { leftBehindMessage } from "../../replica/left-behind.ts"
+import type { StableCheckpoint } from "./attestation-tally.ts"
+import type { BuildCutover } from "./build-cutover.ts"
+
+/** Ticks without a completed bucket before a download is abandoned. */
+const IDLE_TICKS = 4
+
+/** Ticks (ten seconds) without a checkpoint to fetch before the transfer counts as stalled. */
+const STALLED_TICKS = 20
+
+/** A replica output that sends a state transfer request to a peer. */
+export type TransferRequestOutput = ReplicaOutput & { readonly _tag: "Request" }
+
+/** The download of a checkpoint that f+1 replicas attest, and the peers that serve it. */
+interface Download {
+  readonly seq: number
+  readonly header: Uint8Array
+  /** Bucket digests by index, without the empty buckets. */
+  readonly buckets: ReadonlyMap<number, Digest>
+  readonly holders: Map<ReplicaId, TransferPeer>
+  /** The buckets still missing, each with the copies or shards received so far. */
+  readonly missing: Map<number, Map<ReplicaId, Uint8Array>>
+  /** Ticks since a bucket was last completed. */
+  idleTicks: number
+}
+
+/**
+ * Fetches a checkpoint from peers, for a replica that cannot catch up from the log. Only the certificate,
+ * read from the log, is trusted: the header must match the attested digest, the buckets the header, and the
+ * rows their bucket. Whole copies come from one peer, which is replaced if it sends bad data. Shards come
+ * from all peers, and bad ones are found by trying combinations.
+ */
+export class StateTransfer {
+  readonly #replica: ReplicaId
+  readonly #shards: CheckpointShards | undefined
+  readonly #certificates: CertificateReader
+  readonly #build: SchemaTracker
+  /** Position of a checkpoint that this build cannot use; −1 if there is none. */
+  #refused = -1
+  #peer = 0
+  #source: Download | undefined
+  #stalledTicks = 0
+  /** The checkpoint to fetch, if a build cutover prescribes one. */
+  readonly #due: BuildCutover["due"]
+  /** Digests of the buckets already verified and staged. Another checkpoint may share them. */
+  readonly #staged: Set<Digest>
+
+  constructor(options: {
+    readonly from: number
+    readonly replica: ReplicaId
+    readonly roster: Roster
+    readonly holding: CheckpointPolicy
+    readonly build: SchemaTracker
+    /** Digests of the buckets that an earlier attempt staged. */
+    readonly staged: Iterable<Digest>
+    /** The checkpoint that the log prescribes, if this replica's build is taking over. */
+    readonly due?: BuildCutover["due"]
+  }) {
+    const { from, roster, holding } = options
+    this.#replica = options.replica
+    this.#build = options.build
+    this.#due = options.due
+    this.#shards = holding.coding && new CheckpointShards(holding.coding)
+    this.#certificates = new CertificateReader({ from, roster, quorum: holding })
+    this.#staged = new Set(options.staged)
+  }
+
+  /** The log position to read from. */
+  get from(): number {
+    return this.#certificates.from
+  }
+
+  /**
+   * Position of the entry that activated this replica's build, if the checkpoint being fetched is the
+   * previous build's.
+   */
+  get takesOverAt(): number | undefined {
+    return this.#due?.takesOverAt
+  }
+
+  /** Whether the checkpoint prescribed by a build cutover has been unavailable for too long. */
+  get isOutdated(): boolean {
+    return this.#due !== undefined && this.#stalledTicks >= STALLED_TICKS
+  }
+
+  /** A message for operators if the transfer has stalled; undefined otherwise. */
+  get waitReason(): string | undefined {
+    return this.#stalledTicks < STALLED_TICKS ? undefined : leftBehindMessage(this.from)
+  }
+
+  /** Restarts the scan for certificates after attaching to the log. */
+  attached(from: number, roster: Roster, since: number | undefined): void {
+    this.#certificates.attached(from, roster, since)
+  }
+
+  /** Call once per tick. Returns whether to reread the roster from the stream's metadata. */
+  needsRoster(): boolean {
+    return this.#certificates.needsRoster()
+  }
+
+  read(entries: ReadonlyArray<Entry>): void {
+    this.#certificates.read(entries)
+  }
+
+  /** Advances the timers, and returns the requests to send now. */
+  tick(): ReadonlyArray<TransferRequestOutput> {
+    const source = this.#source
+    if (source !== undefined && ++source.idleTicks <= IDLE_TICKS)
+      return [...source.holders].flatMap(([peer, holder]) =>
+        holder.tick() ? this.#requestPieces(source, peer) : [],
+      )
+    this.#source = undefined
+    this.#peer++
+    const asks = this.#requestManifest()
+    this.#stalledTicks = asks.length === 0 || this.#due !== undefined ? this.#stalledTicks + 1 : 0
+    return asks
+  }
+
+  /** Handles a peer's reply. Returns the bucket to stage, if one is complete, and the next requests. */
+  handleReply(
+    from: ReplicaId,
+    answer: TransferReply,
+  ): { readonly staged?: StagedBucket; readonly asks: ReadonlyArray<TransferRequestOutput> } {
+    if (answer._tag === "Manifest") return { asks: this.#takeManifest(from, answer) }
+    const source = this.#source
+    const holder = source?.holders.get(from)
+    if (source === undefined || holder === undefined || source.seq !== answer.seq) return NOTHING
+    switch (answer._tag) {
+      case "Piece":
+        return this.#takePiece(source, from, answer)
+      case "Paused":
+        return { asks: holder.hasProgressed() ? this.#requestPieces(source, from) : [] }
+      case "Gone":
+        source.holders.delete(from)
+        return source.holders.size < (this.#shards?.needed ?? 1) ? { asks: this.#giveUp() } : NOTHING
+    }
+  }
+
+  /** The checkpoint, once all of its buckets are staged. */
+  get complete(): StagedCheckpoint | undefined {
+    const source = this.#source
+    if (source === undefined || source.missing.size > 0) return undefined
+    const { seq, header, buckets } = source
+    return { seq, header, buckets }
+  }
+
+  #takeManifest(
+    from: ReplicaId,
+    answer: TransferReply & { _tag: "Manifest" },
+  ): ReadonlyArray<TransferRequestOutput> {
+    const state = digest(answer.header)
+    const certificate = this.#wanted.find((known) => known.state === state)
+    if (this.#source !== undefined || certificate === undefined) return []
+    if (answer.buckets.length !== BUCKET_COUNT) return []
+    const header = decodeCheckpointHeader(answer.header)
+    if (rootDigestOf(answer.buckets) !== header.root) return []
+    const isKnown = header.builds !== undefined // then the log decides which build is active
+    if (!isKnown && !this.#build.fits(header) && !this.#build.endsWith(header)) {
+      this.#refused = header.seq
+      this.#build.handleUnusableCheckpoint(header)
+      return []
+    }
+    const buckets = new Map([...answer.buckets.entries()].filter(([, bucket]) => bucket !== EMPTY_BUCKET))
+    const missing = [...buckets].filter(([, bucket]) => !this.#staged.has(bucket))
+    const holders = this.#shards === undefined ? [from] : this.#certificates.holders
+    this.#source = {
+      seq: certificate.seq,
+      header: answer.header,
+      buckets,
+      holders: new Map(holders.map((holder) => [holder, new TransferPeer()])),
+      missing: new Map(missing.map(([index]) => [index, new Map()])),
+      idleTicks: 0,
+    }
+    const source = this.#source
+    return holders.flatMap((holder) => this.#requestPieces(source, holder))
+  }
+
+  #takePiece(
+    source: Download,
+    from: ReplicaId,
+    piece: TransferReply & { _tag: "Piece" },
+  ): { readonly staged?: StagedBucket; readonly asks: ReadonlyArray<TransferRequestOutput> } {
+    const wanted = source.buckets.get(piece.index)
+    const kept = source.missing.get(piece.index)
+    const bytes = kept && source.holders.get(from)?.add(piece)
+    if (wanted === undefined || kept === undefined || bytes === undefined) return NOTHING
+    kept.set(from, bytes)
+    const rows = this.#rowsOf(piece.index, wanted, [...kept.values()])
+    if (rows === undefined) {
+      if (this.#shards !== undefined) return NOTHING // other peers may have correct shards
+      return { asks: this.#giveUp() } // bad data: try another peer
+    }
+    this.#staged.add(wanted)
+    source.missing.delete(piece.index)
+    source.idleTicks = 0
+    return { staged: { digest: wanted, rows }, asks: [] }
+  }
+
+  /** Decodes a bucket's rows. Returns undefined unless they have the digest `wanted`. */
+  #rowsOf(
+    index: number,
+    wanted: Digest,
+    kept: ReadonlyArray<Uint8Array>,
+  ): ReadonlyMap<string, Uint8Array> | undefined {
+    if (this.#shards !== undefined) return this.#shards.restoreBucket(index, wanted, kept)
+    try {
+      const rows = decodeBucket(kept[0] ?? new Uint8Array(), index)
+      return bucketDigest(rows) === wanted ? rows : undefined
+    } catch (cause) {
+      if (cause instanceof Malformed) return undefined
+      throw cause
+    }
+  }
+
+  /** Abandons the download and tries the next peer. Verified buckets stay staged. */
+  #giveUp(): ReadonlyArray<TransferRequestOutput> {
+    this.#source = undefined
+    this.#peer++
+    return this.#requestManifest()
+  }
+
+  get #wanted(): ReadonlyArray<StableCheckpoint> {
+    return this.#due === undefined ? this.#certificates.all : [this.#due.certified]
+  }
+
+  #requestManifest(): ReadonlyArray<TransferRequestOutput> {
+    const { holders } = this.#certificates
+    // A prescribed checkpoint may also be on this replica's own disk, behind a newer one.
+    const peers = holders.filter((peer) => peer !== this.#replica || this.#due !== undefined)
+    const wanted = this.#wanted.filter(({ seq }) => seq !== this.#refused)
+    if (peers.length === 0 || wanted.length === 0) return []
+    // Try every peer for one checkpoint, then every peer for the other.
+    const to = peers[this.#peer % peers.length]
+    const certificate = wanted[Math.floor(this.#peer / peers.length) % wanted.length]
+    if (to === undefined || certificate === undefined) return []
+    return [{ _tag: "Request", to, request: { _tag: "Manifest", seq: certificate.seq } }]
+  }
+
+  #requestPieces(source: Download, peer: ReplicaId): ReadonlyArray<TransferRequestOutput> {
+    const holder = source.holders.get(peer)
+    if (holder === undefined) return []
+    const missing = [...source.missing]
+      .filter(([, kept]) => !kept.has(peer))
+      .slice(0, BUCKETS_PER_REQUEST_MAX)
+    if (missing.length === 0) return []
+    holder.requestSent()
+    const wanted = missing.map(([index]) => holder.requestFor(index))
+    return [{ _tag: "Request", to: peer, request: { _tag: "Pieces", seq: source.seq, wanted } }]
+  }
+}
+
+const NOTHING = { asks: [] }
+const EMPTY_BUCKET = bucketDigest(new Map())

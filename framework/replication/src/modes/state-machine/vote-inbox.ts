@@ -1,0 +1,74 @@
+import {
+  decodeStatement,
+  decodeVote,
+  Malformed,
+  type Roster,
+  type VoteStatement,
+  type Vote,
+} from "@lockstep/core"
+import type { ClientOptions } from "../../protocol/mode.ts"
+
+/** Size of the cache of decoded statements. Replicas that agree send the same text, so it is decoded once. */
+const CACHED_STATEMENTS_MAX = 2048
+
+/** A valid vote addressed to this client, with its decoded statement. */
+export interface ReceivedVote {
+  readonly vote: Vote
+  readonly statement: VoteStatement
+}
+
+/** Decodes and validates the messages on a client's vote subjects, which are untrusted input. */
+export class VoteInbox {
+  readonly #options: Pick<ClientOptions, "client" | "group" | "partition">
+  readonly #statements = new Map<string, VoteStatement>()
+  #roster: Roster
+
+  constructor(options: Pick<ClientOptions, "client" | "group" | "partition" | "roster">) {
+    this.#options = options
+    this.#roster = options.roster
+  }
+
+  /** Switches to a new roster. */
+  adopt(roster: Roster): void {
+    this.#roster = roster
+    this.#statements.clear()
+  }
+
+  /**
+   * Returns the vote if a voter of the current epoch sent it under its own name, for this group, partition
+   * and client. Returns `"later"` for a vote from a later epoch. That is only a hint to reread the roster,
+   * because a fenced replica may claim any epoch.
+   */
+  read(from: string, bytes: Uint8Array): ReceivedVote | "later" | undefined {
+    try {
+      const vote = decodeVote(bytes)
+      if (vote.replica !== from) return undefined
+      const statement = this.#statements.get(vote.statement) ?? this.#parseStatement(vote.statement)
+      if (statement === undefined) return undefined
+      if (statement.epoch > this.#roster.epoch) return "later"
+      const counts = statement.epoch === this.#roster.epoch && this.#roster.voters.includes(vote.replica)
+      return counts ? { vote, statement } : undefined
+    } catch (cause) {
+      if (cause instanceof Malformed) return undefined
+      throw cause
+    }
+  }
+
+  #parseStatement(text: string): VoteStatement | undefined {
+    const statement = decodeStatement(text)
+    const { group, partition, client } = this.#options
+    const isOurs =
+      statement.group === group && statement.partition === partition && statement.client === client
+    if (!isOurs) return undefined
+    this.#statements.set(text, statement)
+    if (this.#statements.size > CACHED_STATEMENTS_MAX) this.#forgetOldest()
+    return statement
+  }
+
+  #forgetOldest(): void {
+    for (const text of this.#statements.keys()) {
+      this.#statements.delete(text)
+      return
+    }
+  }
+}

@@ -1,0 +1,66 @@
+/** A request for exclusive access to some actors. `begin` is called once all of their locks are held. */
+export interface ActorLockRequest {
+  readonly actors: ReadonlyArray<{ readonly id: string }>
+  begin(): void
+}
+
+/**
+ * Per-actor FIFO locks: each actor runs one execution at a time. Executions that share no actor do not wait
+ * for each other.
+ */
+export class ActorLocks {
+  readonly #queues = new Map<string, Array<Waiter>>()
+  /**
+   * Fast path: the only open request is not queued until a second one arrives, which never happens with
+   * synchronous commands.
+   */
+  #alone: Waiter | undefined
+
+  /**
+   * Calls `begin` now, or once all earlier requests on the same actors have ended. `end` releases the locks,
+   * or cancels a request that has not begun.
+   */
+  add(turn: ActorLockRequest): { end(): void } {
+    const waiting: Waiter = { turn, blockedBy: 0 }
+    const end = (): void => this.#end(waiting)
+    const isAlone = this.#alone === undefined && this.#queues.size === 0
+    if (this.#alone !== undefined) this.#enqueue(this.#alone)
+    this.#alone = isAlone ? waiting : undefined
+    if (!isAlone) this.#enqueue(waiting)
+    if (waiting.blockedBy === 0) turn.begin()
+    return { end }
+  }
+
+  #enqueue(waiting: Waiter): void {
+    for (const { id } of waiting.turn.actors) {
+      const queue = this.#queues.get(id)
+      if (queue === undefined) this.#queues.set(id, [waiting])
+      else {
+        queue.push(waiting)
+        waiting.blockedBy++
+      }
+    }
+  }
+
+  #end(ended: Waiter): void {
+    if (ended === this.#alone) {
+      this.#alone = undefined
+      return
+    }
+    const ready: Array<Waiter> = []
+    for (const { id } of ended.turn.actors) {
+      const queue = this.#queues.get(id) ?? []
+      const at = queue.indexOf(ended)
+      queue.splice(at, 1)
+      const [next] = queue
+      if (next === undefined) this.#queues.delete(id)
+      else if (at === 0 && --next.blockedBy === 0) ready.push(next)
+    }
+    for (const next of ready) next.turn.begin()
+  }
+}
+
+interface Waiter {
+  readonly turn: ActorLockRequest
+  blockedBy: number
+}

@@ -1,0 +1,131 @@
+import type { ActorDefinition, ExecutionRequest } from "@lockstep/actor"
+import {
+  type Batch,
+  ByteWriter,
+  ClientId,
+  decodeEnvelope,
+  Malformed,
+  type SessionOpening,
+  SessionId,
+  commandTraceOf,
+  writeRefused,
+} from "@lockstep/core"
+import type { ChangedRow } from "../storage/changed-row.ts"
+import { actorRowIdPrefix } from "../storage/row.ts"
+
+/** A batch prepared for execution: its distinct actors, and its commands with the index of their actor. */
+export interface BatchWork {
+  readonly batch: Batch
+  readonly actors: ReadonlyArray<ActorName>
+  readonly commands: ExecutionRequest["commands"]
+}
+
+export interface ActorName {
+  readonly type: string
+  readonly key: string
+  /**
+   * The actor's row id in a checkpoint. Built once and shared, because V8 caches a string's hash for later
+   * lookups.
+   */
+  readonly id: string
+}
+
+/** A placeholder for batches whose content is never read. */
+export const EMPTY_BATCH: Batch = {
+  _tag: "Batch",
+  client: ClientId("none"),
+  session: SessionId(0),
+  number: 0,
+  settledBelow: 0,
+  traces: [],
+  methods: [],
+  commands: [],
+}
+
+/** Resolves the actors and methods of a batch's commands. Throws Malformed for an invalid method index. */
+export function batchWorkOf(batch: Batch): BatchWork {
+  const indexes = new Map<string, number>()
+  const actors: Array<ActorName> = []
+  const ids = batch.methods.map(({ type }) => actorRowIdPrefix(type))
+  const commands = batch.commands.map((command) => {
+    const { method, key, args } = command
+    const named = batch.methods[method]
+    if (named === undefined) throw new Malformed("a command has an invalid method index")
+    const { type, member } = named
+    const id = `${ids[method]}${key}`
+    let actor = indexes.get(id)
+    if (actor === undefined) {
+      actor = actors.push({ type, key, id }) - 1
+      indexes.set(id, actor)
+    }
+    return { actor, member, args, trace: commandTraceOf(batch, command) }
+  })
+  return { batch, actors, commands }
+}
+
+/** Pairs an execution's result rows with their actors, and omits the actors that did not change. */
+export function changedRows(
+  actors: BatchWork["actors"],
+  rows: ReadonlyArray<Uint8Array | undefined>,
+): ReadonlyArray<ChangedRow> {
+  const changed: Array<ChangedRow> = []
+  for (const [i, { type, key, id }] of actors.entries()) {
+    const bytes = rows[i]
+    if (bytes !== undefined) changed.push({ type, key, id, bytes })
+  }
+  return changed
+}
+
+/** Whether every call in the batch is a query. */
+export function isQuery(batch: Batch, definitions: ReadonlyMap<string, ActorDefinition>): boolean {
+  return batch.methods.every(
+    ({ type, member }) => definitions.get(type)?.members.get(member)?.kind === "query",
+  )
+}
+
+/** Whether any call in the batch is to an asynchronous method, which may run for long. */
+export function isAsynchronous(batch: Batch, definitions: ReadonlyMap<string, ActorDefinition>): boolean {
+  return batch.methods.some(
+    ({ type, member }) => definitions.get(type)?.members.get(member)?.isAsynchronous === true,
+  )
+}
+
+/**
+ * Decodes a session opening or a batch. Returns undefined for anything else, or if it names a different
+ * client.
+ */
+export function clientEnvelopeOf(client: string, bytes: Uint8Array): SessionOpening | Batch | undefined {
+  try {
+    const envelope = decodeEnvelope(bytes)
+    if (envelope._tag !== "Opening" && envelope._tag !== "Batch") return undefined
+    return envelope.client === client ? envelope : undefined
+  } catch (cause) {
+    if (cause instanceof Malformed) return undefined
+    throw cause
+  }
+}
+
+/** Returns a unique key for a batch or a session opening. */
+export function batchKeyOf(batch: {
+  readonly client: string
+  readonly session: number
+  readonly number: number
+}): string {
+  return `${batch.client}/${batch.session}/${batch.number}`
+}
+
+/**
+ * Encodes a refusal for every command of a batch whose session has expired or whose numbers overlap another
+ * batch's.
+ */
+export function encodeRefusals(batch: Batch, found: "Expired" | "Overlapping"): Buffer {
+  const [reason, detail] =
+    found === "Expired"
+      ? (["SessionExpired", "the session or the answer is no longer kept"] as const)
+      : (["NumberReused", "numbers of this batch belong to another one"] as const)
+  writer.reset()
+  for (let i = 0; i < batch.commands.length; i++) writeRefused(writer, reason, detail)
+  return writer.take()
+}
+
+const writer = new ByteWriter(4096)

@@ -1,0 +1,32 @@
+import type { ReplicaStatus } from "../protocol/status.ts"
+
+/** Maximum time that a stopping replica waits for a new primary, or until no peer depends on it. */
+export const LEAVE_WAIT_MS_MAX = 2000
+const BACKUP_LEAVE_WAIT_MS_MAX = 300
+
+/** Decides how long a replica that is shutting down keeps running, so that the others can take over first. */
+export class GracefulLeave {
+  /** Deadline for finishing the commands in progress. */
+  readonly #untilMs: number
+  /** When the replica began to wait only for its peers. */
+  #sinceMs: number
+
+  /** `drainMs` is how long the commands in progress may still run. */
+  constructor(nowMs: number, drainMs: number) {
+    this.#sinceMs = nowMs
+    this.#untilMs = nowMs + drainMs
+  }
+
+  /** Whether the shutdown should still wait, because peers or callers depend on this replica. */
+  isNeeded({ term, mayLeave }: Pick<ReplicaStatus, "term" | "mayLeave">, nowMs: number): boolean {
+    if (term === undefined) return mayLeave === false && nowMs - this.#sinceMs < LEAVE_WAIT_MS_MAX
+    if (term.executing > 0 && nowMs < this.#untilMs) {
+      this.#sinceMs = nowMs
+      return true
+    }
+    return (
+      !term.mayLeave &&
+      nowMs - this.#sinceMs < (term.isPrimary ? LEAVE_WAIT_MS_MAX : BACKUP_LEAVE_WAIT_MS_MAX)
+    )
+  }
+}

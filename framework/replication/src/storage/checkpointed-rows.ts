@@ -1,0 +1,284 @@
+import { type Digest, Malformed, RecentMap, type SessionId, StateTree } from "@lockstep/core"
+import {
+  RESIDENT_ACTOR_BYTES_MAX,
+  type Checkpoint,
+  CHECKPOINT_COMMANDS_MAX,
+  CHECKPOINT_ROWS_PER_STEP,
+  type CheckpointChanges,
+} from "../protocol/checkpoint.ts"
+import type { ReplicaOptions } from "../protocol/mode.ts"
+import { actorOf, damagedRowError, isActorRowId, sessionOf } from "./row.ts"
+import { DirtyRows } from "./dirty-rows.ts"
+import { IncrementalCheckpoint } from "./incremental-checkpoint.ts"
+
+/**
+ * A checkpoint is due after this many log entries. Even an idle group's replicas append entries, and the log
+ * must not grow forever.
+ */
+const LOG_ENTRIES_MAX = 10_000
+/** Ticks to wait for a checkpoint to reach the disk before taking it again. */
+const PERSIST_TIMEOUT_TICKS = 40
+/** Default number of committed records between checkpoints. */
+const CHECKPOINT_EVERY = 1000
+
+/** The journal position and the log position that a checkpoint covers. */
+export interface CheckpointExtent {
+  readonly position: number
+  /** The log position; 0 if no entry was read. */
+  readonly log: number
+}
+
+/**
+ * Holds a replica's rows and takes their checkpoints, in modes that replicate results instead of commands.
+ * Rows changed since the last checkpoint are in memory; the rest may be only on disk.
+ */
+export class CheckpointedRows {
+  /** Set this to request a checkpoint before one is due. */
+  wantsCheckpoint = false
+  readonly #options: ReplicaOptions
+  readonly #every: number
+  readonly #tree = new StateTree()
+  readonly #rows = new DirtyRows()
+  /**
+   * Recently used rows that are unchanged on disk. Cached, because a disk read takes longer than executing a
+   * command.
+   */
+  readonly #cache: RecentMap<string, Uint8Array>
+  /** Bucket digests computed since the last checkpoint began. */
+  #buckets = new Map<number, Digest>()
+  #actors = 0
+  /** The last checkpoint begun. The counters below are since then. */
+  #taken: CheckpointExtent = { position: 0, log: 0 }
+  #commands = 0
+  #bytes = 0
+  #logBytes = 0
+  #partial: IncrementalCheckpoint | undefined
+  /** Whether a `Continue` was requested and has not arrived yet. */
+  #isContinuePending = false
+  /** Whether a checkpoint is being taken or written to disk. */
+  #isPersisting = false
+  /** Checkpoints not yet confirmed on disk. There are several if the disk is slow. */
+  #unpersisted: ReadonlyArray<CheckpointExtent> = []
+  /** Ticks since the last checkpoint was handed to the disk. */
+  #waited = 0
+  /** The latest checkpoint on disk. `before` is the position of the one before it. */
+  #lastPersisted = { position: 0, log: 0, before: 0 }
+
+  constructor(options: ReplicaOptions) {
+    this.#options = options
+    this.#every = options.checkpointEveryBatches ?? CHECKPOINT_EVERY
+    this.#cache = new RecentMap(options.actorBytesMax ?? RESIDENT_ACTOR_BYTES_MAX, bytesInMemory)
+  }
+
+  get actors(): number {
+    return this.#actors
+  }
+
+  /** The extent of the latest checkpoint on disk. `before` is the position of the one before it. */
+  get lastPersisted(): CheckpointExtent & { readonly before: number } {
+    return this.#lastPersisted
+  }
+
+  /**
+   * Loads a checkpoint's rows, and returns its session rows. Throws Malformed unless the rows have the digest
+   * `root`.
+   */
+  restore(checkpoint: Checkpoint, root: Digest): ReadonlyMap<SessionId, Uint8Array> {
+    const sessions = new Map<SessionId, Uint8Array>()
+    for (const [id, bytes] of checkpoint.rows) {
+      this.#tree.set(id, bytes)
+      if (actorOf(id, bytes) === undefined) sessions.set(sessionOf(id), bytes)
+      else {
+        this.#actors++
+        if (this.#options.shelf === undefined) this.#rows.pin(id, bytes)
+      }
+    }
+    if (this.#tree.root() !== root)
+      throw new Malformed("the checkpoint's rows do not match the digest in its header")
+    this.#tree.takeChanges()
+    return sessions
+  }
+
+  /** Sets the extent of the checkpoint that the replica starts from. */
+  startAt(extent: CheckpointExtent): void {
+    this.#taken = extent
+    this.#lastPersisted = { ...extent, before: extent.position }
+  }
+
+  /**
+   * Returns a row as of the committed records, or with `"all"` including uncommitted ones. Throws Malformed
+   * if the row on disk is damaged.
+   */
+  get(id: string, seen: "committed" | "all" = "committed"): Uint8Array | undefined {
+    const known = this.#rows.get(id, seen) ?? this.#cache.get(id)
+    if (known !== undefined) return known
+    if (this.#options.shelf === undefined || !this.#tree.has(id)) return undefined
+    const bytes = this.#options.shelf.read(id)
+    if (bytes === undefined || !this.#tree.holds(id, bytes)) throw damagedRowError(id)
+    this.#cache.set(id, bytes)
+    return bytes
+  }
+
+  /** Iterates over the committed rows of all actors. */
+  *all(): Generator<readonly [id: string, bytes: Uint8Array]> {
+    const changed = new Set<string>()
+    for (const [id, bytes] of this.#rows.committed()) {
+      changed.add(id)
+      if (isActorRowId(id)) yield [id, bytes]
+    }
+    for (const [id, bytes] of this.#options.shelf?.rows() ?? [])
+      if (isActorRowId(id) && !changed.has(id)) yield [id, bytes]
+  }
+
+  /** Sets a row as written by the uncommitted record at `position`. */
+  setUncommitted(id: string, bytes: Uint8Array, position: number): void {
+    this.#rows.setUncommitted(id, bytes, position)
+  }
+
+  /** Discards all uncommitted changes. */
+  discardUncommitted(): void {
+    this.#rows.discardUncommitted()
+  }
+
+  /**
+   * Sets an actor's or session's row as written by the committed record at `position`. Undefined deletes it.
+   */
+  change(id: string, bytes: Uint8Array | undefined, position: number): void {
+    const isNew = this.#rows.change(id, bytes, position)
+    if (isNew && isActorRowId(id) && !this.#tree.has(id)) this.#actors++
+  }
+
+  /** Counts a committed record's commands and bytes towards the next checkpoint. */
+  committed(commands: number, bytes: number): void {
+    this.#commands += commands
+    this.#bytes += bytes
+  }
+
+  /** Counts log bytes towards the next checkpoint, because only a checkpoint frees their space. */
+  read(bytes: number): void {
+    this.#logBytes += bytes
+  }
+
+  /**
+   * Whether to begin a checkpoint at this committed extent. Always false without a disk: all rows then stay
+   * in memory.
+   */
+  isDue({ position, log }: CheckpointExtent): boolean {
+    if (this.#options.shelf === undefined || this.#isPersisting) return false
+    return this.wantsCheckpoint || this.#progress(position) >= 1 || log - this.#taken.log >= LOG_ENTRIES_MAX
+  }
+
+  /** Begins a checkpoint of the committed rows. `seal` encodes its header from the root digest. */
+  begin(extent: CheckpointExtent, seal: (root: Digest) => Buffer): void {
+    const { position } = extent
+    const [rows, buckets, tree] = [this.#rows.take(), this.#buckets, this.#tree]
+    this.#buckets = new Map()
+    this.#partial = new IncrementalCheckpoint({ position, rows, buckets, tree, seal })
+    this.#taken = extent
+    this.#commands = this.#bytes = this.#logBytes = 0
+    this.#unpersisted = [...this.#unpersisted, extent]
+    this.#isPersisting = true
+    this.wantsCheckpoint = false
+    this.#partial.proceed(this.#rowsAtATime)
+  }
+
+  /** Removes and returns the checkpoint in progress, once it is complete. */
+  complete(): CheckpointChanges | undefined {
+    const complete = this.#partial?.complete
+    if (complete === undefined) return undefined
+    this.#partial = undefined
+    this.#waited = 0
+    return complete
+  }
+
+  /**
+   * Whether to emit `Continue` for the checkpoint in progress. Returns true only once until `proceed` is
+   * called.
+   */
+  needsContinue(): boolean {
+    if (this.#partial === undefined || this.#isContinuePending) return false
+    return (this.#isContinuePending = true)
+  }
+
+  /**
+   * Handles `Continue`: advances the checkpoint in progress, fast enough to finish before the next is due.
+   */
+  proceed(position: number): void {
+    this.#isContinuePending = false
+    this.#partial?.proceed(this.#rowsAtATime, this.#progress(position))
+  }
+
+  /** Records that the checkpoint at `position` is on disk. Returns false if that was already known. */
+  persisted(position: number): boolean {
+    const kept = this.#unpersisted.findLast((taken) => taken.position === position)
+    if (kept === undefined) return false
+    this.#unpersisted = this.#unpersisted.filter((taken) => taken.position > position)
+    if (position === this.#taken.position) {
+      this.#partial?.proceed(Number.POSITIVE_INFINITY) // an earlier attempt at this position was persisted
+      this.#isPersisting = false
+    }
+    this.#lastPersisted = { ...kept, before: this.#lastPersisted.position }
+    const rows = this.#rows.persisted(position).filter(([id]) => isActorRowId(id))
+    for (const [id, bytes] of inOneBuffer(rows)) this.#cache.set(id, bytes)
+    return true
+  }
+
+  /**
+   * Call once per tick. Requests a new checkpoint if a write times out, because failed changes are written
+   * only with the next checkpoint.
+   */
+  tick(): void {
+    if (this.#partial !== undefined || !this.#isPersisting || ++this.#waited < PERSIST_TIMEOUT_TICKS) return
+    this.#isPersisting = false
+    this.wantsCheckpoint = true
+  }
+
+  /** Returns the digest tree of all committed rows. */
+  tree(): StateTree {
+    this.#partial?.proceed(Number.POSITIVE_INFINITY) // finish it before applying later changes
+    for (const { id, bytes } of this.#rows.changed)
+      if (bytes === undefined) this.#tree.delete(id)
+      else this.#tree.set(id, bytes)
+    for (const [bucket, now] of this.#tree.takeChanges()) this.#buckets.set(bucket, now)
+    return this.#tree
+  }
+
+  /** Returns the progress towards the next checkpoint: 0 when one has just begun, 1 when the next is due. */
+  #progress(position: number): number {
+    const { checkpointEveryBytes = Number.POSITIVE_INFINITY } = this.#options
+    return Math.max(
+      (position - this.#taken.position) / this.#every,
+      this.#commands / CHECKPOINT_COMMANDS_MAX,
+      this.#bytes / checkpointEveryBytes,
+      this.#logBytes / checkpointEveryBytes,
+    )
+  }
+
+  get #rowsAtATime(): number {
+    return this.#options.checkpointRows ?? CHECKPOINT_ROWS_PER_STEP
+  }
+}
+
+/** Estimates the memory used by a row and its map entry. */
+function bytesInMemory(row: Uint8Array): number {
+  return ROW_OVERHEAD_BYTES + row.length
+}
+
+const ROW_OVERHEAD_BYTES = 256
+
+/**
+ * Copies the rows into one new buffer. As views of their messages, they would keep memory alive that the
+ * cache does not count.
+ */
+function* inOneBuffer(
+  rows: ReadonlyArray<readonly [id: string, bytes: Uint8Array]>,
+): Generator<readonly [id: string, bytes: Uint8Array]> {
+  const buffer = Buffer.allocUnsafeSlow(rows.reduce((size, [, { length }]) => size + length, 0))
+  let start = 0
+  for (const [id, bytes] of rows) {
+    const end = start + bytes.length
+    buffer.set(bytes, start)
+    yield [id, buffer.subarray(start, end)]
+    start = end
+  }
+}

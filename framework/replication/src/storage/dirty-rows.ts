@@ -1,0 +1,123 @@
+import type { CheckpointRow } from "./incremental-checkpoint.ts"
+
+/** A row that has changed since the last persisted checkpoint, or that exists only in memory. */
+interface Row {
+  readonly id: string
+  /** The committed value; undefined if the row is unchanged or deleted. */
+  bytes: Uint8Array | undefined
+  /** Position of the last committed record that changed the row. */
+  position: number
+  /** The value written by the latest uncommitted record, if any. */
+  ahead: Uint8Array | undefined
+  aheadPosition: number
+  /** Whether the row has changed since the last checkpoint began. */
+  isChanged: boolean
+}
+
+/**
+ * The rows that differ from the last checkpoint on disk. Uncommitted values are kept separately, so that they
+ * can be rolled back. A row that changes repeatedly keeps its map entry, because deleting and re-adding
+ * entries makes a Map reallocate.
+ */
+export class DirtyRows {
+  readonly #rows = new Map<string, Row>()
+  #changed: Array<Row> = []
+
+  /**
+   * Returns a row's committed value, or with `"all"` its latest value. Undefined if the checkpoint on disk is
+   * current.
+   */
+  get(id: string, seen: "committed" | "all"): Uint8Array | undefined {
+    const row = this.#rows.get(id)
+    return (seen === "all" ? row?.ahead : undefined) ?? row?.bytes
+  }
+
+  /** Sets a row as written by the uncommitted record at `position`. */
+  setUncommitted(id: string, bytes: Uint8Array, position: number): void {
+    const row = this.#rows.get(id) ?? this.#add(id)
+    row.ahead = bytes
+    row.aheadPosition = position
+  }
+
+  /** Discards all uncommitted changes. */
+  discardUncommitted(): void {
+    for (const row of this.#rows.values()) {
+      row.ahead = undefined
+      if (isIdle(row)) this.#rows.delete(row.id)
+    }
+  }
+
+  /**
+   * Sets a row's committed value; undefined deletes it. Returns true if no committed value was in memory
+   * before.
+   */
+  change(id: string, bytes: Uint8Array | undefined, position: number): boolean {
+    const row = this.#rows.get(id) ?? this.#add(id)
+    const isNew = row.bytes === undefined
+    row.bytes = bytes
+    row.position = position
+    if (row.ahead !== undefined && row.aheadPosition <= position) row.ahead = undefined
+    if (row.isChanged) return isNew
+    row.isChanged = true
+    this.#changed.push(row)
+    return isNew
+  }
+
+  /** Holds a restored row in memory, for a replica that cannot read its checkpoint back from disk. */
+  pin(id: string, bytes: Uint8Array): void {
+    this.#add(id).bytes = bytes
+  }
+
+  /** Iterates over the committed rows that differ from the last checkpoint on disk. */
+  *committed(): Generator<readonly [id: string, bytes: Uint8Array]> {
+    for (const { id, bytes } of this.#rows.values()) if (bytes !== undefined) yield [id, bytes]
+  }
+
+  /** The rows changed since the last checkpoint began. A row without bytes is deleted. */
+  get changed(): ReadonlyArray<{ readonly id: string; readonly bytes: Uint8Array | undefined }> {
+    return this.#changed
+  }
+
+  /** Returns a snapshot of the changed rows for a new checkpoint, and resets the change list. */
+  take(): ReadonlyArray<CheckpointRow> {
+    const changed = this.#changed
+    this.#changed = []
+    return changed.map((row) => {
+      row.isChanged = false
+      return [row.id, row.bytes] as const
+    })
+  }
+
+  /**
+   * Drops and returns the rows that have not changed since the checkpoint at `position`, which is now on
+   * disk.
+   */
+  persisted(position: number): ReadonlyArray<readonly [id: string, bytes: Uint8Array]> {
+    const persisted: Array<readonly [string, Uint8Array]> = []
+    for (const row of this.#rows.values()) {
+      if (row.bytes !== undefined && row.position <= position) {
+        persisted.push([row.id, row.bytes])
+        row.bytes = undefined
+      }
+      if (isIdle(row)) this.#rows.delete(row.id)
+    }
+    return persisted
+  }
+
+  #add(id: string): Row {
+    const row: Row = {
+      id,
+      bytes: undefined,
+      position: 0,
+      ahead: undefined,
+      aheadPosition: 0,
+      isChanged: false,
+    }
+    this.#rows.set(id, row)
+    return row
+  }
+}
+
+function isIdle({ bytes, ahead, isChanged }: Row): boolean {
+  return bytes === undefined && ahead === undefined && !isChanged
+}

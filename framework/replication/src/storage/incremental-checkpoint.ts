@@ -1,0 +1,62 @@
+import { type Digest, digest, type StateTree } from "@lockstep/core"
+import { BUCKET_DIGESTS_PER_STEP, type CheckpointChanges } from "../protocol/checkpoint.ts"
+
+/** A row of a checkpoint. A row without bytes is deleted. */
+export type CheckpointRow = readonly [id: string, bytes: Uint8Array | undefined]
+
+/**
+ * A checkpoint that is digested in steps, so that it does not block commands. Its rows are fixed when it is
+ * created.
+ */
+export class IncrementalCheckpoint {
+  readonly #position: number
+  readonly #rows: ReadonlyArray<CheckpointRow>
+  readonly #buckets: Map<number, Digest>
+  readonly #tree: StateTree
+  readonly #seal: (root: Digest) => Buffer
+  #taken = 0
+  #changes: CheckpointChanges | undefined
+
+  constructor(of: {
+    readonly position: number
+    /** The rows changed since the previous checkpoint, as of `position`. */
+    readonly rows: ReadonlyArray<CheckpointRow>
+    /** Bucket digests already computed since the previous checkpoint. */
+    readonly buckets: Map<number, Digest>
+    /**
+     * The previous checkpoint's digest tree, with some of `rows` possibly applied. Nothing else may modify it
+     * until this checkpoint is complete.
+     */
+    readonly tree: StateTree
+    /** Encodes the checkpoint's header from the root digest. */
+    readonly seal: (root: Digest) => Buffer
+  }) {
+    this.#position = of.position
+    this.#rows = of.rows
+    this.#buckets = of.buckets
+    this.#tree = of.tree
+    this.#seal = of.seal
+  }
+
+  /** The delta from the previous checkpoint; undefined until all rows are digested. */
+  get complete(): CheckpointChanges | undefined {
+    return this.#changes
+  }
+
+  /** Digests `rowsMax` more rows, or as many as are needed to reach the fraction `share` of all rows. */
+  proceed(rowsMax: number, share = 0): void {
+    if (this.#changes !== undefined) return
+    const end = Math.max(this.#taken + rowsMax, Math.ceil(this.#rows.length * share))
+    for (; this.#taken < Math.min(end, this.#rows.length); this.#taken++) {
+      const [id, bytes] = this.#rows[this.#taken] as CheckpointRow // the index is in bounds
+      if (bytes === undefined) this.#tree.delete(id)
+      else this.#tree.set(id, bytes)
+    }
+    if (this.#taken < this.#rows.length || !this.#tree.refresh(Math.max(rowsMax, BUCKET_DIGESTS_PER_STEP)))
+      return
+    for (const [bucket, now] of this.#tree.takeChanges()) this.#buckets.set(bucket, now)
+    const header = this.#seal(this.#tree.root())
+    const rows = new Map(this.#rows)
+    this.#changes = { seq: this.#position, header, state: digest(header), rows, buckets: this.#buckets }
+  }
+}

@@ -1,0 +1,46 @@
+import type { Digest } from "@lockstep/core"
+import { encodeBucket } from "./bucket.ts"
+import type { TransferReply, TransferRequest } from "../protocol/checkpoint.ts"
+
+// The serving side of a state transfer: builds replies from a checkpoint on disk, without affecting protocol
+// state.
+
+/** Maximum size of one piece. NATS servers accept messages of up to 1 MB by default. */
+export const PIECE_BYTES_MAX = 256 * 1024
+/** Approximate limit on the pieces sent for one request, so that the requesting peer is not flooded. */
+export const TRANSFER_REPLY_BYTES_MAX = 4 * 1024 * 1024
+
+/** Maximum number of buckets per request. Further ones are ignored, because reading them takes time. */
+export const BUCKETS_PER_REQUEST_MAX = 512
+
+/** Read access to the stored checkpoints that a replica serves to its peers. */
+export interface TransferSource {
+  /** Returns the header and bucket digests of the checkpoint at `seq`, if it is still stored. */
+  manifest(seq: number): { readonly header: Uint8Array; readonly buckets: ReadonlyArray<Digest> } | undefined
+  /** Returns the rows of one bucket of the checkpoint at `seq`. */
+  bucket(seq: number, index: number): ReadonlyMap<string, Uint8Array>
+}
+
+/** Generates the reply messages for a peer's transfer request. */
+export function* transferRepliesTo(
+  library: TransferSource,
+  request: TransferRequest,
+): Generator<TransferReply> {
+  const { seq } = request
+  const manifest = library.manifest(seq)
+  if (manifest === undefined) return yield { _tag: "Gone", seq }
+  if (request._tag === "Manifest") return yield { _tag: "Manifest", ...manifest }
+  let sent = 0
+  for (const { index, part: first } of request.wanted.slice(0, BUCKETS_PER_REQUEST_MAX)) {
+    const bytes = encodeBucket(library.bucket(seq, index))
+    const parts = Math.max(1, Math.ceil(bytes.length / PIECE_BYTES_MAX))
+    if (first >= parts) break // a correct peer never requests this
+    for (let part = first; part < parts && sent < TRANSFER_REPLY_BYTES_MAX; part++) {
+      const piece = bytes.subarray(part * PIECE_BYTES_MAX, (part + 1) * PIECE_BYTES_MAX)
+      sent += piece.length
+      yield { _tag: "Piece", seq, index, part, parts, bytes: piece }
+    }
+    if (sent >= TRANSFER_REPLY_BYTES_MAX) break
+  }
+  yield { _tag: "Paused", seq }
+}

@@ -1,0 +1,64 @@
+import type { GroupName, Partition } from "@lockstep/core"
+import { type Connection, readLogSize, truncateLog } from "@lockstep/nats"
+
+/** Without a configured margin, truncation starts once this fraction of the log's capacity is used. */
+const USED_FRACTION_MIN = 0.5
+/**
+ * Without a configured margin, this fraction of the removable entries is retained, so slightly lagging
+ * replicas need not fetch a checkpoint.
+ */
+const RETAINED_FRACTION = 0.25
+/** Assumed capacity of a log that has no size limit and would otherwise fill the disk. */
+const UNBOUNDED_CAPACITY_BYTES = 1024 ** 3
+/**
+ * Automatic truncation pauses this long after a failure, because this NATS user may not have permission to
+ * purge.
+ */
+const FAILURE_PAUSE_MS = 60_000
+
+/**
+ * Truncates a log up to a checkpoint that f+1 replicas hold. With a configured margin, it always truncates
+ * and retains that many entries. Otherwise it truncates only when the log is filling up.
+ */
+export class LogTruncator {
+  readonly #connection: Connection
+  readonly #log: { readonly group: GroupName; readonly partition: Partition }
+  readonly #marginEntries: number | undefined
+  readonly #onFailed: (error: string) => void
+  #pausedUntilMs = 0
+
+  constructor(
+    connection: Connection,
+    log: { readonly group: GroupName; readonly partition: Partition },
+    marginEntries: number | undefined,
+    onFailed: (error: string) => void,
+  ) {
+    this.#connection = connection
+    this.#log = log
+    this.#marginEntries = marginEntries
+    this.#onFailed = onFailed
+  }
+
+  /** Truncates the log, given that no replica needs the entries below `seq`. */
+  async truncateBelow(seq: number): Promise<void> {
+    try {
+      const below =
+        this.#marginEntries === undefined ? await this.#automaticCutoff(seq) : seq - this.#marginEntries
+      if (below > 0) await truncateLog(this.#connection, this.#log, below)
+    } catch (cause) {
+      this.#pausedUntilMs = performance.now() + FAILURE_PAUSE_MS
+      // Report failures only if truncation was configured. Otherwise `LogWatch` warns when the log fills up.
+      if (this.#marginEntries !== undefined)
+        this.#onFailed(cause instanceof Error ? cause.message : String(cause))
+    }
+  }
+
+  async #automaticCutoff(seq: number): Promise<number> {
+    if (performance.now() < this.#pausedUntilMs) return 0
+    const { bytes, bytesMax, firstSeq } = await readLogSize(this.#connection, this.#log)
+    const capacityBytes = Number.isFinite(bytesMax) ? bytesMax : UNBOUNDED_CAPACITY_BYTES
+    return bytes < USED_FRACTION_MIN * capacityBytes || seq <= firstSeq
+      ? 0
+      : Math.floor(seq - RETAINED_FRACTION * (seq - firstSeq))
+  }
+}

@@ -1,0 +1,106 @@
+import { randomUUID } from "node:crypto"
+import { setTimeout as sleep } from "node:timers/promises"
+import type { GroupName, Partition, ReplicaId, Roster } from "@lockstep/core"
+import type { Connection } from "@lockstep/nats"
+import { MoveRefused, MoveUnfinished } from "./rebalance.ts"
+import {
+  type ReplicaReport,
+  reportSubject,
+  subscribeToReports,
+  surveySubject,
+} from "../host/replica-report.ts"
+import { PEER_REPORT_TIMEOUT_MS } from "../transport/reports.ts"
+
+const SURVEY_MS = 100
+
+/** A replica, and the reason why it blocks the change (undefined if it does not). */
+type Finding = readonly [replica: ReplicaId, obstacle: string | undefined]
+
+/**
+ * Surveys the replicas for an operator during a roster change of a `multiMaster` group, whose replicas hold
+ * all actors and read no log.
+ */
+export class SiteChangeMonitor {
+  readonly #connection: Connection
+  readonly #group: GroupName
+  /** The latest report of each replica, by subject. */
+  readonly #reports = new Map<string, ReplicaReport>()
+
+  /** Subscribes to the replicas' reports until the connection closes. */
+  constructor(connection: Connection, group: GroupName) {
+    this.#connection = connection
+    this.#group = group
+    subscribeToReports(connection, group, (subject, bytes) => {
+      try {
+        const report: ReplicaReport = JSON.parse(Buffer.from(bytes).toString())
+        if (Array.isArray(report.partitions)) this.#reports.set(subject, report)
+      } catch {
+        // Ignore a message that is not a valid report.
+      }
+    })
+  }
+
+  /**
+   * Rejects with MoveRefused unless all requested voters reply and the new ones are ready. A voter that stays
+   * may still be recovering, even from the site being removed, provided that another current voter is ready.
+   */
+  async checkCanBegin(
+    partition: Partition,
+    current: Roster,
+    voters: ReadonlyArray<ReplicaId>,
+  ): Promise<void> {
+    const obstacles = await this.#waitUntilClear(PEER_REPORT_TIMEOUT_MS, () => {
+      const present = current.voters.map((one): Finding => [one, this.#whyNotReady(one, partition)])
+      const wanted = voters.map((one): Finding => [
+        one,
+        current.voters.includes(one) ? this.#whyAbsent(one) : this.#whyNotReady(one, partition),
+      ])
+      return present.some(([, obstacle]) => obstacle === undefined) ? wanted : [...wanted, ...present]
+    })
+    if (obstacles.size > 0) throw new MoveRefused(partition, obstacles)
+  }
+
+  /** Resolves when all voters are ready under this roster. Rejects with MoveUnfinished. */
+  async waitUntilComplete(
+    partition: Partition,
+    { epoch, voters }: Roster,
+    deadlineMs: number,
+  ): Promise<void> {
+    const obstacles = await this.#waitUntilClear(deadlineMs, () =>
+      voters.map((one) => [one, this.#whyNotReady(one, partition, epoch)]),
+    )
+    if (obstacles.size > 0) throw new MoveUnfinished(partition, obstacles)
+  }
+
+  #whyAbsent(replica: ReplicaId): string | undefined {
+    const subject = reportSubject(this.#group, replica)
+    const report = this.#reports.get(subject)
+    if (report === undefined)
+      return `is not responding (it is down, or is not permitted to publish on ${subject})`
+    if (report.followsRosters !== true) return "runs an earlier release, and must be upgraded first"
+    return report.live ? undefined : "has halted"
+  }
+
+  #whyNotReady(replica: ReplicaId, partition: Partition, epoch = 1): string | undefined {
+    const absent = this.#whyAbsent(replica)
+    const status = this.#reports.get(reportSubject(this.#group, replica))?.partitions[partition]
+    if (absent !== undefined || status === undefined) return absent ?? "does not host this partition"
+    if (status.epoch < epoch) return `is still on roster epoch ${status.epoch}`
+    return status.caughtUp ? undefined : `is not ready (${status.waits ?? "still catching up"})`
+  }
+
+  /** Surveys the replicas for up to `ms` until no obstacles remain. Returns the remaining ones. */
+  async #waitUntilClear(
+    ms: number,
+    findObstacles: () => ReadonlyArray<Finding>,
+  ): Promise<ReadonlyMap<ReplicaId, string>> {
+    for (let waitedMs = 0; ; waitedMs += SURVEY_MS) {
+      const obstacles = new Map(
+        findObstacles().flatMap(([replica, why]) => (why === undefined ? [] : [[replica, why]])),
+      )
+      if (obstacles.size === 0 || waitedMs > ms) return obstacles
+      this.#connection.publish(surveySubject(this.#group), Buffer.from(randomUUID()))
+      await sleep(SURVEY_MS)
+    }
+  }
+}

@@ -1,0 +1,172 @@
+import { type Callee, decodeResult } from "@lockstep/actor"
+import {
+  ActorError,
+  type CanonicalValue,
+  Forbidden,
+  InvalidArgument,
+  type LockstepError,
+  type Outcome,
+  SessionExpired,
+  type ByteSlice,
+} from "@lockstep/core"
+import type { Reads, SubmittedCall } from "@lockstep/replication"
+import type { Context } from "@opentelemetry/api"
+import type { CallTrace } from "../telemetry/traces/call-tracer.ts"
+import type { UnsampledTurn } from "../telemetry/traces/unsampled/unsampled.ts"
+
+/**
+ * One call: its target, its encoded arguments, the read consistency (only for a query that a single replica
+ * executes) and the read quorum.
+ */
+export type CallRequest = readonly [
+  callee: Callee,
+  args: ByteSlice,
+  reads: Reads | undefined,
+  r?: number | undefined,
+]
+
+/** State shared by all calls made in the same event loop turn. */
+export interface EventLoopTurn {
+  readonly startMs: number
+  /** The calls of this turn that were not sampled for tracing, if any. */
+  overlooked: UnsampledTurn | undefined
+  /** Whether a tracer was registered when the turn started. */
+  readonly isTraced: boolean
+}
+
+/**
+ * A call that is waiting for its result. One object covers the call's whole lifetime, because allocations
+ * matter with thousands of calls in flight.
+ */
+export class PendingCall implements SubmittedCall {
+  readonly callee: Callee
+  readonly args: ByteSlice
+  readonly reads: Reads | undefined
+  readonly r: number | undefined
+  readonly resolve: (value: unknown) => void
+  readonly reject: (error: unknown) => void
+  /** Trace context in which the call was made. */
+  readonly parent: Context
+  /** The event loop turn in which the call was made. Undefined for a retry, which is not measured again. */
+  readonly turn: EventLoopTurn | undefined
+  /** Index of this call within its turn. */
+  readonly place: number
+  /** The call's span, if it is traced. */
+  span: CallTrace | undefined
+
+  constructor(
+    [callee, args, reads, r]: CallRequest,
+    caller: Pick<PendingCall, "resolve" | "reject">,
+    made: Pick<PendingCall, "parent" | "turn" | "place">,
+  ) {
+    this.callee = callee
+    this.args = args
+    this.reads = reads
+    this.r = r
+    this.resolve = caller.resolve
+    this.reject = caller.reject
+    this.parent = made.parent
+    this.turn = made.turn
+    this.place = made.place
+    this.span = undefined
+  }
+
+  /** Monotonic time at which the call was made. Undefined for a retry. */
+  get sinceMs(): number | undefined {
+    return this.turn?.startMs
+  }
+
+  get type(): string {
+    return this.callee.definition.type
+  }
+
+  get member(): string {
+    return this.callee.member.name
+  }
+
+  get key(): string {
+    return this.callee.key
+  }
+
+  get isLong(): boolean {
+    return this.callee.member.isAsynchronous
+  }
+
+  get trace(): string | undefined {
+    return this.span?.traceContext
+  }
+
+  /** The original request, for a retry. */
+  get request(): CallRequest {
+    return [this.callee, this.args, this.reads, this.r]
+  }
+
+  settle(outcome: Outcome): void {
+    switch (outcome._tag) {
+      case "Returned":
+        return this.#return(outcome.value)
+      case "Threw":
+        return this.reject(actorErrorOf(this.callee, outcome))
+      case "Refused":
+        return this.reject(refusalErrorOf(this.callee, outcome))
+    }
+  }
+
+  #return(value: CanonicalValue): void {
+    try {
+      this.resolve(decodeResult(this.callee.member, value))
+    } catch (cause) {
+      this.reject(cause)
+    }
+  }
+}
+
+function actorErrorOf(callee: Callee, { code, data, isUndone }: Outcome & { _tag: "Threw" }): ActorError {
+  const isUnchanged = isUndone === true || callee.member.kind === "query"
+  return new ActorError({
+    code,
+    data,
+    message: `${describeCallee(callee)} ${isUnchanged ? `refused: ${code}` : `failed: ${code}. ${CHANGES_KEPT}`}`,
+    tookEffect: isUndone === true ? "no" : "yes",
+  })
+}
+
+function refusalErrorOf(
+  callee: Callee,
+  { reason, detail, isUndone }: Outcome & { _tag: "Refused" },
+): LockstepError {
+  switch (reason) {
+    case "Postponed": // never reaches the caller: the protocols resend it
+    case "UnknownActor":
+    case "UnknownMethod":
+    case "InvalidArgument":
+      return new InvalidArgument(describeCallee(callee), detail)
+    case "Forbidden":
+      return new Forbidden(describeCallee(callee), detail)
+    case "SessionExpired":
+    case "NumberReused":
+      return new SessionExpired(describeCallee(callee))
+    case "ResultUnsupported":
+    case "ResultTooLarge":
+    case "StateUnsupported":
+    case "QueryChangedState":
+    case "Nondeterminism":
+    case "AsyncCommand": {
+      const isKept = isUndone !== true && reason !== "StateUnsupported" && reason !== "QueryChangedState"
+      const effect = isKept ? CHANGES_KEPT : "The actor's state is unchanged."
+      return new ActorError({
+        code: reason,
+        data: detail,
+        message: `${describeCallee(callee)}: ${reason}: ${detail}${callee.member.kind === "query" ? "" : `. ${effect}`}`,
+        tookEffect: isKept ? "yes" : "no",
+      })
+    }
+  }
+}
+
+const CHANGES_KEPT =
+  'State changes made before the error were kept. Set onError: "rollback" on the class to undo them.'
+
+function describeCallee(callee: Callee): string {
+  return `${callee.definition.type}(${JSON.stringify(callee.key)}).${callee.member.name}`
+}

@@ -1,0 +1,21 @@
+import { ReplicaId } from "@lockstep/core"
+import { CrdtDocument, HybridClock, VersionVector, WriterId } from "@lockstep/replication/crdt"
+
+/**
+ * Applies CRDT operations to actor rows for the in-memory client. There is only one writer, so each command
+ * has seen all earlier ones.
+ */
+export class SingleCrdtWriter {
+  readonly name = WriterId(ReplicaId("r0"), "memory")
+  readonly #seen = new VersionVector()
+  readonly #clock = new HybridClock(this.name)
+
+  /** Applies `operations` to `row` and returns the new row. */
+  apply(row: Uint8Array | undefined, operations: Uint8Array, wallMs: number): Uint8Array {
+    const document = row === undefined ? CrdtDocument.empty() : CrdtDocument.decode(row)
+    const dot = { writer: this.name, seq: this.#seen.last(this.name) + 1 }
+    document.apply(operations, { dot, stamp: this.#clock.tick(Math.floor(wallMs)), after: this.#seen })
+    this.#seen.advance(dot)
+    return document.encode()
+  }
+}

@@ -1,0 +1,79 @@
+import { existsSync, mkdirSync, readFileSync } from "node:fs"
+import { dirname, join } from "node:path"
+import { Epoch, GroupName, Malformed, ReplicaId, type Roster } from "@lockstep/core"
+import type { GroupDescriptor } from "@lockstep/nats"
+import { replaceFileAtomically } from "../storage/synced.ts"
+
+/**
+ * A copy of the group descriptor in a replica's `dataDir`. Lets a replica whose mode stores no data in the
+ * log start while the log is unavailable.
+ */
+export class CachedGroup {
+  readonly #file: string
+
+  constructor(directory: string, of: { readonly group: GroupName; readonly replica: ReplicaId }) {
+    this.#file = join(directory, `${of.group}-${of.replica}.group`)
+  }
+
+  /**
+   * Returns the cached descriptor, or undefined if there is none. Throws Malformed if the file is corrupt.
+   */
+  read(): GroupDescriptor | undefined {
+    return existsSync(this.#file) ? decodeGroupDescriptor(readFileSync(this.#file)) : undefined
+  }
+
+  /** Replaces the cached descriptor. The write is durable on return. */
+  write(group: GroupDescriptor): void {
+    const text = encodeGroupDescriptor(group)
+    if (existsSync(this.#file) && readFileSync(this.#file, "utf8") === text) return
+    mkdirSync(dirname(this.#file), { recursive: true })
+    replaceFileAtomically(this.#file, text)
+  }
+}
+
+/** Encodes a group descriptor as JSON, for the cache file and for replies to clients. */
+export function encodeGroupDescriptor(group: GroupDescriptor): string {
+  return `${JSON.stringify(group, undefined, 2)}\n`
+}
+
+/** Parses and validates a group descriptor. Throws Malformed if it is invalid. */
+export function decodeGroupDescriptor(bytes: Uint8Array): GroupDescriptor {
+  const text = Buffer.from(bytes).toString()
+  try {
+    const given = JSON.parse(text) as GroupDescriptor // each field is validated below
+    const [replicas, rosters] = [given.replicas.map(ReplicaId), given.rosters.map(rosterOf)]
+    const logIds = given.logIds.map(String)
+    const partitions = positiveCount(given.partitions)
+    if (rosters.length !== partitions || logIds.length !== partitions)
+      throw new RangeError("expected one log id and one roster per partition")
+    return Object.freeze({
+      group: GroupName(given.group),
+      replicas,
+      rosters,
+      partitions,
+      logIds,
+      ...(typeof given.authority === "string" && { authority: given.authority }),
+      ...(given.semantics !== undefined && { semantics: positiveCount(given.semantics) }),
+      entryBytesMax: positiveCount(given.entryBytesMax),
+      checkpointEveryBatches: positiveCount(given.checkpointEveryBatches),
+      // JSON encodes Infinity as null
+      checkpointEveryBytes: positiveCount(given.checkpointEveryBytes ?? Number.POSITIVE_INFINITY),
+    })
+  } catch {
+    throw new Malformed(`invalid group descriptor: ${text.slice(0, 200)}`)
+  }
+}
+
+function rosterOf({ epoch, voters, standbys, previous }: Roster): Roster {
+  return {
+    epoch: Epoch(epoch),
+    voters: voters.map(ReplicaId),
+    standbys: standbys.map(ReplicaId),
+    ...(previous && { previous: previous.map(ReplicaId) }),
+  }
+}
+
+function positiveCount(value: number): number {
+  if (typeof value === "number" && value >= 1) return value
+  throw new RangeError(`expected a number of at least 1; got ${String(value)}`)
+}

@@ -1,0 +1,38 @@
+import type { PrimaryNotice, ReplicaStatus, TermStarted, TermReport, TermStatus } from "@lockstep/replication"
+
+// Deprecated aliases in events and status, for programs that read them: `reign` and `epoch` for the term, and
+// `master` for the primary.
+
+/** @deprecated Use {@link TermReport}. */
+export interface ReignReport extends TermReport {
+  /** @deprecated Use `term`. */
+  readonly epoch: number
+  /** @deprecated Use `primary`. */
+  readonly master: TermReport["primary"]
+}
+
+/** A replica's status for one partition, including deprecated field aliases. */
+export interface HostStatus extends ReplicaStatus {
+  /** @deprecated Use `term`. */
+  readonly reign?: TermStatus & ReignReport & DeprecatedIsMaster
+}
+
+/** {@link TermStarted} with its deprecated field aliases. */
+export type TermBegunEvent = TermStarted & ReignReport & DeprecatedIsMaster
+/** {@link PrimaryNotice} with `epoch`, the deprecated alias of `term`. */
+export type PrimaryEvent = PrimaryNotice & Pick<ReignReport, "epoch">
+
+interface DeprecatedIsMaster {
+  /** @deprecated Use `isPrimary`. */
+  readonly isMaster: boolean
+}
+
+export function withDeprecatedNames<Report extends TermReport & { readonly isPrimary: boolean }>(
+  report: Report,
+): Report & ReignReport & DeprecatedIsMaster {
+  return { ...report, epoch: report.term, master: report.primary, isMaster: report.isPrimary }
+}
+
+export function hostStatusOf(status: ReplicaStatus): HostStatus {
+  return status.term === undefined ? status : { ...status, reign: withDeprecatedNames(status.term) }
+}

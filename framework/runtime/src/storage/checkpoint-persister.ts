@@ -1,0 +1,307 @@
+import { join } from "node:path"
+import {
+  type Digest,
+  type GroupName,
+  Malformed,
+  type Partition,
+  type ReplicaId,
+  ROSTER_NAMES_MAX,
+} from "@lockstep/core"
+import {
+  transferRepliesTo,
+  type Checkpoint,
+  type CheckpointChanges,
+  type Probation,
+  type ReplicationMode,
+  type CheckpointReader,
+  type StagedBucket,
+  type StagedCheckpoint,
+  mergeCheckpointDeltas,
+  type TransferReply,
+  type TransferRequest,
+} from "@lockstep/replication"
+import type { HostEvent } from "../host/events.ts"
+import { scheduleNextSlice, TimeSlicer } from "../host/time-slicer.ts"
+import { CheckpointStore } from "./store.ts"
+import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
+import { ProbationMarker } from "./probation-marker.ts"
+
+/** How long a checkpoint is retained after a peer last requested it. */
+const PINNED_MS = 30_000
+
+/**
+ * Called when the checkpoint at `seq` is durable. `fetched` is the position of the oldest checkpoint that a
+ * peer has read recently.
+ */
+type PersistedListener = (seq: number, fetched: number | undefined) => void
+
+/**
+ * Persists one partition's checkpoints in the background, restores the newest one at start, and serves
+ * checkpoints to peers.
+ */
+export class CheckpointPersister {
+  readonly #store: CheckpointStore
+  readonly #probationMarker: ProbationMarker
+  readonly #partition: Partition
+  readonly #onEvent: (event: HostEvent) => void
+  readonly #onPersisted: PersistedListener
+  /** Timing metrics. Undefined if metrics are disabled. */
+  readonly #times: ReplicaTimings | undefined
+  /** Changes to write next, including those of a failed write. */
+  #pendingChanges: CheckpointChanges | undefined
+  #writing: CheckpointWrite | undefined
+  readonly #slicer = new TimeSlicer()
+  #isScheduled = false
+  /** Checkpoints that peers are reading and that must be retained, by peer. */
+  readonly #pinned = new Map<string, { readonly seq: number; readonly untilMs: number }>()
+  /** No peer will start fetching a checkpoint below this position. */
+  #floor = 0
+  #closed = false
+
+  constructor(
+    dataDir: string,
+    of: {
+      readonly group: GroupName
+      readonly replica: ReplicaId
+      readonly partition: Partition
+      readonly logId: string
+      readonly storage: ReplicationMode["storage"]
+      readonly times?: ReplicaTimings | undefined
+    },
+    onEvent: (event: HostEvent) => void,
+    onPersisted: PersistedListener,
+  ) {
+    this.#store = new CheckpointStore(dataDir, of, of.storage === "shards" ? "large" : "small")
+    this.#probationMarker = new ProbationMarker(
+      join(dataDir, `${of.group}-${of.partition}-${of.replica}.trial`),
+    )
+    this.#partition = of.partition
+    this.#times = of.times
+    this.#onEvent = onEvent
+    this.#onPersisted = onPersisted
+  }
+
+  /**
+   * Returns the protocol's view of the disk: a reader for evicted actors, and the digests of buckets that
+   * need not be fetched. The digests are read lazily, on each iteration.
+   */
+  protocolOptions(): { readonly shelf: CheckpointReader; readonly staged: Iterable<Digest> } {
+    const store = this.#store
+    return { shelf: store, staged: { [Symbol.iterator]: () => store.held().values() } }
+  }
+
+  /**
+   * Returns `probation: "open"` if the replica is on probation. That state survives a restart and the loss of
+   * the checkpoint store.
+   */
+  probationOptions(): { readonly probation?: Probation } {
+    return this.#probationMarker.isOpen ? { probation: "open" } : {}
+  }
+
+  /** Records on disk that probation has started or ended. */
+  setProbation(probation: Probation): void {
+    if (probation === "open") this.#probationMarker.begin()
+    else this.#probationMarker.end()
+  }
+
+  /**
+   * Calls `make` with the newest checkpoint and returns its result. Returns undefined if there is no
+   * checkpoint, or if it is corrupt, in which case the store is recreated. Throws on a transient read error,
+   * and propagates other errors from `make`.
+   */
+  restore<Protocol>(make: (checkpoint: Checkpoint) => Protocol | undefined): Protocol | undefined {
+    try {
+      const checkpoint = this.#store.load()
+      const { aside: file } = this.#store
+      if (file !== undefined) this.#onEvent({ event: "put-aside", partition: this.#partition, file })
+      if (checkpoint === undefined) return undefined
+      return make(checkpoint)
+    } catch (cause) {
+      const isDamaged =
+        cause instanceof Malformed || (isSqliteError(cause) && CORRUPTION_CODES.has(cause.errcode))
+      if (!isDamaged) {
+        if (!isSqliteError(cause)) throw cause
+        throw new Error(
+          `Cannot read this replica's checkpoint (${cause.message}). Nothing was changed. Check whether the disk that holds dataDir is full or another process has the file open, then restart the replica.`,
+          { cause },
+        )
+      }
+      this.#onEvent({ event: "checkpoint-damaged", partition: this.#partition, error: cause.message })
+      this.#store.recreate()
+      return undefined
+    }
+  }
+
+  /** Queues the changes for writing in the background, in time slices that do not hold up votes. */
+  persist(changes: CheckpointChanges): void {
+    this.#pendingChanges = mergeCheckpointDeltas(this.#pendingChanges, changes)
+    this.#scheduleWrite()
+  }
+
+  /**
+   * Allows checkpoints older than `below` to be deleted with the next write, because f+1 replicas hold the
+   * one at that position.
+   */
+  release(below: number): void {
+    this.#floor = below
+  }
+
+  /** Stores one bucket of a checkpoint that is being fetched from a peer. */
+  stage(bucket: StagedBucket): void {
+    while (this.#writing !== undefined) this.#write() // finish the open transaction first
+    this.#store.stage(bucket)
+  }
+
+  /**
+   * Whether all buckets of a staged checkpoint are stored locally. A local checkpoint that was being written
+   * when the fetch started may have overwritten one. Drops pending changes.
+   */
+  holds({ buckets }: StagedCheckpoint): boolean {
+    this.#dropChanges()
+    const held = this.#store.held()
+    return [...buckets.values()].every((digest) => held.has(digest))
+  }
+
+  /** Replaces the stored checkpoints with a fully staged one. Throws on a disk error. */
+  install(checkpoint: StagedCheckpoint): void {
+    this.#dropChanges()
+    this.#store.install(checkpoint)
+    this.#times?.checkpointPersisted()
+  }
+
+  /**
+   * Copies the store to a separate file and clears it. Returns that file's path, or undefined if the copy
+   * failed.
+   */
+  putAside(seq: number): string | undefined {
+    this.#dropChanges()
+    try {
+      const file = this.#store.copy(`diverged-at-${seq}`)
+      this.#store.wipe()
+      return file
+    } catch (cause) {
+      if (!isSqliteError(cause) && !isFileSystemError(cause)) throw cause
+      this.#store.recreate()
+      return undefined
+    }
+  }
+
+  /** Size of the checkpoint files in bytes. */
+  get bytes(): number {
+    return this.#store.fileBytes()
+  }
+
+  /** Generates the replies to a peer's checkpoint request, and pins that checkpoint. */
+  *read(peer: string, request: TransferRequest): Generator<TransferReply> {
+    if (!this.#mayRead(peer)) return
+    try {
+      for (const answer of transferRepliesTo(this.#store, request)) {
+        if (answer._tag !== "Gone")
+          this.#pinned.set(peer, { seq: request.seq, untilMs: performance.now() + PINNED_MS })
+        yield answer
+      }
+    } catch (cause) {
+      if (!isSqliteError(cause)) throw cause
+      const error = `cannot read the checkpoint that ${peer} requested: ${cause.message}`
+      this.#onEvent({ event: "checkpoint-failed", partition: this.#partition, error })
+    }
+  }
+
+  close(): void {
+    this.#closed = true
+    this.#dropChanges()
+    this.#store.close()
+  }
+
+  #scheduleWrite(): void {
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    scheduleNextSlice(() => {
+      this.#isScheduled = false
+      if (!this.#closed) this.#write()
+    })
+  }
+
+  /** Writes pending changes for one time slice. */
+  #write(): void {
+    const writing = (this.#writing ??= this.#beginWriting())
+    if (writing === undefined) return
+    const { changes, parts, written } = writing
+    try {
+      if (!this.#slicer.runSlice(() => parts.next().done === true)) return this.#scheduleWrite()
+    } catch (cause) {
+      this.#writing = undefined
+      this.#pendingChanges =
+        this.#pendingChanges === undefined ? changes : mergeCheckpointDeltas(changes, this.#pendingChanges)
+      const error = cause instanceof Error ? cause.message : String(cause)
+      return this.#onEvent({ event: "checkpoint-failed", partition: this.#partition, error })
+    }
+    this.#writing = undefined
+    written?.()
+    if (this.#pendingChanges !== undefined) this.#scheduleWrite()
+    this.#onPersisted(changes.seq, this.#oldestPinned())
+  }
+
+  #beginWriting(): CheckpointWrite | undefined {
+    const changes = this.#pendingChanges
+    if (changes === undefined) return undefined
+    this.#pendingChanges = undefined
+    // The checkpoint at position 0 only records the initial build, so it is excluded from metrics.
+    const written = changes.seq === 0 ? undefined : this.#times?.startCheckpointWrite(changes)
+    return { changes, parts: this.#store.writing(changes, this.#oldestNeededSeq()), written }
+  }
+
+  /** Discards pending changes and rolls back any write in progress. */
+  #dropChanges(): void {
+    this.#pendingChanges = undefined
+    this.#writing?.parts.return()
+    this.#writing = undefined
+  }
+
+  /**
+   * Whether `peer` may fetch a checkpoint. It need not be in the roster yet. Each reader pins a checkpoint,
+   * so readers are limited to the maximum roster size.
+   */
+  #mayRead(peer: string): boolean {
+    if (this.#pinned.size >= ROSTER_NAMES_MAX) this.#oldestPinned() // evicts expired pins
+    return this.#pinned.has(peer) || this.#pinned.size < ROSTER_NAMES_MAX
+  }
+
+  /** Returns the oldest position whose checkpoint a peer may still request. */
+  #oldestNeededSeq(): number {
+    return Math.min(this.#floor, this.#oldestPinned() ?? this.#floor)
+  }
+
+  #oldestPinned(): number | undefined {
+    let oldest: number | undefined
+    for (const [peer, { seq, untilMs }] of this.#pinned) {
+      if (untilMs < performance.now()) this.#pinned.delete(peer)
+      else oldest = Math.min(oldest ?? seq, seq)
+    }
+    return oldest
+  }
+}
+
+/** A checkpoint write in progress. */
+interface CheckpointWrite {
+  readonly changes: CheckpointChanges
+  readonly parts: Generator<void, void>
+  /** Records the write in the metrics when it completes. Undefined if it is not measured. */
+  readonly written: (() => void) | undefined
+}
+
+/** Whether the error comes from SQLite, for example for a corrupt database or a full disk. */
+function isSqliteError(cause: unknown): cause is Error & { readonly errcode: number } {
+  return cause instanceof Error && "code" in cause && cause.code === "ERR_SQLITE_ERROR"
+}
+
+/** Whether the error comes from a file system call. */
+function isFileSystemError(cause: unknown): boolean {
+  return cause instanceof Error && "syscall" in cause
+}
+
+/**
+ * SQLite result codes that indicate a damaged file: generic error, corrupt, not a database, unreadable
+ * sectors and short read. Excludes full-disk and lock errors, which imply nothing about the contents.
+ */
+const CORRUPTION_CODES: ReadonlySet<number> = new Set([1, 11, 26, 266, 267, 522, 523, 779, 8458])

@@ -1,0 +1,164 @@
+import { existsSync, readdirSync, readFileSync } from "node:fs"
+import { join } from "node:path"
+import { type Digest, type GroupName, type Partition, type ReplicaId } from "@lockstep/core"
+import type { ReplicaOptions, ReplicaStatus } from "@lockstep/replication"
+import { decodeSegmentHeader } from "./segment.ts"
+import { loadSqlite } from "./sqlite.ts"
+import { replaceFileAtomically } from "./synced.ts"
+
+/** A lower bound on how far a replica has executed a log, with the hash chain at that position. */
+export interface ExecutedPosition {
+  readonly seq: number
+  readonly chain?: Digest
+}
+
+/** A log that this replica has executed, but that the servers do not have. */
+export interface LostLog extends ExecutedPosition {
+  readonly logId: string
+  /** Position of the replica's newest checkpoint of that log, if any. */
+  readonly checkpoint: number | undefined
+}
+
+/**
+ * Records in `dataDir` which logs a replica has executed, and how far. This lets a restarted replica detect
+ * that its log was lost or has lost entries. Checkpoints are not enough, because a replica can execute many
+ * entries before its first one.
+ */
+export class ExecutedLogs {
+  readonly #directory: string
+  readonly #name: string
+  readonly #logId: string
+  #logs: Record<string, ExecutedPosition> | undefined
+
+  constructor(
+    directory: string,
+    of: {
+      readonly group: GroupName
+      readonly replica: ReplicaId
+      readonly partition: Partition
+      readonly logId: string
+    },
+  ) {
+    this.#directory = directory
+    this.#name = `${of.group}-${of.partition}-${of.replica}`
+    this.#logId = of.logId
+  }
+
+  /** Returns the position and hash chain that a new protocol instance must find again in the log. */
+  protocolOptions(): Pick<ReplicaOptions, "before"> {
+    const { seq, chain } = this.#current ?? {}
+    return seq === undefined || chain === undefined ? {} : { before: { seq, chain } }
+  }
+
+  get #current(): ExecutedPosition | undefined {
+    return this.#read()[this.#logId]
+  }
+
+  /**
+   * Returns the previous log whose data would be abandoned by starting on the current one. Returns undefined
+   * if the replica has executed the current log before, or if the previous log is in `forgotten`.
+   */
+  findLostLog(forgotten: ReadonlyArray<string>): LostLog | undefined {
+    const logs = this.#read()
+    if (logs[this.#logId] !== undefined) return undefined
+    const [logId, executed] = Object.entries(logs).at(-1) ?? []
+    if (logId === undefined || executed === undefined || forgotten.includes(logId)) return undefined
+    const kept = this.#checkpoint()
+    return { logId, ...executed, checkpoint: kept?.logId === logId ? kept.seq : undefined }
+  }
+
+  /**
+   * Records the current log as soon as the replica has executed something from it, so its loss can be
+   * detected.
+   */
+  recordFirstUse(replicaHost: { readonly status: ReplicaStatus }): void {
+    if (this.#current === undefined) this.recordPosition(replicaHost.status)
+  }
+
+  /**
+   * Records the position reached at shutdown or halt. After a restart, the log must match up to that
+   * position.
+   */
+  recordPosition({ applied: seq, chain, actors, sessions, executed }: ReplicaStatus): void {
+    // Never lower the position: a replica that is still replaying knows less than its previous incarnation.
+    if (actors + sessions + executed > 0 && seq > (this.#current?.seq ?? 0)) this.#write({ seq, chain })
+  }
+
+  /** Resets the recorded position after peers have proven this replica's state wrong. */
+  discardPosition(): void {
+    if (this.#current !== undefined) this.#write({ seq: 0 })
+  }
+
+  get #file(): string {
+    return join(this.#directory, `${this.#name}.logs`)
+  }
+
+  #read(): Readonly<Record<string, ExecutedPosition>> {
+    return (this.#logs ??= existsSync(this.#file)
+      ? (JSON.parse(readFileSync(this.#file, "utf8")) as Record<string, ExecutedPosition>) // written by `#write`
+      : this.#inferFromFiles())
+  }
+
+  /** Stores the position for the current log. The write is durable on return. */
+  #write(executed: ExecutedPosition): void {
+    const { [this.#logId]: _, ...others } = this.#read()
+    this.#logs = { ...others, [this.#logId]: executed } // the most recent log comes last
+    replaceFileAtomically(this.#file, `${JSON.stringify(this.#logs, undefined, 2)}\n`)
+  }
+
+  /**
+   * Infers the executed logs from the checkpoint and journal, for a `dataDir` from a release that did not
+   * write this file.
+   */
+  #inferFromFiles(): Record<string, ExecutedPosition> {
+    const logs: Record<string, ExecutedPosition> = {}
+    if (!existsSync(this.#directory)) return logs
+    for (const name of readdirSync(this.#directory)) {
+      // Files of the current log that were set aside will be restored, so that log counts as executed.
+      const [, aside] = name.startsWith(`${this.#name}.`) ? (/\.of-(.+)$/.exec(name) ?? []) : []
+      if (aside === this.#logId) logs[aside] = { seq: 0 }
+      else if (/^\.\d{1,15}\.journal$/.test(name.slice(this.#name.length)) && name.startsWith(this.#name)) {
+        const header = decodeSegmentHeader(readFileSync(join(this.#directory, name)))
+        if (header !== undefined) logs[header.logId] ??= { seq: 0 }
+      }
+    }
+    const kept = this.#checkpoint()
+    if (kept !== undefined && kept.seq > 0) logs[kept.logId] = { seq: kept.seq }
+    return logs
+  }
+
+  /**
+   * Returns the log id and position of the newest checkpoint, or undefined if it is unreadable.
+   * `CheckpointPersister` reports read errors.
+   */
+  #checkpoint(): { readonly logId: string; readonly seq: number } | undefined {
+    const file = join(this.#directory, `${this.#name}.sqlite`)
+    if (!existsSync(file)) return undefined
+    try {
+      const database = new (loadSqlite().DatabaseSync)(file, { readOnly: true })
+      try {
+        const newest = "SELECT seq, log AS logId FROM checkpoint ORDER BY seq DESC LIMIT 1"
+        return database.prepare(newest).get() as { logId: string; seq: number } | undefined // matches the SQL schema
+      } finally {
+        database.close()
+      }
+    } catch {
+      return undefined
+    }
+  }
+}
+
+/**
+ * Builds the operator message for a lost log: what is missing, what this replica holds, and how to recover.
+ */
+export function describeLostLog(
+  lost: LostLog,
+  log: { readonly group: GroupName; readonly partition: Partition },
+): string {
+  const { logId, seq, checkpoint } = lost
+  const has =
+    checkpoint === undefined || checkpoint === 0
+      ? `this replica has executed ${seq} entries of that log, without a checkpoint`
+      : `this replica holds a checkpoint of that log at entry ${checkpoint}`
+  return `the log of ${log.group}/${log.partition} on the servers is not the expected log ${logId}, and ${has}. Execution is paused to protect that data. If \`servers\` (LOCKSTEP_SERVERS) points to the wrong servers, correct it. If the servers have lost the log, restore it (docs/operating/backup.md). To abandon it, start all replicas with forgetLogs: ["${logId}"] (LOCKSTEP_FORGET_LOGS=${logId}); their old data is then set aside`
+}

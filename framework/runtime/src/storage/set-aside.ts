@@ -1,0 +1,33 @@
+import { readdirSync, renameSync } from "node:fs"
+import { join } from "node:path"
+
+/** A file and the id of the log that it belongs to. `logId` is undefined if it is unreadable. */
+export interface FileWithLogId {
+  readonly file: string
+  readonly logId: string | undefined
+}
+
+/**
+ * Sets aside the files that belong to other logs, and restores files of `logId` that were set aside earlier.
+ * This preserves data if a replica is started against the wrong servers. Set-aside files remain until an
+ * operator deletes them. `isOurs` selects the file names that may be restored. Returns whether any file was
+ * moved.
+ */
+export function swapInFilesOfLog(
+  directory: string,
+  files: ReadonlyArray<FileWithLogId>,
+  logId: string,
+  isOurs: (name: string) => boolean,
+): boolean {
+  const others = files.filter((file) => file.logId !== undefined && file.logId !== logId)
+  const aside = readdirSync(directory).flatMap((entry) => {
+    const [name = "", of] = entry.split(ASIDE_SUFFIX)
+    return of !== undefined && isOurs(name) ? [{ entry: join(directory, entry), name, logId: of }] : []
+  })
+  const back = aside.filter((file) => file.logId === logId)
+  for (const { file, logId: of } of others) renameSync(file, `${file}${ASIDE_SUFFIX}${of}`)
+  for (const { entry, name } of back) renameSync(entry, join(directory, name))
+  return others.length + back.length > 0
+}
+
+const ASIDE_SUFFIX = ".of-"

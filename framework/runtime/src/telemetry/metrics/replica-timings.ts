@@ -1,0 +1,100 @@
+import type { FinishTiming, ActorMethod, Stopwatch } from "@lockstep/actor"
+import { decodeOutcomes, type Entry, isReturned } from "@lockstep/core"
+import type { CheckpointChanges } from "@lockstep/replication"
+import type { Attributes, Histogram, Meter } from "@opentelemetry/api"
+import { createDurationHistogram, registeredMeter } from "./instruments.ts"
+import { errorTypeOf, CallAttributeCache } from "../call-attributes.ts"
+import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
+
+/**
+ * Maximum number of commands timed per second. Recording a measurement costs more than executing a typical
+ * command.
+ */
+export const TIMED_COMMANDS_PER_SECOND_MAX = 2000
+
+/**
+ * Records the duration histograms of one replica in one partition: command execution, apply time and lag, and
+ * checkpoint writes.
+ */
+export class ReplicaTimings implements Stopwatch {
+  readonly #attributes: Attributes
+  readonly #methods: CallAttributeCache
+  readonly #calls: Histogram
+  readonly #applies: Histogram
+  readonly #lags: Histogram
+  readonly #checkpoints: Histogram
+  #budget = TIMED_COMMANDS_PER_SECOND_MAX
+  #windowStartMs = Number.NEGATIVE_INFINITY
+  /** When the last checkpoint was persisted; initially the replica's start time. */
+  #lastCheckpointMs = performance.now()
+  #writtenBytes = 0
+
+  private constructor(meter: Meter, location: ReplicaLocation) {
+    this.#attributes = locationAttributes(location)
+    this.#methods = new CallAttributeCache(this.#attributes)
+    this.#calls = createDurationHistogram(meter, "serverDuration", "fine")
+    this.#applies = createDurationHistogram(meter, "applyDuration", "fine")
+    this.#lags = createDurationHistogram(meter, "applyLag", "coarse")
+    this.#checkpoints = createDurationHistogram(meter, "checkpointDuration", "coarse")
+  }
+
+  /** Returns undefined if the application has not registered a meter provider. */
+  static of(location: ReplicaLocation): ReplicaTimings | undefined {
+    const meter = registeredMeter()
+    return meter && new ReplicaTimings(meter, location)
+  }
+
+  /** Refills the budget of timed commands once per second. Call this whenever the replica receives input. */
+  refillBudget(nowMs: number): void {
+    if (nowMs - this.#windowStartMs < 1000) return
+    this.#windowStartMs = nowMs
+    this.#budget = TIMED_COMMANDS_PER_SECOND_MAX
+  }
+
+  start(): FinishTiming | undefined {
+    if (this.#budget === 0) return undefined
+    this.#budget--
+    const startMs = performance.now()
+    return (type, member, outcome) => this.#recordCall(type, member, outcome, performance.now() - startMs)
+  }
+
+  #recordCall(type: string, member: ActorMethod, bytes: Uint8Array, durationMs: number): void {
+    const [failed] = isReturned(bytes) ? [] : decodeOutcomes(bytes, 1)
+    const attributes = this.#methods.of(type, member, failed && errorTypeOf(failed))
+    this.#calls.record(durationMs / 1000, attributes)
+  }
+
+  /** Records apply duration and lag for entries delivered together, after their replies have been sent. */
+  applied(entries: ReadonlyArray<Entry>, sinceMs: number): void {
+    this.#applies.record((performance.now() - sinceMs) / 1000, this.#attributes)
+    const last = entries.at(-1)
+    if (last === undefined) return
+    const lagMs = Date.now() - Number(last.timeNs / 1_000_000n)
+    this.#lags.record(Math.max(0, lagMs) / 1000, this.#attributes)
+  }
+
+  /** Starts timing a checkpoint write. Call the returned function once the checkpoint is on disk. */
+  startCheckpointWrite({ header, rows }: CheckpointChanges): () => void {
+    const startMs = performance.now()
+    return () => {
+      this.checkpointPersisted()
+      this.#checkpoints.record((this.#lastCheckpointMs - startMs) / 1000, this.#attributes)
+      this.#writtenBytes += header.length
+      for (const bytes of rows.values()) this.#writtenBytes += bytes?.length ?? 0
+    }
+  }
+
+  /** Resets the checkpoint age after a checkpoint has reached disk. */
+  checkpointPersisted(): void {
+    this.#lastCheckpointMs = performance.now()
+  }
+
+  /** Seconds since the last checkpoint was persisted. */
+  get checkpointAge(): number {
+    return (performance.now() - this.#lastCheckpointMs) / 1000
+  }
+
+  get writtenBytes(): number {
+    return this.#writtenBytes
+  }
+}

@@ -1,0 +1,282 @@
+import type { Callee, ActorMethod } from "@lockstep/actor"
+import type { ClientId, GroupName, Partition, ReplicaId } from "@lockstep/core"
+import type { LateVote, ReplicationMode } from "@lockstep/replication"
+import {
+  type Attributes,
+  type Context,
+  type Span,
+  type SpanContext,
+  SpanKind,
+  trace,
+  TraceFlags,
+  type Tracer,
+} from "@opentelemetry/api"
+import { encodeBaggage } from "./baggage.ts"
+import { CallSpan, type TracedMethod, type CallSpanSetup } from "./call-span.ts"
+import { registeredTracer } from "./in-commands.ts"
+import { hasUsedForeignSpan } from "./foreign-span.ts"
+import { ATTRIBUTES, MESSAGING_SYSTEM, SPANS, RPC_SYSTEM } from "../names.ts"
+import { decodeNoticeReply } from "./unsampled/notice.ts"
+import { OpenVoteSpans } from "./unsampled/open-vote-spans.ts"
+import { messagingDestinationOf } from "../replica-location.ts"
+import { DissentLogger, type DissentOutput } from "../logs/records.ts"
+import { encodeTraceContext } from "./traceparent.ts"
+import {
+  type FailedCall,
+  type CallInTurn,
+  type UnsampledTurn,
+  type SettledCalls,
+  UnsampledCalls,
+} from "./unsampled/unsampled.ts"
+
+/** The tracing state of one call: its own spans, or just a parent context to propagate. */
+export type CallTrace = CallSpan | PropagatedTrace
+
+/** A call about to be sent, with the caller's trace context. */
+export interface OutgoingCall {
+  readonly callee: Callee
+  readonly parent: Context
+  /** Set if the call is traced. */
+  span: CallTrace | undefined
+}
+
+/** A traced call with no local spans. Only the caller's trace context is propagated to the replicas. */
+class PropagatedTrace {
+  readonly traceContext: string | undefined
+  readonly context = undefined
+
+  constructor(traceContext: string | undefined) {
+    this.traceContext = traceContext
+  }
+
+  sent(): void {
+    // No local span to end.
+  }
+
+  settled(): void {
+    // No local span to end.
+  }
+
+  failed(): void {
+    // No local span to end.
+  }
+}
+
+/** Creates the spans for the calls that one client makes to one partition. */
+export class CallTracer {
+  /**
+   * Attributes set when a span starts, so that samplers can see them. The others are added only to sampled
+   * spans.
+   */
+  readonly #samplerAttributes: Attributes
+  readonly #sampledAttributes: Attributes
+  readonly #methods = new Map<ActorMethod, TracedMethod>()
+  /** One-entry cache in front of `#methods`. */
+  #lastMethod: { readonly of: ActorMethod; readonly method: TracedMethod } | undefined
+  /** Whether tracing has been active for any call so far. */
+  #isTracing = false
+  readonly #sending: CallSpanSetup["sending"]
+  readonly #baggage: ReadonlyArray<string>
+  readonly #traceKeys: boolean
+  readonly #votes = new OpenVoteSpans()
+  readonly #dissents: DissentLogger
+  /** Set only in modes with voting, in which a dissent triggers retroactive tracing. */
+  readonly #unsampled: UnsampledCalls | undefined
+  readonly #traceRetroactively = (dissent: DissentOutput): Context | undefined =>
+    this.#unsampled?.traceDissent(dissent)
+
+  constructor(partitionClient: {
+    readonly mode: ReplicationMode
+    readonly group: GroupName
+    readonly partition: Partition
+    readonly client: ClientId
+    readonly replicas: number
+    /** Names of the baggage entries to propagate. */
+    readonly baggage: ReadonlyArray<string>
+    /** Whether spans include the actor's key. */
+    readonly traceKeys: boolean
+    /** Sends a dissent notice to the partition's replicas. */
+    readonly notify: (notice: Uint8Array) => void
+  }) {
+    const { mode, group, partition, client, replicas, notify } = partitionClient
+    this.#baggage = partitionClient.baggage
+    this.#traceKeys = partitionClient.traceKeys
+    this.#samplerAttributes = { [ATTRIBUTES.rpcSystem]: RPC_SYSTEM, [ATTRIBUTES.group]: group }
+    this.#sampledAttributes = {
+      [ATTRIBUTES.mode]: mode.kind,
+      [ATTRIBUTES.partition]: partition,
+      [ATTRIBUTES.quorumRequired]: mode.traits.decides === "quorum" ? mode.holders : mode.quorum,
+      [ATTRIBUTES.replicas]: replicas,
+    }
+    const { template, destination } = messagingDestinationOf(mode, { group, partition })
+    const attributes = {
+      [ATTRIBUTES.messagingSystem]: MESSAGING_SYSTEM,
+      [ATTRIBUTES.messagingOperation]: "send",
+      [ATTRIBUTES.messagingOperationType]: "send",
+      [ATTRIBUTES.messagingTemplate]: template,
+      [ATTRIBUTES.messagingDestination]: destination,
+    }
+    this.#sending = { name: SPANS.send(destination), options: { kind: SpanKind.PRODUCER, attributes } }
+    this.#dissents = new DissentLogger({ group, partition })
+    if (mode.traits.decides === "votes")
+      this.#unsampled = new UnsampledCalls({
+        client,
+        notify,
+        spanSetupFor: (method) => {
+          const tracer = registeredTracer()
+          return tracer && this.#spanSetupFor(tracer, method)
+        },
+      })
+  }
+
+  /**
+   * Starts tracing the calls made in one event loop turn. All parent spans are read in a first pass, because
+   * their contexts are scattered in memory. In a CPU profile of 4,096 callers, that cut the cost from about 1
+   * µs per call to a quarter of that.
+   */
+  begin(calls: ReadonlyArray<OutgoingCall>, turn: TracedTurn): void {
+    const tracer = registeredTracer()
+    if (tracer === undefined && !hasUsedForeignSpan()) return
+    this.#isTracing = true
+    const spans = calls.map(({ parent }) => trace.getSpan(parent))
+    if (tracer === undefined) {
+      for (const [i, made] of calls.entries()) made.span = this.#propagate(made, spans[i])
+      return
+    }
+    const above = spans.map((span) => span?.spanContext())
+    const methods = calls.map(({ callee }) => this.#methodOf(callee))
+    let overlooked = false
+    for (let i = 0; i < calls.length; i++) {
+      // Sampling is decided once, at the root of the trace.
+      if (!isUnsampled(above[i]))
+        above[i] = this.#begin(tracer, calls[i] as OutgoingCall, methods[i] as TracedMethod) // `i` is in bounds
+      overlooked ||= above[i] !== undefined
+    }
+    // Remember unsampled calls, in case they must be traced retroactively.
+    if (overlooked && this.#unsampled !== undefined)
+      turn.overlooked = { above, methods, keys: this.#traceKeys ? calls.map(({ callee }) => callee.key) : [] }
+  }
+
+  /** Starts a call's span. If the span is not sampled, returns its span context for retroactive tracing. */
+  #begin(tracer: Tracer, made: OutgoingCall, method: TracedMethod): SpanContext | undefined {
+    const { parent } = made
+    const span = tracer.startSpan(method.name, method.options, parent)
+    if (!span.isRecording()) return span.spanContext()
+    if (this.#traceKeys) span.setAttribute(ATTRIBUTES.actorKey, made.callee.key)
+    const spanSetup = this.#spanSetupFor(tracer, method)
+    const baggage = encodeBaggage(parent, this.#baggage)
+    made.span = new CallSpan(
+      spanSetup,
+      { call: span, within: trace.setSpan(parent, span), baggage },
+      this.#dissents,
+    )
+    return undefined
+  }
+
+  /** Records that calls were sent, or resent, to the log or the primary. */
+  sent(calls: ReadonlyArray<InFlightCall | undefined>, nowMs: number): void {
+    if (!this.#isTracing) return
+    for (const waiting of calls) waiting?.span?.sent()
+    this.#unsampled?.sent(calls, nowMs)
+  }
+
+  /** Ends the spans of calls that were decided together. */
+  settled(settled: SettledCalls<InFlightCall>, nowMs: number): void {
+    if (!this.#isTracing) return
+    const { calls, outcomes, seq, decision } = settled
+    for (let index = 0; index < calls.length; index++) {
+      const [span, outcome] = [calls[index]?.span, outcomes[index]]
+      if (span === undefined || outcome === undefined) continue
+      span.settled({ outcome, seq, index, ...(decision !== undefined && { decision }) })
+    }
+    this.#unsampled?.settled(settled, nowMs)
+  }
+
+  /**
+   * Ends the span of a call that failed without a result. Returns its trace context if the call is traced.
+   */
+  failed(failed: FailedCall<InFlightCall>, nowMs: number): Context | undefined {
+    const { span } = failed.call
+    if (span === undefined) return this.#isTracing ? this.#unsampled?.failed(failed, nowMs) : undefined
+    span.failed(failed.error)
+    return span.context
+  }
+
+  /**
+   * Used if no OpenTelemetry SDK is registered. Propagates the caller's span if another tracer created and
+   * sampled it.
+   */
+  #propagate({ parent }: OutgoingCall, above: Span | undefined): PropagatedTrace | undefined {
+    if (above === undefined || (above.spanContext().traceFlags & TraceFlags.SAMPLED) === 0) return undefined
+    return new PropagatedTrace(encodeTraceContext(above, encodeBaggage(parent, this.#baggage)))
+  }
+
+  /** Handles a vote that arrived after the decision. */
+  handleLateVote(vote: LateVote): void {
+    this.#votes.late(vote)
+    this.#unsampled?.late(vote)
+  }
+
+  handleDissent(dissent: DissentOutput): void {
+    this.#dissents.add(dissent)
+  }
+
+  /** Handles a replica's reply to a dissent notice, which lists the spans it created retroactively. */
+  handleNoticeReply(replica: string, bytes: Uint8Array): void {
+    const reply = decodeNoticeReply(bytes)
+    if (reply !== undefined) this.#votes.handleNoticeReply(replica as ReplicaId, reply) // only used to look up voters
+  }
+
+  /**
+   * Emits the queued dissent records and notices. Call this after all calls decided together have settled.
+   */
+  flush(): void {
+    this.#dissents.flush(this.#traceRetroactively)
+    this.#unsampled?.flush()
+  }
+
+  close(): void {
+    this.#votes.close()
+  }
+
+  #spanSetupFor(tracer: Tracer, method: TracedMethod): CallSpanSetup {
+    if (method.spanSetup?.tracer !== tracer)
+      method.spanSetup = { tracer, method, sending: this.#sending, votes: this.#votes }
+    return method.spanSetup
+  }
+
+  #methodOf({ definition: { type }, member }: Callee): TracedMethod {
+    if (this.#lastMethod?.of === member) return this.#lastMethod.method
+    let method = this.#methods.get(member)
+    if (method === undefined) {
+      const name = SPANS.call(type, member.name)
+      const attributes = { ...this.#samplerAttributes, [ATTRIBUTES.rpcMethod]: name }
+      method = {
+        type,
+        member: member.name,
+        name,
+        options: { kind: SpanKind.CLIENT, attributes },
+        sampledAttributes: this.#sampledAttributes,
+        voteSpanName: SPANS.vote(type, member.name),
+        spanSetup: undefined,
+      }
+      this.#methods.set(member, method)
+    }
+    this.#lastMethod = { of: member, method }
+    return method
+  }
+}
+
+/** A call awaiting its result, whether sampled or not. */
+interface InFlightCall extends CallInTurn {
+  readonly span: CallTrace | undefined
+}
+
+/** The event loop turn in which calls were made. `overlooked` holds its unsampled calls. */
+interface TracedTurn {
+  overlooked: UnsampledTurn | undefined
+}
+
+function isUnsampled(context: SpanContext | undefined): boolean {
+  return context !== undefined && (context.traceFlags & TraceFlags.SAMPLED) === 0
+}

@@ -1,0 +1,156 @@
+import type { ActorDefinition, CommandObservation, CommandObserver, TracedCommand } from "@lockstep/actor"
+import { type ClientId, digest } from "@lockstep/core"
+import type { ReplicationMode } from "@lockstep/replication"
+import {
+  type Attributes,
+  context,
+  type Context,
+  createContextKey,
+  ROOT_CONTEXT,
+  type Span,
+  SpanKind,
+  trace,
+} from "@opentelemetry/api"
+import { RetroactiveSpans, type CommandSpans } from "./unsampled/retroactive-spans.ts"
+import { allowSpanInCommands, allowTracerInCommands, runInCommandContext } from "./in-commands.ts"
+import { ATTRIBUTES, MESSAGING_SYSTEM, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
+import { locationAttributes, messagingDestinationOf, type ReplicaLocation } from "../replica-location.ts"
+import type { ReplicationTracer } from "./replication-tracer.ts"
+import { decodeTraceContext } from "./traceparent.ts"
+
+/** Creates the `process` and `apply` spans for the traced commands that one replica executes. */
+export class ExecutionTracer implements CommandObserver {
+  readonly #destination: string
+  readonly #attributes: Attributes
+  readonly #retroactiveSpans: RetroactiveSpans
+  readonly #replications: ReplicationTracer
+  readonly #traceKeys: boolean
+
+  constructor(
+    { mode, definitions, build, traceKeys, ...place }: ExecutionTracerOptions,
+    replications: ReplicationTracer,
+  ) {
+    this.#traceKeys = traceKeys
+    this.#replications = replications
+    const { template, destination } = messagingDestinationOf(mode, place)
+    this.#destination = destination
+    this.#attributes = {
+      [ATTRIBUTES.messagingSystem]: MESSAGING_SYSTEM,
+      [ATTRIBUTES.messagingOperation]: "process",
+      [ATTRIBUTES.messagingOperationType]: "process",
+      [ATTRIBUTES.messagingTemplate]: template,
+      [ATTRIBUTES.messagingDestination]: this.#destination,
+      ...locationAttributes(place),
+      [ATTRIBUTES.mode]: mode.kind,
+      [ATTRIBUTES.build]: build.slice(0, 8),
+    }
+    this.#retroactiveSpans = new RetroactiveSpans(
+      (type, member) => definitions.get(type)?.members.has(member) === true,
+      (command, startTime) => this.#start(command, startTime),
+    )
+  }
+
+  runUntraced<Result>(command: () => Result): Result {
+    return context.with(UNTRACED_CONTEXT, command)
+  }
+
+  begin(command: TracedCommand): CommandObservation {
+    const started = this.#start(command)
+    return started === undefined ? UNTRACED_OBSERVATION : new RunningCommand(started)
+  }
+
+  batchBegins(seq: number, orderedMs: number): void {
+    this.#retroactiveSpans.batchBegins(seq, orderedMs)
+  }
+
+  batchEnds(outcomes: Uint8Array, count: number): void {
+    this.#retroactiveSpans.batchEnds(outcomes, count)
+  }
+
+  /** Handles a client's request to trace unsampled commands after a dissent. See {@link RetroactiveSpans}. */
+  handleNotice(notice: Uint8Array, reply: (to: ClientId, bytes: Uint8Array) => void): void {
+    this.#retroactiveSpans.handleNotice(notice, reply)
+  }
+
+  /** Starts a command's spans. `startTime` is in Unix epoch milliseconds and defaults to now. */
+  #start(
+    { trace: sent, type, member, key, seq, orderedMs, kind }: CommandToTrace,
+    startTime?: number,
+  ): CommandSpans | undefined {
+    const parent = decodeTraceContext(sent)
+    if (parent === undefined) return undefined
+    const attributes: Attributes = { ...this.#attributes }
+    if (seq > 0) attributes[ATTRIBUTES.logSeq] = seq
+    if (this.#traceKeys && key !== undefined) attributes[ATTRIBUTES.actorKey] = key
+    if (orderedMs !== undefined)
+      attributes[ATTRIBUTES.applyLag] = Math.max(0, (startTime ?? Date.now()) - orderedMs) / 1000
+    const tracer = trace.getTracer(INSTRUMENTATION_SCOPE)
+    allowTracerInCommands(tracer)
+    const time = startTime === undefined ? {} : { startTime }
+    const process = tracer.startSpan(
+      SPANS.process(this.#destination),
+      { kind: SpanKind.CONSUMER, attributes, ...time },
+      parent,
+    )
+    if (kind === "command") this.#replications.executing(sent, trace.setSpan(parent, process))
+    const apply = tracer.startSpan(
+      SPANS.apply(type, member),
+      { kind: SpanKind.INTERNAL, ...time },
+      trace.setSpan(parent, process),
+    )
+    return { process, apply: allowSpanInCommands(apply), inside: trace.setSpan(parent, apply) }
+  }
+}
+
+/** The replica to trace and the actor classes it hosts. */
+type ExecutionTracerOptions = ReplicaLocation & {
+  readonly mode: ReplicationMode
+  readonly definitions: ReadonlyMap<string, ActorDefinition>
+  /** The digest of the replica's build. */
+  readonly build: string
+  /** Whether spans include the actor's key. */
+  readonly traceKeys: boolean
+}
+
+/** A command to create spans for. The actor key is unknown if the command is traced retroactively. */
+type CommandToTrace = Omit<TracedCommand, "key"> & Partial<Pick<TracedCommand, "key">>
+
+class RunningCommand implements CommandObservation {
+  readonly span: string | undefined
+  readonly #process: Span
+  readonly #apply: Span
+  readonly #context: Context
+
+  constructor({ process, apply, inside }: CommandSpans) {
+    this.span = process.isRecording() ? process.spanContext().spanId : undefined
+    this.#process = process
+    this.#apply = apply
+    this.#context = inside
+  }
+
+  run<Result>(command: () => Result): Result {
+    return runInCommandContext(this.#context, command)
+  }
+
+  end(outcome: Uint8Array): void {
+    this.#apply.end()
+    this.#process.setAttribute(ATTRIBUTES.outputDigest, digest(outcome))
+    this.#process.end()
+  }
+}
+
+/**
+ * A context that suppresses span creation. Without it, each span created by an untraced command would start
+ * its own trace. The key is the one that `@opentelemetry/core` uses.
+ */
+const UNTRACED_CONTEXT = ROOT_CONTEXT.setValue(
+  createContextKey("OpenTelemetry SDK Context Key SUPPRESS_TRACING"),
+  true,
+)
+
+/** Used for a command whose caller sent no valid trace context. */
+const UNTRACED_OBSERVATION: CommandObservation = {
+  span: undefined,
+  run: (command) => context.with(UNTRACED_CONTEXT, command),
+  end: () => undefined,
+}

@@ -1,0 +1,54 @@
+import { AsyncLocalStorage } from "node:async_hooks"
+import {
+  context,
+  type Context,
+  isSpanContextValid,
+  ROOT_CONTEXT,
+  trace,
+  TraceFlags,
+} from "@opentelemetry/api"
+
+/** A span from a tracer that does not use the OpenTelemetry API, such as Effect's. */
+export interface ForeignSpan {
+  readonly traceId: string
+  readonly spanId: string
+  readonly isSampled: boolean
+  readonly isRemote: boolean
+}
+
+/**
+ * Runs a function so that the actor calls it makes become children of a foreign span, including calls delayed
+ * by asynchronous schema validation. Works with any context manager, or none.
+ */
+export function withForeignSpan<Result>(
+  { traceId, spanId, isSampled, isRemote }: ForeignSpan,
+  run: () => Result,
+): Result {
+  const span = { traceId, spanId, isRemote, traceFlags: isSampled ? TraceFlags.SAMPLED : TraceFlags.NONE }
+  isUsed = true
+  const active = context.active()
+  // If the span is already active, keep the active context, which may carry more information.
+  if (!isSpanContextValid(span) || trace.getSpanContext(active)?.spanId === spanId) return run()
+  const parent = trace.setSpanContext(active, span)
+  return context.with(parent, () => {
+    if (context.active() === parent) return run()
+    fallbackStorage ??= new AsyncLocalStorage()
+    return fallbackStorage.run(parent, run)
+  })
+}
+
+/** Whether {@link withForeignSpan} has ever been called in this process. */
+export function hasUsedForeignSpan(): boolean {
+  return isUsed
+}
+
+let isUsed = false
+
+/** Returns the caller's current trace context, including a span set by {@link withForeignSpan}. */
+export function callerContext(): Context {
+  const active = context.active()
+  return active === ROOT_CONTEXT ? (fallbackStorage?.getStore() ?? active) : active
+}
+
+/** Carries the foreign span if no context manager is registered. */
+let fallbackStorage: AsyncLocalStorage<Context> | undefined

@@ -1,0 +1,143 @@
+import type { ReplicaId, ModeTraits } from "@lockstep/core"
+import type {
+  OverwrittenValue,
+  RecordObservation,
+  ShipmentObservation,
+  ShipmentObserver,
+} from "@lockstep/replication"
+import {
+  type Attributes,
+  type Context,
+  type Link,
+  type Span,
+  SpanKind,
+  SpanStatusCode,
+  trace,
+} from "@opentelemetry/api"
+import type { HostEvent } from "../../host/events.ts"
+import { ATTRIBUTES, INSTRUMENTATION_SCOPE, SPANS } from "../names.ts"
+import { locationAttributes, type ReplicaLocation } from "../replica-location.ts"
+
+/**
+ * Maximum trace contexts retained for commands that await their record. Some never get one, because the
+ * replica loses the primary role.
+ */
+const CONTEXTS_MAX = 4096
+
+/**
+ * Why the primary stopped waiting for a backup: a reason from the protocol, or `"ended"` if this replica
+ * stops or rejoins.
+ */
+type EndReason = Parameters<ShipmentObservation["end"]>[0] | "ended"
+
+/** Intentional reasons to stop waiting for a backup. They do not mark the span as failed. */
+const PLANNED_END_REASONS: ReadonlySet<EndReason> = new Set(["leaving", "removed", "hand-over", "ended"])
+
+/**
+ * Creates `replicate` spans, which track a traced command's record from the executing replica to each other
+ * replica. With a primary, they are part of the call's trace. If every replica accepts writes, a peer may be
+ * unreachable for days, so each span starts its own trace and links to the calls. A `merge` span for an
+ * overwritten value also starts its own trace, without links.
+ */
+export class ReplicationTracer implements ShipmentObserver {
+  readonly #attributes: Attributes
+  /**
+   * The `process` span context of each executing command, keyed by the trace context its caller sent. Parent
+   * of the `replicate` spans.
+   */
+  readonly #contexts = new Map<string, Context>()
+  readonly #open = new Set<ReplicationSpans>()
+  readonly #usesSeparateTraces: boolean
+
+  constructor(location: ReplicaLocation, { executes }: Pick<ModeTraits, "executes">) {
+    this.#attributes = locationAttributes(location)
+    this.#usesSeparateTraces = executes === "any"
+  }
+
+  /** Remembers a traced command's context until its record is written. */
+  executing(traceparent: string, process: Context): void {
+    this.#contexts.set(traceparent, process)
+    if (this.#contexts.size <= CONTEXTS_MAX) return
+    for (const oldest of this.#contexts.keys()) {
+      this.#contexts.delete(oldest)
+      return
+    }
+  }
+
+  recorded({ position, traces }: Parameters<ShipmentObserver["recorded"]>[0]): RecordObservation | undefined {
+    const parents = traces.flatMap((sent) => this.#contexts.get(sent) ?? [])
+    for (const sent of traces) this.#contexts.delete(sent)
+    if (parents.length === 0) return undefined
+    return { shipped: (backup) => this.#begin(parents, backup, position) }
+  }
+
+  event(event: HostEvent): void {
+    if (event.event === "overwritten") this.#traceOverwrite(event)
+    else if (event.event === "failed" || event.event === "halted") this.end()
+  }
+
+  /** Ends all open spans, because the replica's protocol has stopped. */
+  end(): void {
+    for (const replication of this.#open) replication.end("ended")
+    this.#contexts.clear()
+  }
+
+  /**
+   * Emits a `merge` span. Omits the key and value, which may be personal data; the host event includes them.
+   */
+  #traceOverwrite({ type, field, by }: OverwrittenValue): void {
+    const attributes = { ...this.#attributes, [ATTRIBUTES.peer]: by, [ATTRIBUTES.field]: `${type}/${field}` }
+    trace
+      .getTracer(INSTRUMENTATION_SCOPE)
+      .startSpan(SPANS.merge, { kind: SpanKind.INTERNAL, attributes, root: true })
+      .end()
+  }
+
+  #begin(parents: ReadonlyArray<Context>, backup: ReplicaId, position: number): ShipmentObservation {
+    const attributes = {
+      ...this.#attributes,
+      [this.#usesSeparateTraces ? ATTRIBUTES.peer : ATTRIBUTES.backup]: backup,
+      [ATTRIBUTES.logSeq]: position,
+    }
+    const tracer = trace.getTracer(INSTRUMENTATION_SCOPE)
+    // Not a PRODUCER span: one message carries many records, and the receiver creates no span.
+    const options = { kind: SpanKind.INTERNAL, attributes }
+    const spans = this.#usesSeparateTraces
+      ? [tracer.startSpan(SPANS.replicate, { ...options, root: true, links: parents.flatMap(linkTo) })]
+      : parents.map((parent) => tracer.startSpan(SPANS.replicate, options, parent))
+    const replication = new ReplicationSpans(spans, () => this.#open.delete(replication))
+    this.#open.add(replication)
+    return replication
+  }
+}
+
+function linkTo(parent: Context): ReadonlyArray<Link> {
+  const context = trace.getSpanContext(parent)
+  return context === undefined ? [] : [{ context }]
+}
+
+/** The `replicate` spans for one record sent to one backup, one span per traced command. */
+class ReplicationSpans implements ShipmentObservation {
+  readonly #spans: ReadonlyArray<Span>
+  readonly #onEnd: () => void
+
+  constructor(spans: ReadonlyArray<Span>, onEnd: () => void) {
+    this.#spans = spans
+    this.#onEnd = onEnd
+  }
+
+  end(how: EndReason): void {
+    this.#onEnd()
+    for (const span of this.#spans) {
+      if (how !== "held") span.setAttribute(ATTRIBUTES.reason, how)
+      if (how !== "held" && !PLANNED_END_REASONS.has(how)) {
+        span.setAttribute(ATTRIBUTES.errorType, how)
+        span.setStatus({
+          code: SpanStatusCode.ERROR,
+          message: "The receiving replica did not acknowledge the record",
+        })
+      }
+      span.end()
+    }
+  }
+}

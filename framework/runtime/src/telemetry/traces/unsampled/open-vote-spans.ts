@@ -1,0 +1,172 @@
+import { FifoMap, type ReplicaId, type VoteSpans } from "@lockstep/core"
+import type { Decision, LateVote } from "@lockstep/replication"
+import { type Span, TraceFlags } from "@opentelemetry/api"
+import { ATTRIBUTES } from "../../names.ts"
+import type { DissentNoticeReply } from "./notice.ts"
+
+/** How long a vote span stays open for replicas that have not voted yet. */
+const WAIT_MS = 1000
+/**
+ * Maximum number of vote spans held open for late votes. On overflow, those of the oldest position are ended
+ * first.
+ */
+export const OPEN_VOTE_SPANS_MAX = 4096
+
+/**
+ * How a replica's vote compares with the decision. `late` is a matching vote that arrived after the decision.
+ */
+export type VoteVerdict = "match" | "dissent" | "late"
+
+/**
+ * The vote span of one decided call. Its end time is fixed, but it stays open to collect links to the spans
+ * of replicas that respond later.
+ */
+export class OpenVoteSpan {
+  readonly seq: number
+  readonly #index: number
+  readonly #span: Span
+  readonly #endTime: number
+  readonly #awaitsNoticeReplies: boolean
+  readonly #missing: Set<ReplicaId>
+  /** Verdicts of replicas that have voted, but whose span id is not known yet. */
+  readonly #verdicts = new Map<ReplicaId, VoteVerdict>()
+  /** Span ids from replicas whose notice reply arrived before their vote. */
+  readonly #earlySpans = new Map<ReplicaId, VoteSpans>()
+  #dissents: number
+  #isEnded = false
+
+  /**
+   * `index` is the call's index in the batch. `endTime` is in Unix epoch milliseconds. Set `linksTo` if the
+   * span ids will arrive in replies to a dissent notice instead of in the votes.
+   */
+  constructor(of: {
+    readonly span: Span
+    readonly seq: number
+    readonly index: number
+    readonly decision: Decision
+    readonly endTime: number
+    readonly linksTo?: "notice replies"
+  }) {
+    const { match, dissent, missing, spans } = of.decision
+    this.seq = of.seq
+    this.#index = of.index
+    this.#span = of.span
+    this.#endTime = of.endTime
+    this.#awaitsNoticeReplies = of.linksTo !== undefined
+    this.#missing = new Set(missing)
+    this.#dissents = dissent.length
+    for (const replica of match) this.#linkVote(replica, "match", spans.get(replica))
+    for (const replica of dissent) this.#linkVote(replica, "dissent", spans.get(replica))
+  }
+
+  /** True once every replica has voted and no notice reply is outstanding. */
+  get isComplete(): boolean {
+    return this.#missing.size === 0 && (!this.#awaitsNoticeReplies || this.#verdicts.size === 0)
+  }
+
+  late({ replica, isMatch, spans }: LateVote): void {
+    if (!this.#missing.delete(replica)) return
+    if (!isMatch) this.#span.setAttribute(ATTRIBUTES.votesDissent, ++this.#dissents)
+    this.#linkVote(replica, isMatch ? "late" : "dissent", spans ?? this.#earlySpans.get(replica))
+  }
+
+  /** Links to the span that a replica created in response to a dissent notice. */
+  handleNoticeReply(replica: ReplicaId, spans: VoteSpans): void {
+    const verdict = this.#verdicts.get(replica)
+    if (verdict !== undefined) this.#linkVote(replica, verdict, spans)
+    else if (this.#missing.has(replica)) this.#earlySpans.set(replica, spans)
+  }
+
+  end(): void {
+    if (!this.#isEnded) this.#span.end(this.#endTime)
+    this.#isEnded = true
+  }
+
+  #linkVote(replica: ReplicaId, verdict: VoteVerdict, spans: VoteSpans | undefined): void {
+    const spanId = spans?.get(this.#index)
+    if (spanId === undefined || !SPAN_ID.test(spanId)) return void this.#verdicts.set(replica, verdict)
+    this.#verdicts.delete(replica)
+    // The replica's span is a child of the send span, so it has the same trace id.
+    const { traceId } = this.#span.spanContext()
+    this.#span.addLink({
+      context: { traceId, spanId, traceFlags: TraceFlags.SAMPLED, isRemote: true },
+      attributes: { [ATTRIBUTES.replica]: replica, [ATTRIBUTES.vote]: verdict },
+    })
+  }
+}
+
+/**
+ * Holds vote spans open until the remaining replicas have voted, subject to a time limit and a size limit.
+ */
+export class OpenVoteSpans {
+  /** Open spans by log position. Spans at one position belong to one batch and wait for the same replicas. */
+  readonly #bySeq = new FifoMap<SpansAtPosition>()
+  #size = 0
+  #timer: NodeJS.Timeout | undefined
+  #isClosed = false
+
+  /** Ends the span now if it is complete; otherwise holds it open. */
+  add(vote: OpenVoteSpan): void {
+    if (vote.isComplete || this.#isClosed) return vote.end()
+    const waiting = this.#bySeq.get(vote.seq)
+    if (waiting === undefined)
+      this.#bySeq.set(vote.seq, { untilMs: performance.now() + WAIT_MS, votes: [vote] })
+    else waiting.votes.push(vote)
+    this.#size++
+    if (this.#size > OPEN_VOTE_SPANS_MAX) this.#endOldest()
+    // The timer does not keep the process alive. Closing the client ends the remaining spans.
+    this.#timer ??= setTimeout(() => this.#tick(), WAIT_MS).unref()
+  }
+
+  late(late: LateVote): void {
+    this.#updateAt(late.seq, (vote) => vote.late(late))
+  }
+
+  handleNoticeReply(replica: ReplicaId, { seq, spans }: DissentNoticeReply): void {
+    this.#updateAt(seq, (vote) => vote.handleNoticeReply(replica, spans))
+  }
+
+  /** Ends all open spans. Spans added afterwards end immediately. */
+  close(): void {
+    this.#isClosed = true
+    clearTimeout(this.#timer)
+    while (this.#size > 0) this.#endOldest()
+  }
+
+  #updateAt(seq: number, update: (vote: OpenVoteSpan) => void): void {
+    const waiting = this.#bySeq.get(seq)
+    if (waiting === undefined) return
+    for (const vote of waiting.votes) {
+      update(vote)
+      if (vote.isComplete) vote.end()
+    }
+    const before = waiting.votes.length
+    waiting.votes = waiting.votes.filter((vote) => !vote.isComplete)
+    this.#size += waiting.votes.length - before
+    if (waiting.votes.length === 0) this.#bySeq.delete(seq)
+  }
+
+  #tick(): void {
+    const nowMs = performance.now()
+    for (const { untilMs } of this.#bySeq.values()) {
+      if (untilMs > nowMs) break
+      this.#endOldest()
+    }
+    this.#timer = this.#size === 0 ? undefined : setTimeout(() => this.#tick(), WAIT_MS).unref()
+  }
+
+  /** Ends the spans of the oldest position, even if votes are missing. */
+  #endOldest(): void {
+    const votes = this.#bySeq.shift()?.votes ?? []
+    for (const vote of votes) vote.end()
+    this.#size -= votes.length
+  }
+}
+
+interface SpansAtPosition {
+  readonly untilMs: number
+  votes: Array<OpenVoteSpan>
+}
+
+/** A valid W3C Trace Context span id: 16 hex digits, not all zero. */
+const SPAN_ID = /^(?!0{16})[0-9a-f]{16}$/

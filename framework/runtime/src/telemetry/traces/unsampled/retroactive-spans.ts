@@ -1,0 +1,126 @@
+import type { TracedCommand } from "@lockstep/actor"
+import { type ClientId, digest, Malformed, splitOutcomes } from "@lockstep/core"
+import type { Context, Span } from "@opentelemetry/api"
+import { toWallClockMs } from "../clock.ts"
+import { registeredTracer } from "../in-commands.ts"
+import { ATTRIBUTES } from "../../names.ts"
+import { decodeDissentNotice, encodeNoticeReply, type DissentNotice } from "./notice.ts"
+import { RateLimiter } from "../../rate-limiter.ts"
+import { RECENT_EXECUTIONS_MAX, type RecentExecution, RecentExecutions } from "./recent-executions.ts"
+
+/** Maximum dissent notices that a replica handles per second. Limited because any client can send them. */
+export const NOTICES_PER_SECOND = 64
+/** Maximum buffered notices about batches that have not executed yet. The oldest is dropped first. */
+const EARLY_NOTICES_MAX = 64
+
+/** The `process` and `apply` spans of one command on one replica. */
+export interface CommandSpans {
+  readonly process: Span
+  readonly apply: Span
+  /** The context in which the command runs. */
+  readonly inside: Context
+}
+
+type SendReply = (to: ClientId, bytes: Uint8Array) => void
+
+/**
+ * Creates a replica's spans for unsampled commands after they have executed, when a client's dissent notice
+ * reports that replicas disagree about them. Retains recent batches for this purpose, but only if a tracer is
+ * registered.
+ */
+export class RetroactiveSpans {
+  readonly #hostsMethod: (type: string, member: string) => boolean
+  readonly #start: (command: Omit<TracedCommand, "key">, startTime: number) => CommandSpans | undefined
+  readonly #rate = new RateLimiter(NOTICES_PER_SECOND)
+  readonly #earlyNotices = new Map<DissentNotice, SendReply>()
+  #recent: RecentExecutions | undefined
+  /** Log position of the current or most recent batch. */
+  #seq = 0
+  #isTracing = false
+  #orderedMs = 0
+  #startMs = 0
+
+  constructor(
+    hostsMethod: (type: string, member: string) => boolean,
+    start: (command: Omit<TracedCommand, "key">, startTime: number) => CommandSpans | undefined,
+  ) {
+    this.#hostsMethod = hostsMethod
+    this.#start = start
+  }
+
+  batchBegins(seq: number, orderedMs: number): void {
+    this.#seq = seq
+    this.#isTracing = registeredTracer() !== undefined
+    if (!this.#isTracing) return
+    this.#recent ??= new RecentExecutions()
+    this.#orderedMs = orderedMs
+    this.#startMs = performance.now()
+  }
+
+  batchEnds(outcomes: Uint8Array, count: number): void {
+    if (this.#recent === undefined || !this.#isTracing) return
+    const [orderedMs, startMs, endMs] = [this.#orderedMs, this.#startMs, performance.now()]
+    this.#recent.add(this.#seq, { count, orderedMs, startMs, endMs, outcomes })
+    for (const [notice, reply] of this.#earlyNotices) {
+      if (notice.seq > this.#seq) continue
+      this.#earlyNotices.delete(notice)
+      this.#emitSpans(notice, reply)
+    }
+  }
+
+  handleNotice(bytes: Uint8Array, reply: SendReply): void {
+    if (this.#recent === undefined || !this.#rate.take()) return
+    const notice = decodeDissentNotice(bytes)
+    if (notice === undefined) return
+    if (notice.seq <= this.#seq) return this.#emitSpans(notice, reply)
+    if (notice.seq > this.#seq + RECENT_EXECUTIONS_MAX) return
+    this.#earlyNotices.set(notice, reply)
+    for (const oldest of this.#earlyNotices.keys()) {
+      if (this.#earlyNotices.size <= EARLY_NOTICES_MAX) break
+      this.#earlyNotices.delete(oldest)
+    }
+  }
+
+  #emitSpans({ client, seq, calls }: DissentNotice, reply: SendReply): void {
+    const execution = this.#recent?.find(seq)
+    if (execution === undefined) return
+    const spans = new Map<number, string>()
+    const outcomes = outcomesOf(execution)
+    for (const { index, type, member, trace: traceparent } of calls) {
+      if (index >= execution.count || execution.told.has(index)) continue
+      if (!this.#hostsMethod(type, member)) continue
+      const { orderedMs, startMs } = execution
+      const started = this.#start(
+        { trace: traceparent, type, member, seq, orderedMs },
+        toWallClockMs(startMs),
+      )
+      if (started === undefined || !started.process.isRecording()) continue
+      execution.told.add(index)
+      spans.set(index, started.process.spanContext().spanId)
+      endSpans(started, execution, outcomes[index])
+    }
+    if (spans.size > 0) reply(client, encodeNoticeReply({ seq, spans }))
+  }
+}
+
+/** Ends a command's spans at its batch's end time. Commands are not timed individually. */
+function endSpans(
+  { process, apply }: CommandSpans,
+  { endMs }: RecentExecution,
+  outcome: Uint8Array | undefined,
+): void {
+  const endTime = toWallClockMs(endMs)
+  apply.end(endTime)
+  if (outcome !== undefined) process.setAttribute(ATTRIBUTES.outputDigest, digest(outcome))
+  process.end(endTime)
+}
+
+/** Splits a batch's outcomes by command. Returns an empty array if they have been evicted. */
+function outcomesOf({ outcomes, count }: RecentExecution): ReadonlyArray<Uint8Array> {
+  try {
+    return outcomes === undefined ? [] : splitOutcomes(outcomes, count)
+  } catch (cause) {
+    if (cause instanceof Malformed) return [] // telemetry must never stop a replica
+    throw cause
+  }
+}

@@ -1,0 +1,57 @@
+import type { GroupName, Partition, ReplicaId } from "@lockstep/core"
+import type { Connection } from "@lockstep/nats"
+import type { ReplicationMode } from "@lockstep/replication"
+import { Fragmenter, FRAGMENT_BYTES_MAX } from "./fragmenter.ts"
+import { directPeerSubject, peerSenderOf, allPeersSubject, peerSubject } from "./subjects.ts"
+
+/** Identifies one replica of one partition. */
+interface ReplicaAddress {
+  readonly group: GroupName
+  readonly partition: Partition
+  readonly replica: ReplicaId
+}
+
+/**
+ * Best-effort messaging between the replicas of a partition over core NATS, broadcast or to a single peer.
+ * Any message may be lost.
+ */
+export class PeerChannel {
+  readonly #connection: Connection
+  readonly #place: ReplicaAddress
+  readonly #fragmenter: Fragmenter
+  readonly #stops: ReadonlyArray<() => void>
+
+  constructor(
+    connection: Connection,
+    place: ReplicaAddress,
+    { executes }: ReplicationMode["traits"],
+    onMessage: (from: string, bytes: Uint8Array) => void,
+  ) {
+    // State machine peers exchange only small progress reports and may be Byzantine, so limit the message
+    // size.
+    this.#fragmenter = new Fragmenter(executes === "all" ? FRAGMENT_BYTES_MAX : undefined)
+    this.#connection = connection
+    this.#place = place
+    const { group, partition, replica } = place
+    const handleMessage = (subject: string, message: Uint8Array): void => {
+      const from = peerSenderOf(subject)
+      const bytes = from === replica ? undefined : this.#fragmenter.reassemble(subject, message)
+      if (bytes !== undefined) onMessage(from, bytes)
+    }
+    this.#stops = [
+      connection.subscribe(allPeersSubject(group, partition), handleMessage),
+      connection.subscribe(directPeerSubject(group, partition, "*", replica), handleMessage),
+    ]
+  }
+
+  send(bytes: Uint8Array, to: ReplicaId | undefined): void {
+    const { group, partition, replica } = this.#place
+    const subject = peerSubject(group, partition, replica, to)
+    const bytesMax = Math.min(FRAGMENT_BYTES_MAX, this.#connection.payloadBytesMax)
+    for (const part of this.#fragmenter.split(bytes, bytesMax)) this.#connection.publish(subject, part)
+  }
+
+  close(): void {
+    for (const stop of this.#stops) stop()
+  }
+}

@@ -1,0 +1,29 @@
+/** A violation of a checker rule in a simulated run. */
+export interface RuleFailure {
+  /** Stable name of the rule. Shrinking uses it to recognise the same failure in a smaller scenario. */
+  readonly rule: string
+  readonly detail: string
+}
+
+/** The checkers' result for one run: the violations, and statistics on what was checked. */
+export interface CheckReport {
+  readonly failures: ReadonlyArray<RuleFailure>
+  readonly answered: number
+  readonly failed: number
+  readonly indeterminate: number
+  /** Number of items, mostly calls, that each checker covered. */
+  readonly checked: {
+    readonly order: number
+    readonly linearizability: number
+    readonly convergence: number
+    readonly tail: number
+    /** Number of possibly stale queries checked. */
+    readonly freshness?: number
+  }
+  /** Number of would-be violations that each documented limit of the mode explains. */
+  readonly excused?: Readonly<Record<string, number>>
+  /** Statistics on primary changes. Empty for modes without a primary. */
+  readonly primaries: Readonly<Record<string, number>>
+  /** Number of keys whose linearizability check exhausted its step budget. */
+  readonly outOfSteps: number
+}

@@ -1,0 +1,27 @@
+import type { CommandObserver } from "@lockstep/actor"
+import type { ReplicaId } from "@lockstep/core"
+
+/** Offset of the flags field in a W3C traceparent. */
+const TRACE_FLAGS_OFFSET = 53
+
+/**
+ * Returns a stub of the production tracing observer. It only gives each command a span id that is unique to
+ * this replica.
+ */
+export function spanNamingObserver(replica: ReplicaId): CommandObserver {
+  let count = 0
+  return {
+    begin: () => ({ span: `${replica}-${++count}`, run: (command) => command(), end: () => undefined }),
+    runUntraced: (command) => command(),
+  }
+}
+
+/** Encodes a command id as a fake traceparent. Every second command is flagged as sampled. */
+export function traceOfCommandId(id: string): string {
+  return `${id.padEnd(TRACE_FLAGS_OFFSET)}0${id.charCodeAt(id.length - 1) % 2}`
+}
+
+/** Extracts the command id from a trace made by {@link traceOfCommandId}. */
+export function commandIdOfTrace(trace: string): string {
+  return trace.slice(0, TRACE_FLAGS_OFFSET).trimEnd()
+}

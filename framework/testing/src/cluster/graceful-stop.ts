@@ -1,0 +1,35 @@
+import { GracefulLeave } from "@lockstep/replication"
+import type { SimulatedReplica } from "./replica.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
+
+/** Interval between `Leave` inputs. Production uses 5 ms. */
+const LEAVE_RESEND_MS = 20
+
+/** Time that a stopping replica allows for running commands to finish. */
+export const DRAIN_TIMEOUT_MS = 1000
+
+/**
+ * Stops a replica gracefully. As in production, the replica announces that it is leaving until the group can
+ * do without it. It is killed after `killAfterMs` at the latest.
+ */
+export function stopGracefully(
+  replica: SimulatedReplica,
+  options: { readonly schedule: EventSchedule; readonly killAfterMs: number; readonly onStopped: () => void },
+): void {
+  const { schedule, killAfterMs, onStopped } = options
+  const sinceMs = schedule.nowMs
+  const leave = new GracefulLeave(sinceMs, DRAIN_TIMEOUT_MS)
+  const poll = (): void => {
+    // another fault has already killed the replica
+    if (replica.protocol === undefined) return onStopped()
+    const { nowMs } = schedule
+    const isOver = nowMs - sinceMs >= killAfterMs
+    if (replica.isUp && (isOver || !leave.isNeeded(replica.protocol.status, nowMs))) {
+      replica.crash()
+      return onStopped()
+    }
+    if (replica.isUp) replica.request({ _tag: "Leave" })
+    schedule.after(LEAVE_RESEND_MS, `${replica.replica} leaves`, poll)
+  }
+  poll()
+}

@@ -1,0 +1,79 @@
+import type { ExecutionResult, ExecutionRequest } from "@lockstep/actor"
+import type { ClientId, ReplicaId, Roster } from "@lockstep/core"
+import type {
+  TransferSource,
+  Membership,
+  ClockReading,
+  ReplicaInput,
+  ReplicaOptions,
+  ReplicaOutput,
+  ReplicaProtocol,
+  ReplicaStatus,
+  ReplicationMode,
+  TransferReply,
+  TransferRequest,
+} from "@lockstep/replication"
+import type { SimulatedDisk } from "./disk.ts"
+import type { SimulatedLog } from "./log.ts"
+import type { SimulatedNetwork } from "./network.ts"
+import type { Random } from "../simulator/random.ts"
+import type { EventSchedule } from "../simulator/schedule.ts"
+
+/** The parts of the simulated world that a replica uses, and its outgoing message routes. */
+export interface SimulatedReplicaEnvironment {
+  readonly schedule: EventSchedule
+  readonly network: SimulatedNetwork
+  readonly log: SimulatedLog
+  toClient(from: ReplicaId, to: ClientId, bytes: Uint8Array): void
+  /** Sends to the peer `to`, or to all peers if `to` is omitted. */
+  toPeers(from: ReplicaId, bytes: Uint8Array, to?: ReplicaId): void
+  toPeer(from: ReplicaId, to: ReplicaId, request: TransferRequest): void
+  onTruncatable(below: number): void
+  /** Returns the roster copy in the log's metadata, and the position of that roster. */
+  rosterCopy(): { readonly roster: Roster; readonly rosterSince: number | undefined }
+}
+
+/**
+ * Mode-specific hooks of a simulated replica. They supply the protocol's options, observe its steps, and may
+ * alter its outputs.
+ */
+export interface SimulatedReplicaHooks {
+  /**
+   * Called whenever the replica creates its protocol. `header` belongs to the checkpoint being restored, if
+   * any. Returns the mode-specific protocol options.
+   */
+  onStart(
+    header: Uint8Array | undefined,
+  ): Pick<ReplicaOptions, "build" | "definitions" | "incarnation" | "journal"> & Partial<ReplicaOptions>
+  /** Runs one protocol step and returns the outputs to perform, which the hook may alter. */
+  step(protocol: ReplicaProtocol, input: ReplicaInput, now: ClockReading): ReadonlyArray<ReplicaOutput>
+  /** Called just before the replica performs an output. */
+  onOutput?(output: ReplicaOutput): void
+  /** Called after the protocol has processed log entries. */
+  onEntriesRead?(status: ReplicaStatus): void
+  /** Executes commands that only this replica runs, and calls `done` after a simulated delay. */
+  execute?(execution: ExecutionRequest, done: (executed: ExecutionResult) => void): void
+  /** Overrides how the replica serves a checkpoint to a peer, for example to corrupt it. */
+  serve?(disk: TransferSource, request: TransferRequest): ReadonlyArray<TransferReply>
+}
+
+export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
+  readonly replica: ReplicaId
+  readonly mode: ReplicationMode
+  readonly membership: Membership
+  readonly hooks: SimulatedReplicaHooks
+  readonly settings: Pick<
+    ReplicaOptions,
+    | "actorBytesMax"
+    | "checkpointEveryBatches"
+    | "checkpointEveryBytes"
+    | "checkpointRows"
+    | "determinism"
+    | "observer"
+    | "sessionLimits"
+  >
+  readonly disk: SimulatedDisk
+  readonly random: Random
+  /** Generates the replica's clock speed relative to virtual time. Called on each start. */
+  readonly generateClockRate: (random: Random) => number
+}

@@ -1,0 +1,50 @@
+import type { VersionVector } from "@lockstep/replication/crdt"
+import { type WriteOp, LWW_FIELDS } from "./write-ops.ts"
+
+type WriteOps = ReadonlyArray<WriteOp>
+
+/** Maximum number of ambiguities explored per actor. The check fails if an explanation needs more. */
+const AMBIGUITIES_MAX = 12
+const ASSIGNMENTS = new Set<string>(["latest", ...LWW_FIELDS])
+
+/**
+ * Generates the other acceptable interpretations of `ops` after a disk loss.
+ *
+ * A replica whose disk went back in time may write without having seen operations that its peers have
+ * compacted. Its removal may then spare a sum that it saw only in part, and its assignment may beat
+ * assignments whose timestamps were compacted away. Generates nothing if `ops` has no such write.
+ */
+export function* alternativeHistoriesOf(ops: WriteOps, compacted: VersionVector): Generator<WriteOps> {
+  const ambiguities = new Map<string, (ops: WriteOps) => WriteOps>()
+  for (const late of ops.filter(({ isAfterLoss }) => isAfterLoss))
+    for (const missed of ops) {
+      if (
+        !compacted.has(missed.dot) ||
+        missed === late ||
+        late.saw.has(missed.deed) ||
+        missed.saw.has(late.deed)
+      )
+        continue
+      if (late.act === "forget" && missed.act === "tally" && missed.of === late.of)
+        ambiguities.set(`${late.deed} ${missed.dot.writer}`, (all) =>
+          withWriterUnobserved(all, late, missed.dot.writer),
+        )
+      else if (ASSIGNMENTS.has(late.act) && missed.act === late.act && missed.stamp.ms >= late.stamp.ms)
+        ambiguities.set(missed.deed, (all) =>
+          all.map((one) => (one.deed === missed.deed ? { ...one, stamp: { ...one.stamp, ms: 0 } } : one)),
+        )
+    }
+  const tried = [...ambiguities.values()].slice(0, AMBIGUITIES_MAX)
+  for (let chosen = 1; chosen < 2 ** tried.length; chosen++)
+    yield tried.reduce((all, ambiguity, i) => ((chosen >> i) % 2 === 1 ? ambiguity(all) : all), ops)
+}
+
+/** Returns `ops` as if `removal` had observed no operation of `writer`. */
+function withWriterUnobserved(ops: WriteOps, removal: WriteOp, writer: string): WriteOps {
+  const spared = new Set(ops.filter(({ dot }) => dot.writer === writer).map(({ deed }) => deed))
+  return ops.map((one) =>
+    one.deed === removal.deed
+      ? { ...one, saw: new Set([...one.saw].filter((name) => !spared.has(name))) }
+      : one,
+  )
+}

@@ -1,0 +1,119 @@
+import { crdt, lastWriteWins } from "@lockstep/replication"
+import { generateWideAreaRates } from "../cluster/network.ts"
+import { UNREACHABLE_LIMIT, Random } from "../simulator/random.ts"
+import { MEMBERSHIP_CHANGES, type MembershipChange, type ScenarioConstraints } from "../simulator/scenario.ts"
+import { generateSessionLimits } from "../simulator/session-limits.ts"
+import { generateLogAndClientFaults, type Fault, DISK_LOSS_FAULTS } from "../faults/faults.ts"
+import { CRDT_FAULTS, type CrdtScenario, type CrdtSetting } from "./scenario.ts"
+import { CRDT_WORKLOADS } from "./workloads.ts"
+
+/** Generates a multi-master scenario from a seed. Leaderless scenarios are derived from it. */
+export function generateCrdtScenario(seed: number, limits: ScenarioConstraints): CrdtScenario {
+  const random = new Random(`multi-master ${seed}`)
+  const setting = generateSetting(random, limits.rules)
+  const { replicas, conflicts } = setting
+  const isLong = random.chance(0.05)
+  const durationMs = isLong ? random.integer(150_000, 300_000) : random.integer(6000, 20_000)
+  const clients = random.pick([2, 3, 3, 5])
+  const changes = Array.from({ length: random.pick([0, 0, 0, 1, 2]) }, () =>
+    generateMembershipChange(random, durationMs),
+  )
+  const spares = changes.filter(({ kind }) => kind !== "remove").length
+  const workload = random.pick(Object.values(CRDT_WORKLOADS).filter(({ kind }) => kind === conflicts.kind))
+  const events = [
+    ...(isLong ? [generateLongSplit(random, durationMs)] : []),
+    ...generateReplicaFaults(random, { replicas: replicas + spares, durationMs }).flatMap((fault) =>
+      withFollowUpFault(random, fault),
+    ),
+    ...generateLogAndClientFaults(random, { clients, durationMs }),
+  ]
+  return {
+    seed,
+    mode: "multi-master",
+    setting,
+    purpose: "survive", // always: there is no log to break and no voting
+    faults: replicas,
+    workload: limits.workload ?? workload.name,
+    clients,
+    callersPerClient: random.integer(1, 3),
+    operations: limits.operations ?? random.integer(30, 90),
+    durationMs,
+    network: generateWideAreaRates(random),
+    events: events.filter(({ atMs }) => atMs < durationMs).toSorted((a, b) => a.atMs - b.atMs),
+    brokenLog: undefined,
+    deadlineMs: random.pick([2000, 10_000]),
+    windowMax: random.pick([1, 4, 64]),
+    sessionLimits: generateSessionLimits(seed),
+    checkpointEveryBatches: random.pick([3, 10, 30, UNREACHABLE_LIMIT]),
+    truncationMargin: UNREACHABLE_LIMIT,
+    actorBytesMax: random.pick([0, 1000, UNREACHABLE_LIMIT]),
+    spares,
+    sparesFromMs: (random.real() * durationMs) / 2,
+    changes,
+  }
+}
+
+/** Generates the mode's settings. A conflict strategy given in `rules` is used as is. */
+function generateSetting(random: Random, rules: ScenarioConstraints["rules"]): CrdtSetting {
+  const clockErrorMs = random.pick([100, 500, 5000])
+  const kind = rules?.["conflicts"] ?? random.pick(["crdt", "last-write-wins"] as const)
+  return {
+    conflicts: kind === "crdt" ? crdt({ clockErrorMs }) : lastWriteWins({ clockErrorMs }),
+    replicas: random.pick([3, 3, 4, 5]),
+    lingering: random.pick([0, 0.02, 0.1]),
+    bufferedRecordsMax: random.pick([1, 4, 16_384]),
+    acceptsDataLoss: random.chance(0.1),
+  }
+}
+
+function generateMembershipChange(random: Random, worldMs: number): MembershipChange {
+  return {
+    kind: random.pick(MEMBERSHIP_CHANGES),
+    atMs: random.real() * worldMs,
+    target: undefined,
+    copiedAfterMs: random.pick([10, 1000, 3000]),
+    isContested: false,
+  }
+}
+
+/** Generates a network partition of at least two minutes, so that the sides build up a large backlog. */
+function generateLongSplit(random: Random, worldMs: number): Fault {
+  const durationMs = random.integer(120_000, worldMs)
+  const atMs = random.integer(0, worldMs - durationMs)
+  return { kind: "split", atMs, durationMs, target: 0, amount: random.real() }
+}
+
+/**
+ * Sometimes adds a second fault at the moment a replica restarts: isolation from its peers after a disk loss,
+ * or a clock set back after a crash.
+ */
+function withFollowUpFault(random: Random, fault: Fault): ReadonlyArray<Fault> {
+  const isDiskLoss = DISK_LOSS_FAULTS.has(fault.kind)
+  if (!(isDiskLoss || fault.kind === "crash") || random.chance(0.5)) return [fault]
+  const then = { ...fault, atMs: fault.atMs + fault.durationMs, durationMs: random.integer(1000, 8000) }
+  return [
+    fault,
+    isDiskLoss ? { ...then, kind: "aside" } : { ...then, kind: "clock", amount: random.real() / 2 },
+  ]
+}
+
+/** Generates replica faults. They may hit all replicas at once, because no replica depends on another. */
+function generateReplicaFaults(
+  random: Random,
+  { replicas, durationMs }: { readonly replicas: number; readonly durationMs: number },
+): ReadonlyArray<Fault> {
+  const kinds = random.shuffle(CRDT_FAULTS).slice(0, random.integer(0, CRDT_FAULTS.length))
+  const faults: Array<Fault> = []
+  if (kinds.length === 0) return faults
+  const meanMs = durationMs / random.pick([3, 8, 20])
+  const lastMs = random.pick([300, 2000, durationMs / 4])
+  for (let atMs = random.exponential(meanMs); atMs < durationMs; atMs += random.exponential(meanMs))
+    faults.push({
+      kind: random.pick(kinds),
+      atMs,
+      durationMs: random.exponential(lastMs),
+      target: random.integer(0, replicas - 1),
+      amount: random.real(),
+    })
+  return faults
+}

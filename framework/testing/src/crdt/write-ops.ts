@@ -1,0 +1,100 @@
+import type { CanonicalValue } from "@lockstep/core"
+import { compareStamps, type decodeOperationRecord, type HlcStamp } from "@lockstep/replication"
+
+/**
+ * The result of a CRDT workload command: what it did and which earlier operations it saw. The actor stores
+ * the id of every operation, so that later calls can report it.
+ */
+export type CommandReport = {
+  /** Operation id. Unique to each execution, even of the same call. */
+  readonly deed: string
+  /** Name of the call, shared by all its executions. */
+  readonly name: string
+  readonly key: string
+  readonly act: string
+  readonly of: string
+  readonly amount: number
+  /** Ids of the operations that the actor contained before this command. */
+  readonly saw: ReadonlyArray<string>
+}
+
+/** The result of a CRDT workload query: the actor's value and the ids of the operations it contains. */
+export type QueryReport = { readonly saw: ReadonlyArray<string>; readonly value: CanonicalValue }
+
+/** One executed write: its {@link CommandReport} plus the causal metadata of its record. */
+export interface WriteOp
+  extends Omit<CommandReport, "saw">, Pick<ReturnType<typeof decodeOperationRecord>, "dot" | "after"> {
+  readonly saw: ReadonlySet<string>
+  readonly stamp: HlcStamp
+  /** Virtual time at which the operation was recorded. */
+  readonly atMs?: number
+  /** True if the writing replica ran on a restored disk, ran with `acceptDataLoss`, or was retired. */
+  readonly isAfterLoss: boolean
+  /** Index of the command within its record. */
+  readonly index: number
+}
+
+export function isCommandReport(value: unknown): value is CommandReport {
+  return typeof value === "object" && value !== null && "deed" in value && "saw" in value
+}
+
+export function isQueryReport(value: unknown): value is QueryReport {
+  return typeof value === "object" && value !== null && "value" in value && "saw" in value
+}
+
+/**
+ * Reference model of a CRDT workload. Computes an actor's expected value from its operations, using their
+ * causal relations and ignoring their order in the list.
+ */
+export type CrdtModel = (ops: ReadonlyArray<WriteOp>) => CanonicalValue
+
+/**
+ * Model of the workload with one field of each CRDT type. A write survives unless an operation that observed
+ * it removed or replaced it.
+ */
+export const crdtFieldsModel: CrdtModel = (ops) => {
+  const of = (...acts: ReadonlyArray<string>): ReadonlyArray<WriteOp> =>
+    ops.filter(({ act }) => acts.includes(act))
+  const tallies = Map.groupBy(notRemoved(of("tally"), of("forget")), (deed) => deed.of)
+  return {
+    count: sumOf(of("count")),
+    things: namesOf(notRemoved(of("add"), of("remove"))),
+    tallies: [...tallies].map(([name, all]) => [name, sumOf(all)] as const).toSorted(compareByName),
+    title: namesOf(of("title").filter(({ deed }) => !of("title").some(({ saw }) => saw.has(deed)))),
+    latest: latestOf(of("latest")),
+    flag: of("enable").some(({ deed }) => !of("disable").some(({ saw }) => saw.has(deed))),
+  }
+}
+
+/** Model of the last-write-wins workload: each field holds its latest assignment. */
+export const lastWriteWinsModel: CrdtModel = (ops) =>
+  LWW_FIELDS.map((field) => latestOf(ops.filter(({ act }) => act === field)))
+
+export const LWW_FIELDS = ["red", "green", "blue"] as const
+
+/** Returns the operations that no removal of the same element has observed. */
+function notRemoved(ops: ReadonlyArray<WriteOp>, removals: ReadonlyArray<WriteOp>): ReadonlyArray<WriteOp> {
+  return ops.filter(({ deed, of }) => !removals.some((other) => other.of === of && other.saw.has(deed)))
+}
+
+/**
+ * Returns the winning value. An assignment replaces those it observed; timestamps decide between concurrent
+ * ones.
+ */
+function latestOf(ops: ReadonlyArray<WriteOp>): string | null {
+  const standing = ops.filter(({ deed }) => !ops.some(({ saw }) => saw.has(deed)))
+  const [latest] = standing.toSorted((a, b) => compareStamps(b.stamp, a.stamp) || b.index - a.index)
+  return latest?.of ?? null
+}
+
+function sumOf(ops: ReadonlyArray<WriteOp>): number {
+  return ops.reduce((sum, { amount }) => sum + amount, 0)
+}
+
+function namesOf(ops: ReadonlyArray<WriteOp>): ReadonlyArray<string> {
+  return [...new Set(ops.map(({ of }) => of))].toSorted()
+}
+
+export function compareByName([a]: readonly [string, number], [b]: readonly [string, number]): number {
+  return a < b ? -1 : 1
+}

@@ -1,0 +1,27 @@
+import type { Random } from "../simulator/random.ts"
+
+/** The ways in which the simulated log can violate its guarantees, to test that replicas detect it. */
+export const BROKEN_LOG_KINDS = ["lost-tail", "lost-middle", "rewritten", "recreated", "fork"] as const
+export type BrokenLogKind = (typeof BROKEN_LOG_KINDS)[number]
+
+/** A scheduled violation of the log's guarantees. */
+export interface BrokenLogFault {
+  readonly kind: BrokenLogKind
+  readonly atMs: number
+  /** Index of the replica that reads different entries than the others, for kinds that affect one replica. */
+  readonly target: number
+  /** If true, the log rejects appends afterwards, so that no new entry can reveal the loss of old ones. */
+  readonly sealed: boolean
+}
+
+export function generateBrokenLogFault(
+  random: Random,
+  { durationMs, replicas }: { readonly durationMs: number; readonly replicas: number },
+): BrokenLogFault {
+  return {
+    kind: random.pick(BROKEN_LOG_KINDS),
+    atMs: random.integer(durationMs / 4, (durationMs * 3) / 4),
+    target: random.integer(0, replicas - 1),
+    sealed: random.chance(0.3),
+  }
+}

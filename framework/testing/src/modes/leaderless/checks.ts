@@ -1,0 +1,201 @@
+import { encode } from "@lockstep/core"
+import { brokenInvariants, countCalls, Findings, refusedCommands } from "../../checkers/findings.ts"
+import type { CheckReport } from "../../checkers/check-report.ts"
+import type { LinearizabilityVerdict } from "../../checkers/linearizability.ts"
+import { alternativeHistoriesOf } from "../../crdt/alternative-histories.ts"
+import type { CrdtModel, QueryReport } from "../../crdt/write-ops.ts"
+import { CALLS_AFTER_HEALING } from "../../checkers/tail.ts"
+import { runUntilConverged } from "./convergence.ts"
+import { findMissedWrites } from "./freshness.ts"
+import { checkRegisters } from "./registers.ts"
+import { diskContentsAsText } from "./rows.ts"
+import type { LeaderlessRun } from "./run.ts"
+import { guaranteesOf } from "./scenario.ts"
+import { runFinalQueries, type Observation, observationsOf } from "./observations.ts"
+import { LEADERLESS_WORKLOADS } from "./workloads.ts"
+
+/** Names of the documented limits of the leaderless mode, as counted in `excused`. */
+const LOST = "w disks lost: write gone"
+const STALE = "w disks lost: write missed"
+const PARTLY_REMOVED = "w disks lost: sum not removed"
+
+/**
+ * Runs all checkers on a finished leaderless run. Checks of individual writes only apply to the mode's
+ * built-in workloads, which report what each call saw.
+ */
+export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
+  const { world } = run
+  const { records, workload, replicas, callers, scenario } = world
+  const findings = new Findings()
+  const unserved = callers.filter(({ isDone }) => !isDone)
+  const problems = runUntilConverged(run)
+  const { model } = Object.values(LEADERLESS_WORKLOADS).find(({ name }) => name === workload.name) ?? {}
+  const last = model === undefined ? new Map<string, QueryReport>() : runFinalQueries(world)
+  findings.report("no invariant of the framework is broken", brokenInvariants(world))
+  findings.report("every command may be replicated", refusedCommands(records))
+  run.invariants.check(findings)
+  run.availability.check(findings, run.attempts.stranded)
+  for (const limit of [LOST, STALE, PARTLY_REMOVED]) findings.excuse(limit, 0)
+  findings.report(
+    "nobody halts",
+    replicas.flatMap(({ replica, halts }) => halts.map(({ detail }) => `${replica}: ${detail}`)),
+  )
+  findings.report("everybody is served after the last fault", [
+    ...unserved.map(
+      ({ name }) => `caller ${name} completed fewer than ${CALLS_AFTER_HEALING} calls after the last fault`,
+    ),
+    ...[...last].flatMap(([key, view]) =>
+      view === undefined ? `the final query of actor ${key} got no reply` : [],
+    ),
+  ])
+  findings.report("owners come to equal bytes, and nobody else keeps any", problems)
+  const observations = model === undefined ? [] : observationsOf(records)
+  const unanswered = model === undefined ? [] : checkWriteOps(run, { model, observations, last }, findings)
+  const { isFresh } = guaranteesOf(scenario.setting)
+  const verdict =
+    isFresh && model !== undefined
+      ? checkOrdering(run, [...observations, ...unanswered], findings)
+      : undefined
+  return {
+    failures: findings.failures,
+    ...countCalls(records),
+    checked: {
+      order: observations.length,
+      linearizability: verdict?._tag === "Linearizable" ? verdict.operations : 0,
+      convergence: new Set(records.map(({ call }) => call.key)).size,
+      tail: callers.length,
+      freshness: isFresh ? observations.filter(({ deed }) => deed === undefined).length : 0,
+    },
+    excused: findings.excused,
+    primaries: {},
+    outOfSteps: Number(verdict?._tag === "OutOfSteps"),
+  }
+}
+
+interface Evidence {
+  readonly model: CrdtModel
+  readonly observations: ReadonlyArray<Observation>
+  readonly last: ReadonlyMap<string, QueryReport | undefined>
+}
+
+/**
+ * Checks the guarantees that hold for any n, r and w. Returns the commands that took effect without returning
+ * a result.
+ */
+function checkWriteOps(
+  { world, recorder, losses }: LeaderlessRun,
+  { model, observations, last }: Evidence,
+  findings: Findings,
+): ReadonlyArray<Observation> {
+  const kept = world.replicas
+    .map(({ isRetired }, i) => (isRetired ? "" : diskContentsAsText(world.disks[i])))
+    .join()
+  const views = [
+    ...observations.map(({ record, saw, value }) => ({ who: record.id, saw, value })),
+    ...[...last].map(([key, view]) => ({
+      who: `the final query of actor ${key}`,
+      saw: view?.saw ?? [],
+      value: view?.value,
+    })),
+  ]
+  findings.report(
+    "an actor is what its commands have made of it",
+    views.flatMap(({ who, saw, value }) => {
+      if (value === undefined) return []
+      const ops = recorder.lookUp(saw)
+      const matchesModel = (history: typeof ops): boolean => encode(model(history)).equals(encode(value))
+      if (matchesModel(ops)) return []
+      if (![...alternativeHistoriesOf(ops, recorder.compactable)].some(matchesModel))
+        return `${who}: got ${JSON.stringify(value)}, expected ${JSON.stringify(model(ops))}`
+      findings.excuse(PARTLY_REMOVED)
+      return []
+    }),
+  )
+  findings.report(
+    "what was acknowledged is kept",
+    observations.flatMap(({ record: { id, call }, deed }) => {
+      if (deed === undefined || kept.includes(deed)) return []
+      if (!losses.forfeited.has(deed))
+        return `call ${id} was acknowledged, but its write ${deed} to actor ${call.key} is on no disk`
+      findings.excuse(LOST)
+      return []
+    }),
+  )
+  const seen = new Set(observations.flatMap(({ deed }) => deed ?? []))
+  for (const { saw } of views) for (const deed of saw) seen.add(deed)
+  const byName = Map.groupBy(recorder.lookUp(seen), ({ name }) => name)
+  const commands = world.records.map((record) => ({
+    record,
+    deeds: byName.get(String(record.call.args[0])) ?? [],
+  }))
+  findings.report(
+    "no command is applied twice",
+    commands.flatMap(({ record, deeds: ops }) =>
+      ops.length > 1
+        ? `call ${record.id} took effect more than once, as writes ${ops.map(({ deed }) => deed).join(" and ")}`
+        : [],
+    ),
+  )
+  findings.report(
+    "what was reported as not executed never appears",
+    commands.flatMap(({ record, deeds: ops }) =>
+      record.tookEffect === "no" && ops.length > 0 ? `${record.id}: ${record.errors.at(-1)?.message}` : [],
+    ),
+  )
+  return commands.flatMap(({ record, deeds: ops }) =>
+    record.output === undefined ? ops.map(({ deed, saw }) => ({ record, deed, saw })) : [],
+  )
+}
+
+/**
+ * Checks the guarantees of overlapping quorums. Returns the linearizability verdict, or undefined if the
+ * quorum sizes do not allow linearizable reads.
+ */
+function checkOrdering(
+  run: LeaderlessRun,
+  observations: ReadonlyArray<Observation>,
+  findings: Findings,
+): LinearizabilityVerdict | undefined {
+  const { world } = run
+  /** By key: the time from which disk losses may have reverted the actor's registers. */
+  const excusedMs = new Map<string, number>()
+  const checkVisibility = (rule: string, calls: Parameters<typeof findMissedWrites>[1]): void => {
+    const misses = findMissedWrites(run, calls)
+    findings.report(
+      rule,
+      misses.flatMap(({ detail, isExcused }) => (isExcused ? [] : detail)),
+    )
+    for (const { call, calledAtMs } of new Set(
+      misses.flatMap(({ record, isExcused }) => (isExcused ? record : [])),
+    )) {
+      excusedMs.set(call.key, Math.min(calledAtMs, excusedMs.get(call.key) ?? Infinity))
+      findings.excuse(STALE)
+    }
+  }
+  const commands = observations.filter(({ deed }) => deed !== undefined)
+  const queries = observations.filter(({ record }) => record.call.member === "look")
+  checkVisibility("a query sees what was acknowledged before it began", { earlier: commands, later: queries })
+  const unchanging = observations.filter(({ record }) => record.call.member === "confirm")
+  checkVisibility("a query sees what a command that changed nothing saw", {
+    earlier: unchanging,
+    later: queries,
+  })
+  if (!guaranteesOf(world.scenario.setting).isOrdered) return undefined
+  const writtenBack = queries.filter(({ record }) => record.reads === "linearizable")
+  checkVisibility("a command sees what was acknowledged before it began", {
+    earlier: commands,
+    later: commands,
+  })
+  checkVisibility("what was written back is seen from then on", { earlier: writtenBack, later: observations })
+  const verdict = checkRegisters(
+    world.records.filter(
+      ({ reads, call, returnedAtMs = 0 }) =>
+        reads === undefined || returnedAtMs < (excusedMs.get(call.key) ?? Infinity),
+    ),
+  )
+  if (verdict._tag === "NotLinearizable")
+    findings.report("registers are linearizable", [
+      `register ${verdict.key}: no valid order exists for the operations ${JSON.stringify(verdict.stuck)}`,
+    ])
+  return verdict
+}

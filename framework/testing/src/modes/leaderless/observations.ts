@@ -1,0 +1,60 @@
+import { defineActor } from "@lockstep/actor"
+import { encodeShared } from "@lockstep/core"
+import type { CallRecord } from "../../cluster/caller.ts"
+import { isCommandReport, isQueryReport, type QueryReport } from "../../crdt/write-ops.ts"
+import type { World } from "../../simulator/world.ts"
+
+/** Virtual time allowed for the final queries. */
+const FINAL_QUERY_TIMEOUT_MS = 30_000
+
+/** A completed call and the ids of the writes that it saw in its actor. */
+export interface Observation {
+  readonly record: CallRecord
+  readonly saw: ReadonlySet<string>
+  /** Id of the call's own write, if the call is a command that wrote. */
+  readonly deed?: string
+  /** The actor's value, if the call only read it. */
+  readonly value?: QueryReport["value"]
+}
+
+/** Extracts an observation from each call that returned a report. */
+export function observationsOf(records: ReadonlyArray<CallRecord>): ReadonlyArray<Observation> {
+  return records.flatMap((record) => {
+    const result =
+      record.output !== undefined && "returned" in record.output ? record.output.returned : undefined
+    return isCommandReport(result) || isQueryReport(result)
+      ? { record, ...result, saw: new Set(result.saw) }
+      : []
+  })
+}
+
+/**
+ * Queries every actor from a restarted client. Maps each key to its report, or to undefined if the query got
+ * no reply.
+ */
+export function runFinalQueries({
+  schedule,
+  workload,
+  records,
+  clients: [client],
+}: World): ReadonlyMap<string, QueryReport | undefined> {
+  const views = new Map<string, QueryReport | undefined>(records.map(({ call }) => [call.key, undefined]))
+  const look = {
+    type: defineActor(workload.actorClass).type,
+    member: "look",
+    args: encodeShared([]),
+    reads: "eventual",
+  } as const
+  let open = views.size
+  const sendQuery = (key: string): void =>
+    client?.invoke({ id: `the last look at ${key}`, key, ...look }, (settlement) => {
+      if (settlement._tag !== "Settled") return sendQuery(key) // retry: slow queries can time out
+      const { outcome } = settlement
+      if (outcome._tag === "Returned" && isQueryReport(outcome.value)) views.set(key, outcome.value)
+      open--
+    })
+  client?.crash()
+  for (const key of views.keys()) sendQuery(key)
+  schedule.run(schedule.nowMs + FINAL_QUERY_TIMEOUT_MS, () => open === 0)
+  return views
+}

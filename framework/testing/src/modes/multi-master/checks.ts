@@ -1,0 +1,243 @@
+import { defineActor } from "@lockstep/actor"
+import { encode, encodeShared, Overloaded } from "@lockstep/core"
+import { compareStamps } from "@lockstep/replication"
+import type { CallRecord } from "../../cluster/caller.ts"
+import {
+  brokenInvariants,
+  countCalls,
+  countCallsAfterHealing,
+  Findings,
+  refusedCommands,
+} from "../../checkers/findings.ts"
+import type { CheckReport } from "../../checkers/check-report.ts"
+import { checkTail } from "../../checkers/tail.ts"
+import { alternativeHistoriesOf } from "../../crdt/alternative-histories.ts"
+import type { JournalTracker } from "./journal-tracker.ts"
+import {
+  type WriteOp,
+  isCommandReport,
+  isQueryReport,
+  type CrdtModel,
+  type QueryReport,
+} from "../../crdt/write-ops.ts"
+import type { MultiMasterRun } from "./run.ts"
+import { CRDT_WORKLOADS } from "../../crdt/workloads.ts"
+
+/** Virtual time allowed for each replica to serve the final queries. */
+const FINAL_QUERY_TIMEOUT_MS = 30_000
+
+/** Runs all checkers on a finished multi-master run. */
+export function checkMultiMasterRun(run: MultiMasterRun): CheckReport {
+  const { world } = run
+  const { records, workload } = world
+  const findings = new Findings()
+  findings.report("no invariant of the framework is broken", brokenInvariants(world))
+  run.invariants.check(findings)
+  findings.report("every command may be replicated", refusedCommands(records))
+  findings.report("nobody halts", unexplainedHalts(run, findings))
+  findings.report("everybody is served after the last fault", checkTail(countCallsAfterHealing(world)))
+  findings.excuse("in doubt at a retired site", records.filter((record) => run.isStranded(record)).length)
+  run.availability.check(findings, run.journals.lossAtMs)
+  if (world.scenario.setting.acceptsDataLoss) findings.excuse("accepted data loss", run.unrecovered.length)
+  else findings.report("a replica that lost its disk recovers before it is ready", run.unrecovered)
+  findings.report("a wrong clock moves no other, and is forgotten once corrected", run.postdated)
+  const last = runFinalQueries(run)
+  findings.report("every replica can be asked in the end", last.silent)
+  findings.report("replicas that are connected come to one state", checkStatesEqual(run))
+  const known = Object.values(CRDT_WORKLOADS).find(({ name }) => name === workload.name)
+  if (known !== undefined) checkWriteOps(run, { model: known.model, last: last.views }, findings)
+  return {
+    failures: findings.failures,
+    excused: findings.excused,
+    ...countCalls(records),
+    checked: {
+      order: known === undefined ? 0 : records.length,
+      linearizability: 0, // this mode is not linearizable
+      convergence: run.journals.ops.size,
+      tail: world.callers.length,
+    },
+    primaries: {},
+    outOfSteps: 0,
+  }
+}
+
+function unexplainedHalts({ world }: MultiMasterRun, findings: Findings): ReadonlyArray<string> {
+  return world.replicas.flatMap(({ replica, halts }, index) => {
+    const mayRot = world.scenario.events.some(
+      ({ kind, target }) => kind === "disk-rotten" && target === index,
+    )
+    const unexplained = halts.filter(({ reason }) => reason !== "store-damaged" || !mayRot)
+    findings.excuse("damaged disk", halts.length - unexplained.length)
+    return unexplained.map(({ reason, detail }) => `${replica}: ${reason}: ${detail}`)
+  })
+}
+
+/**
+ * Checks that all voters have the same state digest. The digest covers every actor's bytes, so the class
+ * needs no query.
+ */
+function checkStatesEqual({ operator }: MultiMasterRun): ReadonlyArray<string> {
+  const digests = operator.voters.map(({ protocol }) => protocol?.status.stateDigest())
+  if (new Set(digests).size <= 1) return []
+  return [operator.voters.map(({ replica }, i) => `${replica} has ${digests[i]}`).join(", ")]
+}
+
+/** Checks all query results, during the run and at its end, against the recorded writes. */
+function checkWriteOps(
+  run: MultiMasterRun,
+  { model, last }: { readonly model: CrdtModel; readonly last: ReadonlyMap<string, QueryReport> },
+  findings: Findings,
+): void {
+  const { journals, world } = run
+  const { records } = world
+  const views = records.flatMap(({ id, call, output }) => {
+    const view = returned(output)
+    return isQueryReport(view) ? [{ who: `${id} (${call.key})`, view }] : []
+  })
+  for (const [key, view] of last) views.push({ who: `the final query of actor ${key}`, view })
+  findings.report(
+    "an actor is what its commands have made of it",
+    views.flatMap(({ who, view }) =>
+      checkQueryReport(view, journals, model, findings).map((detail) => `${who}: ${detail}`),
+    ),
+  )
+  findings.report("what was acknowledged is kept", lostWrites(run, last, findings))
+  findings.report("no command is applied twice", duplicatedWrites(run, last))
+  findings.report("what a client has seen it sees again", checkSessionGuarantees(run, findings))
+  findings.report("a command is stamped later than all that it saw", checkClockCondition(run, findings))
+}
+
+function checkQueryReport(
+  { saw, value }: QueryReport,
+  { ops, compacted }: JournalTracker,
+  model: CrdtModel,
+  findings: Findings,
+): ReadonlyArray<string> {
+  const seen = saw.flatMap((name) => ops.get(name) ?? [])
+  if (seen.length < saw.length) return ["the actor contains a write that no replica has journaled"]
+  const matchesModel = (history: ReadonlyArray<WriteOp>): boolean =>
+    encode(model(history)).equals(encode(value))
+  if (matchesModel(seen)) return []
+  if (![...alternativeHistoriesOf(seen, compacted)].some(matchesModel))
+    return [`got ${JSON.stringify(value)}, expected ${JSON.stringify(model(seen))}`]
+  findings.excuse("writes behind compaction")
+  return []
+}
+
+/** Queries every actor on each voter in turn, from a restarted client that can reach only that voter. */
+function runFinalQueries({ world, operator }: MultiMasterRun): {
+  readonly views: ReadonlyMap<string, QueryReport>
+  readonly silent: ReadonlyArray<string>
+} {
+  const { schedule, workload, network, replicas, records, clients } = world
+  const { type, members } = defineActor(workload.actorClass)
+  const query = [...members.values()].find(({ kind }) => kind === "query")
+  const views = new Map<string, QueryReport>()
+  const silent: Array<string> = []
+  const [client] = clients
+  if (client === undefined || query === undefined) return { views, silent }
+  const keys = [...new Set(records.map(({ call }) => call.key))]
+  const look = { type, member: query.name, args: encodeShared([]), reads: "eventual" } as const
+  for (const { replica } of operator.voters) {
+    const others = replicas.filter((other) => other.replica !== replica)
+    for (const other of others) network.cut("c0", other.replica)
+    client.crash()
+    let answers = 0
+    const sendQuery = (key: string): void =>
+      client.invoke({ id: `the last look at ${key}`, key, ...look }, (settlement) => {
+        if (settlement._tag === "Failed") return sendQuery(key) // retry: slow queries can time out
+        if (settlement._tag === "Abandoned") return
+        answers++
+        const { outcome } = settlement
+        if (outcome._tag === "Returned" && isQueryReport(outcome.value)) views.set(key, outcome.value)
+      })
+    for (const key of keys) sendQuery(key)
+    schedule.run(schedule.nowMs + FINAL_QUERY_TIMEOUT_MS, () => answers === keys.length)
+    if (answers < keys.length) silent.push(replica)
+    for (const other of others) network.restore("c0", other.replica)
+  }
+  return { views, silent }
+}
+
+/** Returns a message for each acknowledged command that is missing from its actor's final state. */
+function lostWrites(
+  { journals, world }: MultiMasterRun,
+  last: ReadonlyMap<string, QueryReport>,
+  findings: Findings,
+): ReadonlyArray<string> {
+  return world.records.flatMap(({ id, call, output }) => {
+    const report = returned(output)
+    if (!isCommandReport(report) || last.get(call.key)?.saw.includes(report.deed) !== false) return []
+    if (!journals.lostEverywhere.has(report.deed))
+      return [`call ${id} (${report.act} ${report.of}) was acknowledged but is missing from the final state`]
+    findings.excuse("the only copy was lost")
+    return []
+  })
+}
+
+function duplicatedWrites(
+  { journals }: MultiMasterRun,
+  last: ReadonlyMap<string, QueryReport>,
+): ReadonlyArray<string> {
+  return [...last].flatMap(([key, { saw }]) => {
+    const names = saw.map((deed) => journals.ops.get(deed)?.name)
+    return names
+      .filter((name, i) => names.indexOf(name) !== i)
+      .map((name) => `call ${name} was applied more than once to actor ${key}`)
+  })
+}
+
+/**
+ * Checks read-your-writes and monotonic reads: each call must see all writes that its client had seen before
+ * making it.
+ */
+function checkSessionGuarantees(
+  { world: { records }, journals }: MultiMasterRun,
+  findings: Findings,
+): ReadonlyArray<string> {
+  const refusals = records.filter(({ errors }) => errors.some((error) => error instanceof Overloaded))
+  const answered = records.flatMap((record) => {
+    const value = returned(record.output)
+    if (!isCommandReport(value) && !isQueryReport(value)) return []
+    return [{ ...record, value, told: isCommandReport(value) ? [...value.saw, value.deed] : value.saw }]
+  })
+  return answered.flatMap(({ id, client, call, calledAtMs, returnedAtMs = Infinity, value }) => {
+    const known = answered
+      .filter((earlier) => earlier.client === client && earlier.call.key === call.key)
+      .filter(({ returnedAtMs: toldAtMs = Infinity }) => toldAtMs < calledAtMs)
+    const saw = new Set(value.saw)
+    const missing = known.flatMap(({ told }) => told.filter((deed) => !saw.has(deed)))
+    if (missing.length === 0) return []
+    const wasRefused = refusals.some((other) => other.client === client && other.calledAtMs <= returnedAtMs)
+    const unexplained = missing.find((deed) => !wasRefused || !journals.lostSomewhere.has(deed))
+    if (unexplained !== undefined)
+      return [`call ${id} did not see write ${unexplained}, which its client had already seen`]
+    findings.excuse("a session forgets lost writes")
+    return []
+  })
+}
+
+/**
+ * Checks Lamport's clock condition: a write must be stamped later than every write it saw. Commands in one
+ * record share its timestamp.
+ */
+function checkClockCondition(
+  { journals: { ops }, world }: MultiMasterRun,
+  findings: Findings,
+): ReadonlyArray<string> {
+  const wrongSinceMs = world.scenario.events.find(({ kind }) => kind === "clock")?.atMs ?? Infinity
+  return [...ops.values()].flatMap(({ deed, saw, stamp, index, atMs = 0 }) => {
+    const later = [...saw].find((name) => {
+      const cause = ops.get(name)
+      return cause !== undefined && (compareStamps(cause.stamp, stamp) || cause.index - index) >= 0
+    })
+    if (later === undefined) return []
+    if (atMs < wrongSinceMs) return [`write ${deed} saw write ${later} but does not have a later timestamp`]
+    findings.excuse("wrong clocks")
+    return []
+  })
+}
+
+function returned(output: CallRecord["output"]): unknown {
+  return output !== undefined && "returned" in output ? output.returned : undefined
+}

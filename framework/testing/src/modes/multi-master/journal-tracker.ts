@@ -1,0 +1,172 @@
+import { decodeOutcomes, invariant } from "@lockstep/core"
+import {
+  decodeJoinEntry,
+  decodeMultiMasterSnapshot,
+  decodeOperationRecord,
+  type OperationRecord,
+  type ReplicaInput,
+  type ReplicaOutput,
+} from "@lockstep/replication"
+import { VersionVector } from "@lockstep/replication/crdt"
+import type { EventSchedule } from "../../simulator/schedule.ts"
+import { type WriteOp, isCommandReport } from "../../crdt/write-ops.ts"
+
+/** Observes all replicas' journals to track every write and the disks that definitely hold it. */
+export class JournalTracker {
+  readonly ops = new Map<string, WriteOp>()
+  /** Ids of the writes whose only copy was on a disk that lost it. */
+  readonly lostEverywhere = new Set<string>()
+  /** Ids of the writes that some disk lost, even if other disks still hold them. */
+  readonly lostSomewhere = new Set<string>()
+  /** The writes that any record has declared stable, and that replicas may therefore have compacted. */
+  readonly compacted = new VersionVector()
+  /** Time at which a disk first lost a write. */
+  lossAtMs = Number.POSITIVE_INFINITY
+  readonly #disks: ReadonlyArray<TrackedDisk>
+  readonly #schedule: EventSchedule
+  /**
+   * Cache of decoded records by their bytes. Every replica journals each record and rereads it on each start.
+   */
+  readonly #records = new Map<string, OperationRecord>()
+
+  constructor(replicas: number, schedule: EventSchedule) {
+    this.#disks = Array.from({ length: replicas }, () => new TrackedDisk())
+    this.#schedule = schedule
+  }
+
+  /**
+   * Recomputes the contents of a replica's disk from the checkpoint header and journal that it starts with.
+   */
+  onReplicaStart(replica: number, header: Uint8Array | undefined, journal: ReadonlyArray<Uint8Array>): void {
+    const disk = this.#disk(replica)
+    const snapshot = header && decodeMultiMasterSnapshot(header)
+    const has = snapshot?.seen.vector ?? new VersionVector()
+    let position = snapshot?.position ?? 0
+    for (const bytes of journal) {
+      const join = decodeJoinEntry(bytes)
+      if (join === undefined) {
+        const { dot, after } = this.#read(bytes, replica)
+        if (dot.seq !== has.last(dot.writer) + 1 || !has.covers(after)) continue
+        has.raise(dot)
+      } else if (join.position === position + 1) has.merge(join.seen.vector)
+      else continue
+      position++
+    }
+    this.#reset(disk, has)
+  }
+
+  onInput(replica: number, input: ReplicaInput): void {
+    if (input._tag === "Journaled") this.#disk(replica).journaled(input.write)
+  }
+
+  onOutput(replica: number, output: ReplicaOutput): void {
+    if (output._tag !== "Journal") return
+    const adds = new VersionVector()
+    for (const bytes of output.records) {
+      const join = decodeJoinEntry(bytes)
+      if (join === undefined) adds.raise(this.#read(bytes, replica).dot)
+      else adds.merge(join.seen.vector)
+    }
+    this.#disk(replica).writes.push({ write: output.write, adds })
+  }
+
+  /** Marks the disk as lost or corrupt. It counts as empty until its replica restarts. */
+  onDiskLoss(replica: number): void {
+    this.markDiskFaulty(replica)
+    this.#reset(this.#disk(replica), new VersionVector())
+  }
+
+  /**
+   * Notes that a fault may destroy data on this disk. Data missing from an unmarked disk is never excused.
+   */
+  markDiskFaulty(replica: number): void {
+    this.#disk(replica).isFaulty = true
+  }
+
+  /** Notes that, from now on, the replica may unknowingly write without having seen all stable writes. */
+  allowStaleWrites(replica: number): void {
+    this.#disk(replica).mayWriteStale = true
+  }
+
+  /**
+   * Notes that the replica left the roster. Its peers stop waiting for it, so even its earlier writes may
+   * arrive after compaction.
+   */
+  onRemoved(replica: number): void {
+    this.allowStaleWrites(replica)
+    for (const [name, deed] of this.ops)
+      if (deed.dot.writer.startsWith(`r${replica}~`)) this.ops.set(name, { ...deed, isAfterLoss: true })
+  }
+
+  /** Records what the peers' disks hold when this replica starts to recover. */
+  onRecoveryStart(replica: number, from: ReadonlyArray<number>): void {
+    this.#disk(replica).owed = new Map(from.map((peer) => [this.#disk(peer), this.#disk(peer).has.copy()]))
+  }
+
+  /**
+   * Returns whether the replica has all writes that these peers held when its recovery started. Ignores peers
+   * that have lost data since.
+   */
+  hasRecovered(replica: number, from: ReadonlyArray<number>): boolean {
+    const { owed, has } = this.#disk(replica)
+    return from.every((peer) => has.covers(owed.get(this.#disk(peer)) ?? has))
+  }
+
+  #reset(disk: TrackedDisk, has: VersionVector): void {
+    const had = disk.has
+    disk.has = has
+    disk.writes = []
+    if (!disk.isFaulty || has.covers(had)) return
+    this.lossAtMs = Math.min(this.lossAtMs, this.#schedule.nowMs)
+    for (const other of this.#disks) other.owed.delete(disk)
+    for (const { deed, dot } of this.ops.values()) {
+      if (!had.has(dot) || has.has(dot)) continue
+      this.lostSomewhere.add(deed)
+      if (!this.#disks.some((other) => other.has.has(dot))) this.lostEverywhere.add(deed)
+    }
+  }
+
+  #disk(replica: number): TrackedDisk {
+    const disk = this.#disks[replica]
+    invariant(disk !== undefined, "every replica has a disk")
+    return disk
+  }
+
+  #read(bytes: Uint8Array, replica: number): OperationRecord {
+    const text = Buffer.from(bytes).toString("latin1")
+    const known = this.#records.get(text)
+    if (known !== undefined) return known
+    const record = decodeOperationRecord(bytes)
+    this.#records.set(text, record)
+    const { outcomes, count, dot, after, stamp, stable } = record
+    // the record's writer is the first replica to journal it
+    const origin = {
+      dot,
+      after,
+      stamp,
+      atMs: this.#schedule.nowMs,
+      isAfterLoss: this.#disk(replica).mayWriteStale,
+    }
+    this.compacted.merge(stable)
+    for (const [index, outcome] of decodeOutcomes(outcomes, count).entries()) {
+      if (outcome._tag !== "Returned" || !isCommandReport(outcome.value)) continue
+      const { value } = outcome
+      this.ops.set(value.deed, { ...value, ...origin, saw: new Set(value.saw), index })
+    }
+    return record
+  }
+}
+
+class TrackedDisk {
+  /** The writes that are definitely on this disk. */
+  has = new VersionVector()
+  owed = new Map<TrackedDisk, VersionVector>()
+  isFaulty = false
+  mayWriteStale = false
+  writes: Array<{ readonly write: number; readonly adds: VersionVector }> = []
+
+  journaled(write: number): void {
+    const open = this.writes.findIndex((other) => other.write > write)
+    for (const { adds } of this.writes.splice(0, open < 0 ? this.writes.length : open)) this.has.merge(adds)
+  }
+}

@@ -1,0 +1,276 @@
+import { defineActor } from "@lockstep/actor"
+import { Diverged, type LockstepError, NotEnoughReplicas, SessionExpired } from "@lockstep/core"
+import { checkBrokenLogDetected } from "../../checkers/broken-log.ts"
+import type { CallRecord } from "../../cluster/caller.ts"
+import { historyUpTo, type TermAnnouncement } from "./history-recorder.ts"
+import { checkConvergence } from "../../checkers/convergence.ts"
+import {
+  brokenInvariants,
+  countCalls,
+  countCallsAfterHealing,
+  Findings,
+  checkRunHistory,
+  operationsOf,
+  refusedCommands,
+} from "../../checkers/findings.ts"
+import { checkFreshness } from "./freshness.ts"
+import type { CheckReport } from "../../checkers/check-report.ts"
+import { checkLossWasReported, lostCalls } from "./loss.ts"
+import { checkOnePrimary, checkSuccession } from "./primaries.ts"
+import { checkResultsAgainstLog, checkLogOrder } from "../../checkers/order.ts"
+import { commandsExecutedIn, type ReplayResult, replayHistory } from "./replay.ts"
+import type { PrimaryBackupRun } from "./run.ts"
+import { clockErrorBounds, type PrimaryBackupScenario } from "./scenario.ts"
+import { mayForgetBatches } from "../../simulator/session-limits.ts"
+import { checkTail } from "../../checkers/tail.ts"
+
+/** Runs all checkers on a finished primary-backup simulation. */
+export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
+  const { world, recorder: chronicle } = run
+  const { scenario, records } = world
+  const findings = new Findings()
+  const survives = scenario.purpose === "survive"
+
+  findings.report("no invariant of the framework is broken", brokenInvariants(world))
+  if (survives) findings.report("every command may be replicated", refusedCommands(records))
+  findings.report("there is one primary in a term", checkOnePrimary(announcementsOf(run)))
+  if (scenario.purpose === "broken-log")
+    findings.report("a broken log is noticed", checkBrokenLogDetected(world))
+  else {
+    findings.report("replicas that read one log agree on it", run.agreement.disagreements)
+    findings.report("a record has one history, everywhere", chronicle.disagreements)
+    findings.report("no command stands twice in a history", findDuplicateCommands(run))
+    findings.report(
+      "what is acknowledged is on as many disks as it should be",
+      run.durability?.violations ?? [],
+    )
+  }
+  const lost = survives ? checkResults(run, findings) : []
+  // a disk restored from an old backup can bring back writes that were lost with an earlier primary
+  const mayReturn =
+    scenario.setting.replication === "asynchronous" && (run.world.faults["disk-rolled-back"] ?? 0) > 0
+  const isWhole = survives && lost.length === 0 && !mayReturn
+  const linearizable = isWhole ? checkRunHistory(world, findings) : undefined
+  if (survives) {
+    if (!mayReturn)
+      findings.report(
+        "what a primary begins with is a prefix of the history",
+        checkSuccession(chronicle.terms, chronicle.announcements, {
+          // any replica that holds all acknowledged writes may become the next primary, even one that missed
+          // an election
+          mayPassOver: scenario.setting.replication !== "asynchronous",
+        }),
+      )
+    findings.report("nobody halts at a log that is whole", findUnexpectedHalts(run))
+    findings.report("errors are ones that the faults explain", findUnexplainedErrors(records, scenario))
+    findings.report("whoever has no vote is let go", findNonVotersInSync(run))
+    findings.report("replicas converge", checkConvergence(finalStates(run), { lastSeq: committedOf(run) }))
+    findings.report("everybody is served after the last fault", checkTail(countCallsAfterHealing(world)))
+    findings.report("a run gets something done", checkProgress(run))
+  }
+  return {
+    failures: findings.failures,
+    ...countCalls(records),
+    checked: {
+      order: survives ? records.length : 0,
+      linearizability: linearizable === undefined ? 0 : operationsOf(world).length,
+      convergence: survives ? committedOf(run) : 0,
+      tail: survives ? run.world.callers.length : 0,
+      freshness: isWhole ? records.filter(({ reads }) => typeof reads === "object").length : 0,
+    },
+    primaries: primariesOf(run, lost.length),
+    outOfSteps: linearizable?._tag === "OutOfSteps" ? 1 : 0,
+  }
+}
+
+/**
+ * Checks the calls' results against the last primary's history. Returns the calls that this history does not
+ * account for, which asynchronous replication allows: lost commands, and queries that saw them.
+ */
+function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<CallRecord> {
+  const { recorder: chronicle } = run
+  const { records, scenario, workload } = run.world
+  const { setting } = scenario
+  const { actorClass, invariants } = workload
+  const definition = defineActor(actorClass)
+  const primary = lastPrimary(run)
+  const history = primary === undefined ? [] : chronicle.historyOf(primary)
+  const final = replayHistory(history, { records, definition, invariants })
+  for (const [name, detail] of final.broken) findings.report(`the class's own invariant: ${name}`, [detail])
+  findings.report("commands come to what their class says", final.wrong)
+  if (setting.replication !== "asynchronous") {
+    const exact = records.filter(({ reads }) => typeof reads !== "object")
+    findings.report("every answer is the history's, once", [
+      ...checkLogOrder(exact, final.executions),
+      ...checkResultsAgainstLog(
+        records.filter(({ reads }) => typeof reads === "object"),
+        final.executions,
+      ),
+    ])
+    const rateError = clockErrorBounds(setting).rate
+    findings.report("no query is older than it may be", checkFreshness(records, { rateError }))
+    return []
+  }
+  const lost = lostCalls(records, final.executions)
+  const kept = records.filter((record) => !lost.includes(record))
+  const commands = kept.filter(({ reads }) => reads === undefined)
+  const queries = kept.filter(({ reads }) => reads !== undefined)
+  const queriesOfLostWrites = queries.filter(
+    (query) => checkResultsAgainstLog([query], final.executions).length > 0,
+  )
+  findings.report(
+    "what is lost was reported",
+    checkLossWasReported([...lost, ...queriesOfLostWrites], chronicle.announcements),
+  )
+  findings.report("every answer is the history's, once", [
+    ...checkResultsAgainstLog(commands, final.executions),
+    ...findQueriesMatchingNoHistory(queries, [
+      final,
+      // a query may have read a history that was later abandoned
+      ...chronicle.branchTips.map((end) =>
+        replayHistory(historyUpTo(end), { records, definition, invariants }),
+      ),
+    ]),
+  ])
+  return [...lost, ...queriesOfLostWrites]
+}
+
+/** Reports the queries whose result matches none of `histories`. */
+function findQueriesMatchingNoHistory(
+  queries: ReadonlyArray<CallRecord>,
+  histories: ReadonlyArray<ReplayResult>,
+): ReadonlyArray<string> {
+  return queries.flatMap((query) => {
+    const [wrong = [], ...others] = histories.map(({ executions }) =>
+      checkResultsAgainstLog([query], executions),
+    )
+    return others.some((other) => other.length === 0) ? [] : wrong
+  })
+}
+
+/**
+ * Excludes replicas that read the corrupted log or halted because of it, since they may legitimately
+ * disagree.
+ */
+function announcementsOf(run: PrimaryBackupRun): ReadonlyArray<TermAnnouncement> {
+  const { recorder: chronicle } = run
+  const { scenario, replicas } = run.world
+  const { brokenLog } = scenario
+  if (brokenLog === undefined) return chronicle.announcements
+  const reading = replicas.filter(({ halts }, i) => halts.length === 0 && i !== brokenLog.target)
+  return chronicle.announcements.filter(({ replica }) => reading.some((other) => other.replica === replica))
+}
+
+/** Reports commands that appear twice in a replica's final history. */
+function findDuplicateCommands(run: PrimaryBackupRun): ReadonlyArray<string> {
+  return run.world.replicas.flatMap(({ replica }) => {
+    const seen = new Set<string>()
+    return run.recorder
+      .historyOf(replica)
+      .flatMap(({ record }) => commandsExecutedIn(record).map(({ id }) => [id, record.position] as const))
+      .filter(([id]) => seen.size === seen.add(id).size)
+      .map(([id, position]) => `${replica}: command ${id} appears a second time at position ${position}`)
+  })
+}
+
+function findUnexpectedHalts(run: PrimaryBackupRun): ReadonlyArray<string> {
+  const mayRot = (run.world.faults["disk-rotten"] ?? 0) > 0
+  return run.world.replicas.flatMap(({ replica, halts }) =>
+    halts
+      .filter(({ reason }) => reason !== "store-damaged" || !mayRot)
+      .map(({ reason, detail }) => `${replica}: ${reason}: ${detail}`),
+  )
+}
+
+function lastPrimary(run: PrimaryBackupRun) {
+  const terms = run.world.replicas.flatMap(({ protocol }) => protocol?.status.term ?? [])
+  return terms.toSorted((a, b) => b.term - a.term)[0]?.primary
+}
+
+/** Returns the last primary's committed position. */
+function committedOf(run: PrimaryBackupRun): number {
+  const primary = lastPrimary(run)
+  return run.world.replicas.find(({ replica }) => replica === primary)?.protocol?.status.term?.committed ?? 0
+}
+
+/** Reports non-voters that the last term still lists as in sync or as the primary. */
+function findNonVotersInSync(run: PrimaryBackupRun): ReadonlyArray<string> {
+  const { voters } = run.world.operator.stated
+  const terms = run.world.replicas.flatMap(({ protocol }) => protocol?.status.term ?? [])
+  const last = terms.toSorted((a, b) => b.term - a.term)[0]
+  const counted = new Set([...(last?.inSync ?? []), ...(last?.primary === undefined ? [] : [last.primary])])
+  return [...counted]
+    .filter((replica) => !voters.includes(replica))
+    .map((replica) => `${replica} is not a voter, but is still in sync or the primary in term ${last?.term}`)
+}
+
+/** Returns the final states of the replicas in the roster. The primary does not replicate to any others. */
+function finalStates(run: PrimaryBackupRun) {
+  const { voters, standbys } = run.world.operator.stated
+  const listed = run.world.replicas.filter(({ replica }) => [...voters, ...standbys].includes(replica))
+  return listed.flatMap(({ replica, protocol }) => {
+    const { term } = protocol?.status ?? {}
+    const end = run.recorder.historyOf(replica).at(-1)?.record
+    return protocol === undefined || term === undefined
+      ? []
+      : [
+          {
+            replica,
+            applied: term.committed,
+            chain: `${end?.term}/${end?.position} under ${term.primary} in ${term.term}`,
+            stateDigest: protocol.status.stateDigest(),
+          },
+        ]
+  })
+}
+
+/** Reports client errors that the scenario's faults cannot explain. */
+function findUnexplainedErrors(
+  records: ReadonlyArray<CallRecord>,
+  scenario: PrimaryBackupScenario,
+): ReadonlyArray<string> {
+  const { events, changes, network, deadlineMs, setting, sessionLimits } = scenario
+  const isDisturbed = events.length > 0 || changes.length > 0 || network.loss > 0 || network.straggling > 0
+  const isSlow = deadlineMs < 5000 && ((setting.lingering ?? 0) > 0 || network.delayMeanMs > 5)
+  const evicts = mayForgetBatches(sessionLimits)
+  const isExplained = (error: LockstepError): boolean => {
+    if (error instanceof Diverged) return false
+    if (error instanceof NotEnoughReplicas) return isDisturbed
+    // sessions survive like all acknowledged writes, unless they were lost with an asynchronous primary
+    if (error instanceof SessionExpired) return evicts || setting.replication === "asynchronous"
+    return isDisturbed || isSlow || evicts
+  }
+  return records.flatMap(({ id, errors }) =>
+    errors.filter((error) => !isExplained(error)).map((error) => `${id}: ${error.name}: ${error.message}`),
+  )
+}
+
+/** Requires a minimum number of completed calls if the faults left the group available most of the time. */
+function checkProgress(run: PrimaryBackupRun): ReadonlyArray<string> {
+  const { scenario, records, healedAtMs, clients } = run.world
+  const { events, changes, durationMs, setting, network, sessionLimits } = scenario
+  const failoverMs = 3 * (setting.timing.leaseMs ?? 0) + 1000
+  const lostMs =
+    events.reduce((sum, fault) => sum + failoverMs + 4 * fault.durationMs, 0) +
+    changes.reduce((sum, change) => sum + failoverMs + change.copiedAfterMs, 0)
+  const isHopeless = network.loss > 0 || network.straggling > 0 || sessionLimits.sessionsMax < clients.length
+  const floor = lostMs < durationMs / 2 && !isHopeless ? clients.length : 0
+  const answered = records.filter(({ returnedAtMs = Infinity }) => returnedAtMs < healedAtMs).length
+  return answered < floor
+    ? [`only ${answered} calls completed during the fault phase; expected at least ${floor}`]
+    : []
+}
+
+function primariesOf(run: PrimaryBackupRun, lost: number): Readonly<Record<string, number>> {
+  const { succession, degradedCommands } = run
+  const { replicas } = run.world
+  const truncated = replicas.reduce((sum, { protocol }) => sum + (protocol?.status.term?.truncated ?? 0), 0)
+  return {
+    failovers: succession.failovers,
+    handovers: succession.handovers,
+    "degraded commands": degradedCommands,
+    "answers lost within windows": lost,
+    "records let go": truncated,
+    "checkpoints fetched": replicas.reduce((sum, { transfers }) => sum + transfers, 0),
+  }
+}

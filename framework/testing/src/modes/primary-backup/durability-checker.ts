@@ -1,0 +1,50 @@
+import type { ReplicaId } from "@lockstep/core"
+import type { TermStatus } from "@lockstep/replication"
+import type { SimulatedDisk } from "../../cluster/disk.ts"
+import type { PrimaryBackupSetting } from "./scenario.ts"
+
+/**
+ * Inspects all disks whenever a primary acknowledges a write. The write must be on the primary's disk and on
+ * as many backups' disks as the class requires. If the class allows degrading and the log has recorded a
+ * lower number, that number applies.
+ */
+export class DurabilityChecker {
+  readonly violations: Array<string> = []
+  readonly #setting: PrimaryBackupSetting
+  readonly #diskOf: (replica: ReplicaId) => SimulatedDisk | undefined
+  /** The last acknowledged position that was checked, by term. */
+  readonly #checked = new Map<number, number>()
+
+  constructor(setting: PrimaryBackupSetting, diskOf: (replica: ReplicaId) => SimulatedDisk | undefined) {
+    this.#setting = setting
+    this.#diskOf = diskOf
+  }
+
+  check(replica: ReplicaId, current: TermStatus): void {
+    const { term, committed, isPrimary } = current
+    if (!isPrimary) return
+    const before = this.#checked.get(term)
+    this.#checked.set(term, committed)
+    // a term's initial position was acknowledged by the previous primary
+    if (before === undefined || committed <= before) return
+    const others = current.inSync.filter((other) => other !== replica)
+    const holders = others.filter((other) => this.#holds(other, committed)).length
+    if (!this.#holds(replica, committed))
+      this.violations.push(`${replica} acknowledged position ${committed}, which is not on its own disk`)
+    if (holders < this.#needed(current, others.length))
+      this.violations.push(
+        `${replica} acknowledged position ${committed}, which is on the disks of only ${holders} backups`,
+      )
+  }
+
+  #needed(current: TermStatus, others: number): number {
+    const { replication, acknowledgements, below } = this.#setting
+    if (replication === "synchronous") return others
+    if (replication === "asynchronous") return 0
+    return below === "degrade" && current.degraded ? current.acknowledgements : acknowledgements
+  }
+
+  #holds(replica: ReplicaId, position: number): boolean {
+    return (this.#diskOf(replica)?.lastPosition ?? 0) >= position
+  }
+}

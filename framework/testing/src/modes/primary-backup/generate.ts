@@ -1,0 +1,186 @@
+import type { PrimaryBackupRules } from "@lockstep/replication"
+import { generateBrokenLogFault } from "../../faults/broken-log-fault.ts"
+import { generateLogAndClientFaults } from "../../faults/faults.ts"
+import { withMembershipChanges } from "../../simulator/membership.ts"
+import { generateNetworkRates } from "../../cluster/network.ts"
+import { UNREACHABLE_LIMIT, Random } from "../../simulator/random.ts"
+import type { ScenarioConstraints } from "../../simulator/scenario.ts"
+import { generateSessionLimits } from "../../simulator/session-limits.ts"
+import { WORKLOADS } from "../../workloads/workloads.ts"
+import { addFailoverFaults } from "./failover-faults.ts"
+import {
+  ISOLATING_FAULTS,
+  GROUP_FAULTS,
+  PRIMARY_FAULTS,
+  type PrimaryBackupScenario,
+  type PrimaryBackupFault,
+  type PrimaryBackupSetting,
+} from "./scenario.ts"
+
+/** Generates a primary-backup scenario from a seed. */
+export function generatePrimaryBackupScenario(
+  seed: number,
+  limits: ScenarioConstraints,
+): PrimaryBackupScenario {
+  const random = new Random(`primary-backup ${seed}`)
+  const dice = random.real()
+  const purpose = limits.purpose ?? (dice < 0.75 ? "survive" : dice < 0.9 ? "exceed" : "broken-log")
+  const setting = withRules(generateSetting(random), limits.rules)
+  const { replicas } = setting
+  const durationMs = random.integer(8000, 30_000)
+  const clients = random.integer(1, 4)
+  const breaks = purpose === "broken-log"
+  const { leaseMs } = setting.timing
+  const ofReplicas = breaks ? [] : generateReplicaFaults(random, { ...setting, durationMs, leaseMs })
+  const events = breaks
+    ? []
+    : [
+        ...ofReplicas,
+        ...generateGroupFaults(random, { replicas, durationMs, leaseMs, after: ofReplicas }),
+        ...generateLogAndClientFaults(random, { clients, durationMs }),
+      ].toSorted((a, b) => a.atMs - b.atMs)
+  const scenario: PrimaryBackupScenario = {
+    seed,
+    mode: "primary-backup",
+    setting,
+    purpose,
+    faults: faultsMax(setting),
+    workload: limits.workload ?? random.pick(WORKLOADS).name,
+    clients,
+    callersPerClient: random.integer(1, 4),
+    operations: limits.operations ?? random.integer(60, 240),
+    durationMs,
+    network: generateNetworkRates(random),
+    events,
+    brokenLog: breaks ? generateBrokenLogFault(random, { durationMs, replicas }) : undefined,
+    deadlineMs: random.pick([2000, 10_000]),
+    windowMax: random.pick([1, 4, 64]),
+    sessionLimits: generateSessionLimits(seed, random.chance(0.15) ? random.integer(1, 6) : undefined),
+    checkpointEveryBatches: random.pick([3, 10, 30, UNREACHABLE_LIMIT]),
+    truncationMargin: breaks ? UNREACHABLE_LIMIT : random.pick([UNREACHABLE_LIMIT, 0, 5, 60]),
+    // a separate generator, so that this choice does not affect the rest of the scenario
+    actorBytesMax: new Random(`memory ${seed}`).pick([0, 1000, UNREACHABLE_LIMIT]),
+    spares: 0,
+    sparesFromMs: 0,
+    changes: [],
+  }
+  return addFailoverFaults(withMembershipChanges(scenario, replicas), replicas)
+}
+
+/** Returns how many replicas may be faulty at once without unreported data loss. */
+function faultsMax({ replication, replicas, acknowledgements }: PrimaryBackupSetting): number {
+  switch (replication) {
+    case "synchronous":
+      return replicas - 1
+    case "semi-synchronous":
+      return acknowledgements
+    case "asynchronous":
+      return replicas
+  }
+}
+
+/**
+ * Overrides the generated setting with the options that a class declares. Timing stays generated, because the
+ * simulated clock errors depend on it.
+ */
+function withRules(setting: PrimaryBackupSetting, rules: ScenarioConstraints["rules"]): PrimaryBackupSetting {
+  if (rules === undefined) return setting
+  const { replication, replicas, inSyncMin, acknowledgements, below } = rules as unknown as PrimaryBackupRules // this mode's rules
+  return { ...setting, replication, replicas, inSyncMin, acknowledgements, below }
+}
+
+function generateSetting(random: Random): PrimaryBackupSetting {
+  const replication = random.pick(["synchronous", "semi-synchronous", "asynchronous"] as const)
+  const replicas = random.integer(2, 5)
+  const leaseMs = random.integer(500, 3000)
+  return {
+    replication,
+    replicas,
+    inSyncMin: random.pick([1, 1, 2]),
+    acknowledgements: random.integer(1, Math.min(2, replicas - 1)),
+    below: random.pick(["refuse", "degrade"]),
+    timing: {
+      leaseMs,
+      clockErrorMs: Math.round(leaseMs * random.pick([0.02, 0.1, 0.2])),
+      backupTimeoutMs: random.integer(200, leaseMs),
+    },
+    lingering: random.pick([0, 0.02, 0.1]),
+    hasReader: random.chance(0.5),
+    maxStalenessMs: random.pick([0, 200, 1000, 5000]),
+  }
+}
+
+/**
+ * Generates more faults than the group can tolerate at once; the nemesis skips those that would exceed the
+ * budget. Half of the faults of a primary outlast its lease.
+ */
+function generateReplicaFaults(
+  random: Random,
+  {
+    replicas,
+    durationMs,
+    leaseMs,
+    hasReader,
+  }: Pick<PrimaryBackupSetting, "replicas" | "hasReader"> & {
+    readonly durationMs: number
+    readonly leaseMs: number
+  },
+): ReadonlyArray<PrimaryBackupFault> {
+  const drawn = random.shuffle(PRIMARY_FAULTS).slice(0, random.integer(1, PRIMARY_FAULTS.length))
+  // a read-only client keeps querying a primary that the "aside" fault has cut off
+  const kinds = hasReader ? [...drawn, "aside" as const] : drawn
+  const faults: Array<PrimaryBackupFault> = []
+  const meanMs = random.pick([500, 2000, 6000])
+  const lastMs = random.pick([300, 1000, 4000])
+  for (let atMs = random.exponential(meanMs); atMs < durationMs; atMs += random.exponential(meanMs)) {
+    const ofPrimary = random.chance(0.6)
+    const leastMs = ofPrimary && random.chance(0.5) ? leaseMs * 1.2 : 0
+    faults.push({
+      kind: random.pick(kinds),
+      atMs,
+      durationMs: leastMs + random.exponential(lastMs),
+      target: random.integer(0, replicas - 1),
+      ofPrimary,
+      amount: random.real(),
+    })
+  }
+  return faults
+}
+
+/**
+ * Generates power failures and hand-overs. Half of them occur soon after a primary returns from an outage
+ * longer than its lease, when it could forget what it has just learned.
+ */
+function generateGroupFaults(
+  random: Random,
+  {
+    replicas,
+    durationMs,
+    leaseMs,
+    after,
+  }: {
+    readonly replicas: number
+    readonly durationMs: number
+    readonly leaseMs: number
+    readonly after: ReadonlyArray<PrimaryBackupFault>
+  },
+): ReadonlyArray<PrimaryBackupFault> {
+  const back = after.filter(
+    (fault) => fault.ofPrimary === true && ISOLATING_FAULTS.has(fault.kind) && fault.durationMs > leaseMs,
+  )
+  const generateTiming = (): Pick<PrimaryBackupFault, "atMs" | "amount"> => {
+    if (back.length === 0 || random.chance(0.5))
+      return { atMs: random.real() * durationMs, amount: random.real() }
+    const earlier = random.pick(back)
+    const atMs = Math.min(earlier.atMs + earlier.durationMs + random.exponential(1000), durationMs)
+    return { atMs, amount: (1 + random.real()) / 2 }
+  }
+  return GROUP_FAULTS.filter(() => random.chance(0.4)).flatMap((kind) =>
+    Array.from({ length: random.integer(1, 3) }, () => ({
+      kind,
+      ...generateTiming(),
+      durationMs: random.exponential(1000),
+      target: random.integer(0, replicas - 1),
+    })),
+  )
+}

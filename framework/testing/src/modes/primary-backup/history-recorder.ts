@@ -1,0 +1,155 @@
+import { digest, type ReplicaId } from "@lockstep/core"
+import { decodeRecord, type JournalRecord, type ReplicaOutput, type TermReport } from "@lockstep/replication"
+
+/** A journal record, linked to the record that precedes it in its history. */
+export interface HistoryNode {
+  readonly record: JournalRecord
+  readonly bytes: Uint8Array
+  readonly before: HistoryNode | undefined
+}
+
+/** A replica's report of which replica is the primary of a term. */
+export interface TermAnnouncement {
+  readonly replica: ReplicaId
+  readonly report: TermReport
+}
+
+/**
+ * Records every history that any replica of a primary-backup group has ever held. A record is identified by
+ * its term and position, because one primary creates it exactly once.
+ */
+export class HistoryRecorder {
+  /** Descriptions of the inconsistencies found in or between the replicas' histories. */
+  readonly disagreements: Array<string> = []
+  readonly announcements: Array<TermAnnouncement> = []
+  readonly #nodes = new Map<string, HistoryNode>()
+  /** The highest position that each term's primary acknowledged, by term. */
+  readonly #acknowledged = new Map<number, number>()
+  /** The last record of each replica. */
+  readonly #last = new Map<ReplicaId, HistoryNode | undefined>()
+  /** The last record in each checkpoint, by the digest of its header. */
+  readonly #checkpoints = new Map<string, HistoryNode | undefined>()
+
+  /** Resets a replica's history to the contents of its disk. */
+  onReplicaStart(
+    replica: ReplicaId,
+    disk: { readonly header: Uint8Array | undefined; readonly journal: ReadonlyArray<Uint8Array> },
+  ): void {
+    let last = disk.header && this.#checkpoints.get(digest(disk.header))
+    for (const bytes of disk.journal) {
+      const { position } = decodeRecord(bytes)
+      if (position <= positionOf(last)) continue // covered by the checkpoint
+      if (position > positionOf(last) + 1) break
+      last = this.#nodeFor(replica, bytes, last)
+    }
+    this.#last.set(replica, last)
+  }
+
+  /** Records the term report, journal write or checkpoint in a replica's output. */
+  onOutput(replica: ReplicaId, output: ReplicaOutput): void {
+    if (output._tag === "Report" && output.event.event === "term")
+      this.announcements.push({ replica, report: output.event })
+    if (output._tag === "Journal") this.onJournalWrite(replica, output.from, output.records)
+    if (output._tag === "Persist") this.onCheckpoint(replica, output.changes.seq, output.changes.header)
+  }
+
+  /** Replaces a replica's history from position `from` onward with `records`. */
+  onJournalWrite(replica: ReplicaId, from: number, records: ReadonlyArray<Uint8Array>): void {
+    let last = this.#last.get(replica)
+    while (last !== undefined && last.record.position >= from) last = last.before
+    if (positionOf(last) !== from - 1)
+      this.disagreements.push(
+        `${replica} wrote at position ${from}, but its history ends at ${positionOf(last)}`,
+      )
+    for (const bytes of records) last = this.#nodeFor(replica, bytes, last)
+    this.#last.set(replica, last)
+  }
+
+  /** Records that a replica took a checkpoint at position `seq` of its history. */
+  onCheckpoint(replica: ReplicaId, seq: number, header: Uint8Array): void {
+    let last = this.#last.get(replica)
+    while (last !== undefined && last.record.position > seq) last = last.before
+    if (positionOf(last) !== seq)
+      this.disagreements.push(
+        `${replica} took a checkpoint at position ${seq}, but its history ends at ${positionOf(last)}`,
+      )
+    this.#checkpoints.set(digest(header), last)
+  }
+
+  /** Records that the primary of `term` has acknowledged everything up to `position`. */
+  onAcknowledged(term: number, position: number): void {
+    this.#acknowledged.set(term, position)
+  }
+
+  /** Returns a replica's current history, oldest record first. */
+  historyOf(replica: ReplicaId): ReadonlyArray<HistoryNode> {
+    return historyUpTo(this.#last.get(replica))
+  }
+
+  /** The last record of every history, including abandoned branches. */
+  get branchTips(): ReadonlyArray<HistoryNode> {
+    const continued = new Set([...this.#nodes.values()].map(({ before }) => before))
+    return [...this.#nodes.values()].filter((node) => !continued.has(node))
+  }
+
+  /**
+   * For each term, in order: the first and last record that its primary created, and the highest position
+   * that it acknowledged.
+   */
+  get terms(): ReadonlyArray<{
+    readonly term: number
+    readonly first: HistoryNode
+    readonly last: HistoryNode
+    readonly acknowledged: number
+  }> {
+    const byTerm = Map.groupBy(this.#nodes.values(), ({ record }) => record.term)
+    return [...byTerm]
+      .toSorted(([a], [b]) => a - b)
+      .flatMap(([term, nodes]) => {
+        const ordered = nodes.toSorted((a, b) => a.record.position - b.record.position)
+        const [first, last] = [ordered[0], ordered.at(-1)]
+        return first === undefined || last === undefined
+          ? []
+          : [{ term, first, last, acknowledged: this.#acknowledged.get(term) ?? 0 }]
+      })
+  }
+
+  #nodeFor(replica: ReplicaId, bytes: Uint8Array, before: HistoryNode | undefined): HistoryNode {
+    const record = decodeRecord(bytes)
+    const { term, position } = record
+    const id = `${term}/${position}`
+    const known = this.#nodes.get(id)
+    if (known === undefined) {
+      if (before !== undefined && before.record.term > term)
+        this.disagreements.push(
+          `${replica}: record ${id} follows a record of the later term ${before.record.term}`,
+        )
+      const node = { record, bytes, before }
+      this.#nodes.set(id, node)
+      return node
+    }
+    if (Buffer.compare(known.bytes, bytes) !== 0)
+      this.disagreements.push(`${replica}: record ${id} differs from the same record on other replicas`)
+    if (known.before === before) return known
+    const [theirs, ours] = [known.before, before].map((node) => recordLabelOf(node))
+    this.disagreements.push(
+      `${replica}: record ${id} follows ${ours}, but in another history it follows ${theirs}`,
+    )
+    return { record, bytes, before }
+  }
+}
+
+/** Returns the history that ends at `last`, oldest record first. */
+export function historyUpTo(last: HistoryNode | undefined): ReadonlyArray<HistoryNode> {
+  const nodes: Array<HistoryNode> = []
+  for (let node = last; node !== undefined; node = node.before) nodes.push(node)
+  return nodes.toReversed()
+}
+
+function positionOf(node: HistoryNode | undefined): number {
+  return node?.record.position ?? 0
+}
+
+export function recordLabelOf(node: HistoryNode | undefined): string {
+  return node === undefined ? "nothing" : `${node.record.term}/${node.record.position}`
+}

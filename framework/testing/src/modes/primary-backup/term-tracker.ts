@@ -1,0 +1,160 @@
+import { ByteReader, ByteWriter, Malformed, OPERATOR, type Roster } from "@lockstep/core"
+import {
+  type Candidacy,
+  decodeTermEntry,
+  type Incarnation,
+  type Renewal,
+  type PrimaryBackupRules,
+  primaryBackupRulesOf,
+  type TermState,
+  type TermEntry,
+  TermTracker,
+} from "@lockstep/replication"
+import type { SimulatedLog } from "../../cluster/log.ts"
+import { modeOptionsOf, type PrimaryBackupSetting } from "./scenario.ts"
+
+/**
+ * The in-sync replicas and the number of acknowledgements that a write needs, plus the voters, which may soon
+ * be in sync too.
+ */
+export type WriteQuorum = Pick<TermState, "inSync" | "acknowledgements"> & Pick<Roster, "voters">
+
+/**
+ * Tracks the primary and the in-sync set, from the log and from entries still in flight to it. The nemesis
+ * uses this to decide which faults are tolerable.
+ */
+export class TermObserver {
+  /** Number of primaries that took over from an unresponsive primary. */
+  failovers = 0
+  /** Number of primaries that were appointed by their predecessor. */
+  handovers = 0
+  readonly #log: SimulatedLog
+  readonly #rules: PrimaryBackupRules
+  readonly #terms: TermTracker
+  #read = 0
+  #timeNs = 0n
+  /** Renewals that were sent and may still reach the log. */
+  #pendingRenewals: Array<Renewal> = []
+  /** Candidacies sent during the current term, whether or not they have reached the log. */
+  #candidacies: Array<Candidacy> = []
+  /** Rosters that operators have sent, whether or not they have reached the log. */
+  readonly #rosters: () => ReadonlyArray<Roster>
+  /**
+   * The in-sync set from the latest renewal. It outlives an election, which carries no information about what
+   * is on each disk.
+   */
+  #lastAnnounced: Pick<TermState, "inSync" | "acknowledgements"> | undefined
+
+  constructor(options: {
+    readonly log: SimulatedLog
+    readonly setting: PrimaryBackupSetting
+    readonly genesis: Roster
+    readonly rosters: () => ReadonlyArray<Roster>
+  }) {
+    this.#log = options.log
+    this.#rosters = options.rosters
+    this.#rules = primaryBackupRulesOf(modeOptionsOf(options.setting))
+    this.#terms = new TermTracker(this.#rules, options.genesis)
+  }
+
+  get primary(): Incarnation | undefined {
+    this.#catchUp()
+    return this.#terms.current.primary
+  }
+
+  /**
+   * The current write quorum, plus every quorum that in-flight entries may already have established, such as
+   * that of a departing primary's successor.
+   */
+  get quorums(): ReadonlyArray<WriteQuorum> {
+    this.#catchUp()
+    return this.#withRosters(this.#terms)
+      .flatMap((terms) => this.#withPendingEntries(terms))
+      .flatMap((terms) => this.#withRosters(terms))
+      .map(({ current, roster: { voters } }) => {
+        const { inSync, acknowledgements } = current.number > 0 ? current : (this.#lastAnnounced ?? current)
+        return { inSync, acknowledgements, voters }
+      })
+  }
+
+  /** Records an entry that a replica has sent to the log. */
+  said(bytes: Uint8Array): void {
+    const envelope = tryDecodeTermEntry(bytes)
+    if (envelope?._tag === "Renewal") this.#pendingRenewals.push(envelope)
+    else if (envelope?._tag === "Candidacy") this.#candidacies.push(envelope)
+  }
+
+  /** Returns `now`, plus each state that would result if an in-flight entry were appended next. */
+  #withPendingEntries(now: TermTracker): ReadonlyArray<TermTracker> {
+    return [
+      now,
+      ...this.#pendingRenewals.map((renewal) => this.#afterRenewal(renewal, now)),
+      this.#afterCandidacies(now),
+    ]
+  }
+
+  /** Returns the state that would result if `renewal` were appended next. */
+  #afterRenewal(renewal: Renewal, now: TermTracker): TermTracker {
+    const terms = this.#copy(now)
+    terms.renew(renewal, this.#timeNs)
+    return terms
+  }
+
+  /** Returns the state that would result if the pending candidacies were appended when the lease expires. */
+  #afterCandidacies(now: TermTracker): TermTracker {
+    const terms = this.#copy(now)
+    for (const candidacy of this.#candidacies) terms.candidacy(candidacy, terms.current.leaseEndNs)
+    return terms
+  }
+
+  /**
+   * Returns `now`, plus each state that would result if a pending roster were appended after the lease has
+   * expired.
+   */
+  #withRosters(now: TermTracker): ReadonlyArray<TermTracker> {
+    const stated = this.#rosters().filter(({ epoch }) => epoch > this.#terms.roster.epoch)
+    const restated = stated.map((roster) => {
+      const terms = this.#copy(now)
+      terms.reconfigure(roster, OPERATOR, terms.current.leaseEndNs)
+      return terms
+    })
+    return [now, ...restated]
+  }
+
+  #copy(now: TermTracker): TermTracker {
+    const writer = new ByteWriter()
+    now.encode(writer)
+    const terms = new TermTracker(this.#rules, now.roster)
+    terms.restore(new ByteReader(writer.take()))
+    return terms
+  }
+
+  #catchUp(): void {
+    const entries = this.#log.entries()
+    for (; this.#read < entries.length; this.#read++) {
+      const entry = entries[this.#read]
+      if (entry === undefined) continue
+      this.#timeNs = entry.timeNs
+      const envelope = tryDecodeTermEntry(entry.payload)
+      const { term } = this.#terms.current
+      if (envelope === undefined) continue
+      const change = this.#terms.apply(envelope, entry.source, this.#timeNs)
+      if (this.#terms.current.number > 0) this.#lastAnnounced = this.#terms.current
+      if (change !== "elected") continue
+      if (envelope._tag === "Renewal") this.handovers++
+      else if (term > 0) this.failovers++
+    }
+    const { term, number } = this.#terms.current
+    this.#pendingRenewals = this.#pendingRenewals.filter((said) => said.term === term && said.number > number)
+    this.#candidacies = this.#candidacies.filter((candidacy) => candidacy.term > term)
+  }
+}
+
+function tryDecodeTermEntry(payload: Uint8Array): TermEntry | undefined {
+  try {
+    return decodeTermEntry(payload)
+  } catch (cause) {
+    if (cause instanceof Malformed) return undefined
+    throw cause
+  }
+}

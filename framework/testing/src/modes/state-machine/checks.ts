@@ -1,0 +1,251 @@
+import type { ActorDefinition } from "@lockstep/actor"
+import {
+  type Digest,
+  Diverged,
+  type LockstepError,
+  NoQuorum,
+  OutcomeUnknown,
+  Overloaded,
+  SessionExpired,
+} from "@lockstep/core"
+import { checkBrokenLogDetected } from "../../checkers/broken-log.ts"
+import type { CallRecord } from "../../cluster/caller.ts"
+import { checkConvergence } from "../../checkers/convergence.ts"
+import {
+  brokenInvariants,
+  countCalls,
+  countCallsAfterHealing,
+  Findings,
+  checkRunHistory,
+  operationsOf,
+  refusedCommands,
+} from "../../checkers/findings.ts"
+import type { CheckReport } from "../../checkers/check-report.ts"
+import { checkLogOrder } from "../../checkers/order.ts"
+import { ReferenceExecutor } from "./reference.ts"
+import type { StateMachineScenario } from "./scenario.ts"
+import { withBuildTags, simulatedBuild, buildTimeline } from "./rollout.ts"
+import { mayForgetBatches } from "../../simulator/session-limits.ts"
+import type { StateMachineRun } from "./run.ts"
+import { checkTail } from "../../checkers/tail.ts"
+
+/** Runs all checkers on a finished state machine simulation. */
+export function checkStateMachineRun(run: StateMachineRun): CheckReport {
+  const { world, agreement } = run
+  const { scenario, records } = world
+  const findings = new Findings()
+  const survives = scenario.purpose === "survive"
+  const isWhole = scenario.purpose !== "broken-log"
+
+  findings.report("no invariant of the framework is broken", brokenInvariants(world))
+  if (survives) findings.report("every command may be replicated", refusedCommands(records))
+  findings.report("correct replicas agree at every position", agreement.disagreements)
+  if (isWhole) {
+    const reference = replayOnReference(run)
+    findings.report("every answer is the log's, once", checkLogOrder(records, reference.executions))
+    for (const { invariant, seq, key } of reference.broken.slice(0, 1))
+      findings.report(`the class's own invariant: ${invariant}`, [
+        `actor ${JSON.stringify(key)} after position ${seq}`,
+      ])
+    if (survives)
+      findings.report(
+        "nobody halts at a log that is whole",
+        run.world.replicas.flatMap(({ replica, halts }, i) =>
+          (run.isLiar(i) || run.hasFlipped(i) ? [] : halts).map(
+            ({ reason, detail }) => `${replica}: ${reason}: ${detail}`,
+          ),
+        ),
+      )
+  } else {
+    findings.report("a broken log is noticed", checkBrokenLogDetected(world))
+    findings.report("who halted begins anew where f+1 others go on", findStrandedReplicas(run))
+  }
+  // the linearizability model does not account for build changes
+  const linearizable = run.rollout === undefined ? checkRunHistory(world, findings) : undefined
+  findings.report("errors are ones that the faults explain", findUnexplainedErrors(records, scenario))
+  if (survives) {
+    findings.report("a replica whose state is wrong stops", findUnstoppedDivergence(run))
+    findings.report(
+      "correct replicas converge",
+      checkConvergence(finalStates(run), { lastSeq: run.world.log.entries().length }),
+    )
+    findings.report("everybody is served after the last fault", checkTail(countCallsAfterHealing(world)))
+    findings.report("a replica that was wrong heals itself", findUnrepairedReplicas(run))
+    findings.report("a run gets something done", checkProgress(run))
+  }
+  return {
+    failures: findings.failures,
+    ...countCalls(records),
+    checked: {
+      order: isWhole ? records.length : 0,
+      linearizability: linearizable === undefined ? 0 : operationsOf(world).length,
+      convergence: survives ? run.world.log.entries().length : 0,
+      tail: survives ? run.world.callers.length : 0,
+    },
+    primaries: {},
+    outOfSteps: linearizable?._tag === "OutOfSteps" ? 1 : 0,
+  }
+}
+
+/** Replays the run's log up to `lastSeq` on the sequential reference implementation. */
+export function replayOnReference(
+  run: StateMachineRun,
+  lastSeq = Number.POSITIVE_INFINITY,
+): ReferenceExecutor {
+  const reference = new ReferenceExecutor({
+    builds: run.builds,
+    invariants: run.world.workload.invariants,
+    limits: run.world.scenario.sessionLimits,
+    definitionsAt: definitionsAt(run),
+  })
+  reference.replay(run.world.log.entries().filter(({ seq }) => seq <= lastSeq))
+  return reference
+}
+
+/**
+ * Returns a lookup of the class definitions in effect at each log position, or undefined if the run has no
+ * rollout.
+ */
+function definitionsAt(
+  run: StateMachineRun,
+): ((seq: number) => ReadonlyMap<string, ActorDefinition>) | undefined {
+  if (run.rollout === undefined) return undefined
+  const [definitions] = run.builds.definitions
+  const { quorum: votes } = run.world.mode
+  const builds = new Map(
+    [0, 1, 2].map((number) => [
+      simulatedBuild(definitions, number).digest,
+      withBuildTags(definitions, number),
+    ]),
+  )
+  const first = withBuildTags(definitions, 0)
+  const buildAt = buildTimeline(run.world.log.entries(), { votes, roster: run.world.genesis })
+  return (seq) => builds.get(buildAt(seq) as Digest) ?? first // undefined until the log records a build
+}
+
+/** Reports replicas that keep running although f+1 others contradict their checkpoint. */
+function findUnstoppedDivergence(run: StateMachineRun): ReadonlyArray<string> {
+  return run.agreement.divergedReplicas.flatMap(([index, seq]) => {
+    const replica = run.world.replicas[index]
+    const isStable = (replica?.protocol?.status.stable ?? 0) >= seq
+    return replica === undefined || !isStable || replica.halts.length > 0
+      ? []
+      : [
+          `${replica.replica} kept running although its checkpoint at position ${seq} differs from the stable checkpoint`,
+        ]
+  })
+}
+
+/** Reports replicas that repaired their corrupted state but are still on probation long afterwards. */
+function findUnrepairedReplicas(run: StateMachineRun): ReadonlyArray<string> {
+  const entries = run.world.log.entries().length
+  return run.world.replicas.flatMap(({ replica, protocol, repairs, repairedAtSeq }, i) => {
+    const hadTime = entries - repairedAtSeq > 20 * run.world.scenario.checkpointEveryBatches
+    return run.hasFlipped(i) && repairs > 0 && hadTime && protocol?.status.onProbation !== false
+      ? [`${replica} is still on probation`]
+      : []
+  })
+}
+
+/**
+ * Returns the final states of the correct and the repaired replicas. A corrupted replica is excluded, because
+ * it may stay wrong until a checkpoint exposes it.
+ */
+function finalStates(run: StateMachineRun) {
+  return run.world.replicas.flatMap(({ replica, protocol }, i) =>
+    run.isLiar(i) ||
+    protocol === undefined ||
+    protocol.status.build?.executes === false ||
+    (run.hasFlipped(i) && run.world.replicas[i]?.repairs === 0)
+      ? []
+      : [
+          {
+            replica,
+            applied: protocol.status.applied,
+            chain: protocol.status.chain,
+            stateDigest: protocol.status.stateDigest(),
+          },
+        ],
+  )
+}
+
+/** Requires a minimum number of completed calls during the fault phase, because an idle run finds no bugs. */
+function checkProgress(run: StateMachineRun): ReadonlyArray<string> {
+  const { events, changes, upgrade, durationMs } = run.world.scenario
+  const answered = run.world.records.filter(
+    ({ returnedAtMs }) => returnedAtMs !== undefined && returnedAtMs < run.world.healedAtMs,
+  ).length
+  const cutOffMs = events
+    .filter(({ kind }) => BLOCKING_FAULTS.has(kind))
+    .map((fault): Pick<typeof fault, "atMs" | "durationMs"> => fault)
+    // an upgrade blocks calls from its log entry until enough replicas run the next build
+    .concat(upgrade === undefined ? [] : [{ atMs: upgrade.atMs, durationMs }])
+    .concat(changes.map(({ atMs, copiedAfterMs }) => ({ atMs, durationMs: copiedAfterMs })))
+    .reduce((sum, fault) => sum + Math.min(4 * fault.durationMs, durationMs - fault.atMs), 0)
+  // if every correct replica is needed for a quorum, one delayed message can block a call for seconds
+  const { liars, faults, network } = run.world.scenario
+  const mayWait = network.straggling > 0 && liars.length >= faults
+  const floor = cutOffMs < durationMs / 10 && !mayWait ? run.world.clients.length : 0
+  return answered < floor
+    ? [`only ${answered} calls completed during the fault phase; expected at least ${floor}`]
+    : []
+}
+
+/** Faults during which no call can complete. */
+const BLOCKING_FAULTS: ReadonlySet<string> = new Set(["log-away", "log-flaps", "log-full", "client-isolated"])
+
+/** Reports client errors that the scenario's faults cannot explain. */
+function findUnexplainedErrors(
+  records: ReadonlyArray<CallRecord>,
+  scenario: StateMachineScenario,
+): ReadonlyArray<string> {
+  const happened = new Set<string>(scenario.events.map(({ kind }) => kind))
+  const { network, sessionLimits, purpose } = scenario
+  const logFails = ["log-away", "log-flaps", "log-full", "log-silent", "client-isolated"].some((kind) =>
+    happened.has(kind),
+  )
+  // until callers can read the new roster, they get no replies from replicas that they trust
+  const isLate = scenario.changes.some(({ copiedAfterMs }) => copiedAfterMs > scenario.deadlineMs / 4)
+  // calls wait for the next build
+  const waits = scenario.upgrade !== undefined || scenario.rollout !== undefined
+  const networkFails =
+    waits || isLate || network.loss > 0 || network.straggling > 0 || scenario.deadlineMs < 5000
+  const evicts = mayForgetBatches(sessionLimits)
+  const isExplained = (error: LockstepError): boolean => {
+    if (purpose !== "survive") return true
+    if (error instanceof Diverged) return false
+    if (error instanceof SessionExpired) return evicts || logFails || networkFails
+    if (error instanceof NoQuorum) return logFails || networkFails || evicts
+    // clients that evict each other's sessions may never get to send
+    if (error instanceof Overloaded && sessionLimits.sessionsMax < scenario.clients) return true
+    return (error instanceof OutcomeUnknown || error instanceof Overloaded) && (logFails || networkFails)
+  }
+  return records.flatMap(({ id, errors }) =>
+    errors.filter((error) => !isExplained(error)).map((error) => `${id}: ${error.name}: ${error.message}`),
+  )
+}
+
+/**
+ * Reports replicas that stay halted although f+1 others made progress afterwards, which proves that the log
+ * is readable.
+ */
+function findStrandedReplicas(run: StateMachineRun): ReadonlyArray<string> {
+  return run.world.replicas.flatMap(({ replica, protocol, repairs, activeAtMs: haltedAtMs }) => {
+    const { halted, applied = 0 } = protocol?.status ?? {}
+    const ahead = run.world.replicas.filter(({ protocol: other, activeAtMs }) => {
+      const status = other?.status
+      const wentOn = activeAtMs > haltedAtMs + PROGRESS_DETECTION_MS
+      return status !== undefined && status.halted === undefined && status.applied > applied && wentOn
+    })
+    const isFinal = halted === undefined || halted.reason === "log-recreated" || repairs > 0
+    return isFinal || ahead.length <= run.world.scenario.faults
+      ? []
+      : [`${replica} is still halted at position ${applied}`]
+  })
+}
+
+/**
+ * Time that a halted replica needs to notice a peer's progress. That takes two reports, which are sent every
+ * 500 ms and may be delayed.
+ */
+const PROGRESS_DETECTION_MS = 2000

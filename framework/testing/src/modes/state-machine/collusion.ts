@@ -1,0 +1,44 @@
+import {
+  decodeEnvelope,
+  decodeStatement,
+  decodeVote,
+  encodeAttestation,
+  encodeStatement,
+  encodeVote,
+  Epoch,
+  Malformed,
+  type ReplicaId,
+} from "@lockstep/core"
+import type { ReplicaOutput } from "@lockstep/replication"
+import type { Random } from "../../simulator/random.ts"
+
+/**
+ * Copies a lying replica's vote or attestation under the name of `accomplice`, a liar that was removed from
+ * the roster. A copied vote claims the current or the previous epoch. Two replicas then send the same wrong
+ * result, and only one of them may be counted.
+ */
+export function echoAsAccomplice(
+  output: ReplicaOutput,
+  accomplice: ReplicaId,
+  random: Random,
+): ReplicaOutput | undefined {
+  try {
+    if (output._tag === "Send") {
+      const { statement: said, parts, bytes } = decodeVote(output.bytes)
+      const statement = decodeStatement(said)
+      const epoch = random.chance(0.5) ? statement.epoch : Epoch(statement.epoch - 1)
+      const claimed = encodeStatement({ ...statement, epoch })
+      const [vote] = encodeVote(accomplice, claimed, parts === 1 ? bytes : undefined)
+      return vote && { ...output, bytes: vote }
+    }
+    if (output._tag === "Attest") {
+      const attestation = decodeEnvelope(output.bytes)
+      if (attestation._tag !== "Attestation") return undefined
+      return { ...output, bytes: encodeAttestation({ ...attestation, replica: accomplice }) }
+    }
+    return undefined
+  } catch (cause) {
+    if (cause instanceof Malformed) return undefined // the liar sent garbage
+    throw cause
+  }
+}
