@@ -1,15 +1,14 @@
 import {
   decodeOutcomes,
-  decodeVote,
-  Malformed,
   NoQuorum,
   OutcomeUnknown,
   type ReplicaId,
   type Roster,
   SessionId,
-  type Vote,
 } from "@lockstep/core"
 import { ReplyCounts } from "../../client/reply-counts.ts"
+import { backoffMs, RETRY_MS } from "../../client/backoff.ts"
+import { receiveReply, ReplyAssembler, type ReplyMessage } from "../../client/replies.ts"
 import { ClientSession } from "../../client/client-session.ts"
 import type {
   ClientCounts,
@@ -26,7 +25,7 @@ import { ReplicaPresence } from "./replica-presence.ts"
 import { LeaderlessRequest, LeaderlessReply } from "./request.ts"
 import { PlacementRing, type RangeRoute } from "./placement-ring.ts"
 import type { QuorumRules } from "./rules.ts"
-import { type ClientAttempt, reassembleOutcomes, InFlightBatch } from "./in-flight-batch.ts"
+import { type ClientAttempt, InFlightBatch } from "./in-flight-batch.ts"
 import { effectiveQuorumRules } from "./effective-rules.ts"
 
 /**
@@ -35,8 +34,7 @@ import { effectiveQuorumRules } from "./effective-rules.ts"
  */
 const PROBE_MS = 250
 const PROBE_BYTES = 4 * 1024 * 1024
-/** Initial retry backoff; doubles up to `RETRY_MS_MAX`. */
-const RETRY_MS = 250
+/** The longest backoff before a request is sent again. */
 const RETRY_MS_MAX = 1000
 /**
  * If a coordinator has executed a batch but has no quorum after this long, the client suspects that it is cut
@@ -195,7 +193,7 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     const copy = ++this.#lastNumber
     const writesBack = batch.reads === "linearizable"
     const request = { client, session, attempt: number, copy, r, writesBack, witnesses, envelope }
-    batch.retryAtMs = this.#nowMs + Math.min(RETRY_MS * 2 ** attempt.sends, RETRY_MS_MAX)
+    batch.retryAtMs = this.#nowMs + backoffMs(attempt.sends, RETRY_MS_MAX)
     if (attempt.sends++ > 0) this.#counts.appendedAgain++
     attempt.copies.add(copy)
     const bytes = encode(LeaderlessRequest, { _tag: "Execute", ...request })
@@ -251,35 +249,34 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
       fenced: new Set(),
       isWaived: false,
       holders: undefined,
-      parts: undefined,
+      reply: new ReplyAssembler(),
       sends: 0,
     }
   }
 
   #handleReply(from: string, bytes: Uint8Array): void {
-    try {
-      const message = decodeVote(bytes)
-      const reply = decode(LeaderlessReply, Buffer.from(message.statement, "latin1"))
-      if (message.replica !== from) throw new Malformed("a reply names a replica other than its sender")
-      this.#presence.recordReply(message.replica, reply, this.#nowMs)
-      if (reply._tag === "Here") return this.#adoptRoster(reply.roster)
-      const batch = this.#session.inFlight.values().find(({ attempt }) => attempt?.number === reply.attempt)
-      if (batch?.attempt !== undefined) this.#handleAttemptReply(batch, batch.attempt, reply, message)
-    } catch (cause) {
-      if (!(cause instanceof Malformed)) throw cause
-      this.#counts.strangers++
-    }
+    const isValid = receiveReply(
+      { from, bytes },
+      (statement) => decode(LeaderlessReply, statement),
+      (reply, message) => {
+        this.#presence.recordReply(message.replica, reply, this.#nowMs)
+        if (reply._tag === "Here") return this.#adoptRoster(reply.roster)
+        const batch = this.#session.inFlight.values().find(({ attempt }) => attempt?.number === reply.attempt)
+        if (batch?.attempt !== undefined) this.#handleAttemptReply(batch, batch.attempt, reply, message)
+      },
+    )
+    if (!isValid) this.#counts.strangers++
   }
 
   #handleAttemptReply(
     batch: InFlightBatch<Call>,
     attempt: ClientAttempt,
     reply: Exclude<LeaderlessReply, LeaderlessReply<"Here">>,
-    message: Vote,
+    message: ReplyMessage,
   ): void {
     switch (reply._tag) {
       case "Answered": {
-        const bytes = reassembleOutcomes(attempt, message)
+        const bytes = attempt.reply.add(message)
         if (bytes === undefined) return
         this.#answers.add(message.replica)
         this.#replyBytes += bytes.length

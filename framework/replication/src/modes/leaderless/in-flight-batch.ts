@@ -1,7 +1,7 @@
-import type { ReplicaId, Vote } from "@lockstep/core"
+import type { ReplicaId } from "@lockstep/core"
 import { ClientBatch, type SealedBatch } from "../../client/client-batch.ts"
 import type { SubmittedCall } from "../../protocol/mode.ts"
-import { PartAssembler } from "../../wire/part-assembler.ts"
+import type { ReplyAssembler } from "../../client/replies.ts"
 import { actorRowId } from "../../storage/row.ts"
 import { rangeOf } from "./placement-ring.ts"
 
@@ -27,8 +27,7 @@ export interface ClientAttempt {
   isWaived: boolean
   /** Replicas known to have the write on disk. Undefined until the attempt is known to have executed. */
   holders: ReadonlySet<ReplicaId> | undefined
-  /** The fragments received so far of a reply that spans several messages. */
-  parts: PartAssembler | undefined
+  readonly reply: ReplyAssembler
   sends: number
 }
 
@@ -58,12 +57,4 @@ export class InFlightBatch<Call extends SubmittedCall> extends ClientBatch<Call>
   get isPrompt(): boolean {
     return this.kind === "command" && this.attempts === 1 && this.attempt?.sends === 1
   }
-}
-
-/** Adds a reply fragment to the attempt. Returns the encoded outcomes once all fragments have arrived. */
-export function reassembleOutcomes(attempt: ClientAttempt, { part, parts, bytes }: Vote): Buffer | undefined {
-  if (parts <= 1) return Buffer.from(bytes)
-  if (attempt.parts?.count !== parts) attempt.parts = new PartAssembler(parts)
-  attempt.parts.add(part, Buffer.from(bytes))
-  return attempt.parts.whole()
 }

@@ -2,14 +2,13 @@ import {
   ByteReader,
   ByteWriter,
   decodeOutcomes,
-  decodeVote,
-  Malformed,
   OutcomeUnknown,
   Overloaded,
   type ReplicaId,
-  type Vote,
 } from "@lockstep/core"
 import { ReplyCounts } from "../../client/reply-counts.ts"
+import { backoffMs } from "../../client/backoff.ts"
+import { receiveReply, type ReplyMessage } from "../../client/replies.ts"
 import { ClientSession } from "../../client/client-session.ts"
 import type { VersionVector } from "../../crdt/version.ts"
 import type {
@@ -24,10 +23,6 @@ import { CausalHistory } from "./causal-history.ts"
 import { ReplicaSelector } from "./replica-selector.ts"
 import { decodeReply, encodeRequest, type Reply, deriveSessionId } from "./request.ts"
 import { InFlightBatch } from "./in-flight-batch.ts"
-
-/** Initial retry backoff; doubles up to `RETRY_MS_MAX`. */
-const RETRY_MS = 250
-const RETRY_MS_MAX = 2000
 
 /**
  * Client protocol of the multi-master mode for one partition. Sends batches to the nearest replica, and fails
@@ -145,7 +140,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
    * resent to that replica, and the selected one only looks up its result.
    */
   #send(batch: InFlightBatch<Call>, nowMs: number): void {
-    batch.retryAtMs = nowMs + Math.min(RETRY_MS * 2 ** Math.min(batch.sends, 8), RETRY_MS_MAX)
+    batch.retryAtMs = nowMs + backoffMs(batch.sends)
     const { place } = this.#selector
     if (place === undefined) return this.#locate(nowMs)
     if (batch.sends++ > 0) this.#counts.appendedAgain++
@@ -187,18 +182,13 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
 
   #handleReply({ from, bytes, server = "", nowMs }: ClientInput<Call> & { readonly _tag: "Reply" }): void {
     this.#selector.server = server
-    try {
-      const vote = decodeVote(bytes)
-      const reply = decodeReply(Buffer.from(vote.statement, "latin1"))
-      if (vote.replica !== from) throw new Malformed("reply names a replica other than its sender")
-      if (reply._tag === "Here") this.#updateDurable(vote.replica, reply)
-      this.#handleBatchReply(reply, vote, nowMs)
-      if (this.#selector.handleReply(vote.replica, reply, nowMs)) this.#resendInFlight(nowMs)
+    const isValid = receiveReply({ from, bytes }, decodeReply, (reply, message) => {
+      if (reply._tag === "Here") this.#updateDurable(message.replica, reply)
+      this.#handleBatchReply(reply, message, nowMs)
+      if (this.#selector.handleReply(message.replica, reply, nowMs)) this.#resendInFlight(nowMs)
       this.#dispatch(nowMs)
-    } catch (cause) {
-      if (!(cause instanceof Malformed)) throw cause
-      this.#counts.strangers++
-    }
+    })
+    if (!isValid) this.#counts.strangers++
   }
 
   /**
@@ -239,33 +229,33 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     }
   }
 
-  #handleBatchReply(reply: Reply, vote: Vote, nowMs: number): void {
+  #handleBatchReply(reply: Reply, message: ReplyMessage, nowMs: number): void {
     if (reply._tag === "Here") return
     const batch = this.#session.inFlight.get(reply.number)
     if (batch === undefined) return
     switch (reply._tag) {
       case "Answered": {
-        const bytes = batch.reassemble(vote)
+        const bytes = batch.reply.add(message)
         if (bytes === undefined) return
-        this.#answers.add(vote.replica)
+        this.#answers.add(message.replica)
         this.#seen.merge(reply.seen)
         const outcomes = decodeOutcomes(bytes, batch.calls.length)
         return this.#session.settle(batch, { outcomes }, { isOnlyCopy: false })
       }
       case "Unrecorded":
-        if (vote.replica !== batch.sentTo?.replica) return
+        if (message.replica !== batch.sentTo?.replica) return
         if (!batch.discardCopy(reply.copy) && reply.isFinal) this.#handleUnrecorded(batch)
         return
       case "Unavailable":
-        if (vote.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
+        if (message.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
         for (const copy of batch.copies) if (copy <= reply.copy) batch.discardCopy(copy)
         return
       case "Behind":
       case "Refused": {
-        if (vote.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
+        if (message.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
         const detail = reply._tag === "Refused" ? reply.detail : BEHIND_DETAIL
         if (reply._tag === "Behind") this.#startLossCheck(nowMs)
-        return this.#refuse(batch, `${vote.replica}: ${detail}`)
+        return this.#refuse(batch, `${message.replica}: ${detail}`)
       }
     }
   }
@@ -342,7 +332,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 }
 
-/** Decodes the history in a session token. Throws {@link Malformed} if the bytes are invalid. */
+/** Decodes the history in a session token. Throws `Malformed` if the bytes are invalid. */
 function decodeSessionHistory(session: Uint8Array): CausalHistory {
   const reader = new ByteReader(session)
   const history = CausalHistory.decode(reader)

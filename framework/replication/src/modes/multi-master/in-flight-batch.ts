@@ -1,6 +1,6 @@
-import type { ReplicaId, Vote } from "@lockstep/core"
+import type { ReplicaId } from "@lockstep/core"
 import { ClientBatch } from "../../client/client-batch.ts"
-import { PartAssembler } from "../../wire/part-assembler.ts"
+import { ReplyAssembler } from "../../client/replies.ts"
 import type { IncarnationId } from "./message.ts"
 
 /** A replica and the id of one of its incarnations. */
@@ -23,8 +23,7 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
   isRetried = false
   /** The reason, if the batch was refused. Other callers in the batch get the same error when they retry. */
   refusal: string | undefined
-  /** The fragments received so far of a reply that spans several messages. */
-  #partialReply: { readonly statement: string; readonly parts: PartAssembler } | undefined
+  readonly reply = new ReplyAssembler()
 
   /** Whether this is a command batch on its first attempt, so that a reply is expected soon. */
   get isPrompt(): boolean {
@@ -53,14 +52,5 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
     this.sentTo = undefined
     this.copies.clear()
     this.retryAtMs = 0
-  }
-
-  /** Adds a reply fragment. Returns the encoded outcomes once all fragments have arrived. */
-  reassemble({ statement, part, parts, bytes }: Vote): Buffer | undefined {
-    if (parts <= 1) return Buffer.from(bytes)
-    if (this.#partialReply?.statement !== statement || this.#partialReply.parts.count !== parts)
-      this.#partialReply = { statement, parts: new PartAssembler(parts) }
-    this.#partialReply.parts.add(part, Buffer.from(bytes))
-    return this.#partialReply.parts.whole()
   }
 }

@@ -2,16 +2,15 @@ import {
   ByteReader,
   ByteWriter,
   decodeOutcomes,
-  decodeVote,
-  Malformed,
   NotEnoughReplicas,
   OutcomeUnknown,
   Overloaded,
   type ReplicaId,
   SessionId,
-  type Vote,
 } from "@lockstep/core"
 import { ReplyCounts } from "../../client/reply-counts.ts"
+import { backoffMs } from "../../client/backoff.ts"
+import { receiveReply, type ReplyMessage } from "../../client/replies.ts"
 import { ClientSession } from "../../client/client-session.ts"
 import type {
   ClientCounts,
@@ -31,9 +30,6 @@ import {
   UNRECORDED_DETAIL,
 } from "./outcome-unknown.ts"
 
-/** Initial retry backoff; doubles up to `RETRY_MS_MAX`. */
-const RETRY_MS = 250
-const RETRY_MS_MAX = 2000
 /** After this many sends without a reply, the primary may be down, and the client locates it again. */
 const SENDS_BEFORE_LOCATE = 2
 /**
@@ -128,7 +124,7 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   /** Sends a batch to the primary. The first attempt of a bounded-staleness query goes to a backup. */
   #send(pending: InFlightBatch<Call>, nowMs: number): void {
     const { primary, term } = this.#locator
-    pending.retryAtMs = nowMs + Math.min(RETRY_MS * 2 ** Math.min(pending.sends, 8), RETRY_MS_MAX)
+    pending.retryAtMs = nowMs + backoffMs(pending.sends)
     if (primary === undefined) return this.#locateIfDue(nowMs)
     if (pending.sends++ > 0) this.#counts.appendedAgain++
     const { client } = this.#options
@@ -173,16 +169,11 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   }
 
   #handleReply(from: string, bytes: Uint8Array, nowMs: number): void {
-    try {
-      const vote = decodeVote(bytes)
-      const reply = decodeReply(Buffer.from(vote.statement, "latin1"))
-      if (vote.replica !== from) throw new Malformed("reply names a replica other than its sender")
-      this.#updatePrimary(reply, vote.replica, nowMs)
-      this.#handleBatchReply(reply, vote, nowMs)
-    } catch (cause) {
-      if (!(cause instanceof Malformed)) throw cause
-      this.#counts.strangers++
-    }
+    const isValid = receiveReply({ from, bytes }, decodeReply, (reply, message) => {
+      this.#updatePrimary(reply, message.replica, nowMs)
+      this.#handleBatchReply(reply, message, nowMs)
+    })
+    if (!isValid) this.#counts.strangers++
   }
 
   /** If the reply reveals a new primary, resends all in-flight batches to it. */
@@ -206,13 +197,13 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
     this.#locateIfDue(nowMs)
   }
 
-  #handleBatchReply(reply: Reply, vote: Vote, nowMs: number): void {
+  #handleBatchReply(reply: Reply, message: ReplyMessage, nowMs: number): void {
     const pending = reply.number === undefined ? undefined : this.#session.inFlight.get(reply.number)
     if (pending === undefined) return
     switch (reply._tag) {
       case "Answered": {
-        const outcomes = pending.isOutdated(reply.term) ? undefined : pending.reassemble(vote)
-        if (outcomes !== undefined) this.#handleAnswered(pending, reply, [outcomes, vote.replica], nowMs)
+        const outcomes = pending.isOutdated(reply.term) ? undefined : pending.reply.add(message)
+        if (outcomes !== undefined) this.#handleAnswered(pending, reply, [outcomes, message.replica], nowMs)
         return
       }
       case "Elsewhere":

@@ -1,6 +1,5 @@
-import type { Vote } from "@lockstep/core"
 import { ClientBatch } from "../../client/client-batch.ts"
-import { PartAssembler } from "../../wire/part-assembler.ts"
+import { ReplyAssembler } from "../../client/replies.ts"
 import type { Reply } from "./request.ts"
 
 /** A batch, or a request to open a session, that the client is sending and that awaits a reply. */
@@ -21,8 +20,7 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
   isRetried = false
   /** Tokens of the copies that were sent for execution and that a replica may have received. */
   readonly copies = new Set<number>()
-  /** The fragments received so far of a reply that spans several messages. */
-  #partialReply: { readonly statement: string; readonly parts: PartAssembler } | undefined
+  readonly reply = new ReplyAssembler()
 
   /** Whether this is a command batch on its first attempt, so that a reply is expected soon. */
   get isPrompt(): boolean {
@@ -76,14 +74,5 @@ export class InFlightBatch<Call> extends ClientBatch<Call> {
     this.copies.clear()
     this.sentInTerm = undefined
     return true
-  }
-
-  /** Adds a reply fragment. Returns the encoded outcomes once all fragments have arrived. */
-  reassemble({ statement, part, parts, bytes }: Vote): Buffer | undefined {
-    if (parts <= 1) return Buffer.from(bytes)
-    if (this.#partialReply?.statement !== statement || this.#partialReply.parts.count !== parts)
-      this.#partialReply = { statement, parts: new PartAssembler(parts) }
-    this.#partialReply.parts.add(part, Buffer.from(bytes))
-    return this.#partialReply.parts.whole()
   }
 }

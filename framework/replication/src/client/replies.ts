@@ -1,0 +1,39 @@
+import { decodeVote, Malformed, type Vote } from "@lockstep/core"
+import { PartAssembler } from "../wire/part-assembler.ts"
+
+/** One message of a reply. Modes without voting use the wire format of votes, with the reply as its statement. */
+export type ReplyMessage = Vote
+
+/**
+ * Decodes a message that arrived on the subject of replica `from`, and passes it to `handle`. Returns false if
+ * the message or its outcomes are malformed, or if it names another replica.
+ */
+export function receiveReply<Reply>(
+  { from, bytes }: { readonly from: string; readonly bytes: Uint8Array },
+  decode: (statement: Uint8Array) => Reply,
+  handle: (reply: Reply, message: ReplyMessage) => void,
+): boolean {
+  try {
+    const message = decodeVote(bytes)
+    if (message.replica !== from) return false
+    handle(decode(Buffer.from(message.statement, "latin1")), message)
+    return true
+  } catch (cause) {
+    if (cause instanceof Malformed) return false
+    throw cause
+  }
+}
+
+/** Reassembles outcomes that span several messages. A fragment of another reply discards the earlier ones. */
+export class ReplyAssembler {
+  #partial: { readonly statement: string; readonly parts: PartAssembler } | undefined
+
+  /** Adds a fragment. Returns the encoded outcomes once all fragments have arrived. */
+  add({ statement, part, parts, bytes }: ReplyMessage): Buffer | undefined {
+    if (parts <= 1) return Buffer.from(bytes)
+    if (this.#partial?.statement !== statement || this.#partial.parts.count !== parts)
+      this.#partial = { statement, parts: new PartAssembler(parts) }
+    this.#partial.parts.add(part, Buffer.from(bytes))
+    return this.#partial.parts.whole()
+  }
+}
