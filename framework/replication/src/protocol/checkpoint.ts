@@ -115,6 +115,6 @@ export type CheckpointOutput =
   | {
       readonly _tag: "Install"
       readonly checkpoint: StagedCheckpoint
-      /** Pass this to the new instance as `ReplicaOptions.takesOverAt`. */
+      /** Pass this to the new instance as the option `takesOverAt`. */
       readonly takesOverAt?: number
     }

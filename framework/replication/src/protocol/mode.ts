@@ -1,6 +1,5 @@
-import type { ActorDefinition, CrdtAdapter, Determinism, CommandObserver, Stopwatch } from "@lockstep/actor"
+import type { ActorDefinition, CrdtAdapter, Determinism } from "@lockstep/actor"
 import type {
-  Build,
   ClientId,
   ReadConsistency,
   Digest,
@@ -25,7 +24,7 @@ import type { ClientLimits } from "./limits.ts"
 import type { LogInput, LogOutput } from "./log.ts"
 import type { ReplicaContracts } from "./replica-contracts.ts"
 import type { Probation, ReplicaStatus } from "./status.ts"
-import type { QuorumObserver, QuorumStatus } from "./quorum.ts"
+import type { QuorumStatus } from "./quorum.ts"
 import type { ShipmentObserver } from "./shipment.ts"
 
 /**
@@ -146,33 +145,13 @@ export interface QuorumSizes {
  */
 export type DiskState = "first-start" | "intact" | "lost"
 
+/** The options that replicas of several modes need. A mode declares its own in its `options.ts`. */
 export interface ReplicaOptions extends Membership {
   readonly replica: ReplicaId
   readonly definitions: ReadonlyMap<string, ActorDefinition>
-  /** The largest quorum sizes among the hosted classes, if their modes differ. Default: this mode's own. */
-  readonly caution?: QuorumSizes
-  /** The build that this replica runs. If omitted, the replica takes no part in build cutovers. */
-  readonly build?: Build
-  /**
-   * Execute even if the active build has the same code on a different engine, although results may then
-   * differ.
-   */
-  readonly acceptsEngines?: boolean
-  /**
-   * Automatically give up uncertified results once no replica runs the active build. For development, where
-   * there is no operator to decide.
-   */
-  readonly mayWaive?: boolean
-  /**
-   * Position of the entry that activated this build. Set if `restore` is the previous build's checkpoint,
-   * whose later entries this build re-executes.
-   */
-  readonly takesOverAt?: number
   readonly determinism: Determinism
   /** Whether client ids identify their callers. Default: `"anonymous"`. Must be the same on all replicas. */
   readonly callers?: "anonymous" | "named" | "unrestricted"
-  /** The version of the execution rules until a build is active. Default: the current version. */
-  readonly semantics?: number
   /** Limits of the session table. Must be the same on all replicas of a partition. */
   readonly sessionLimits?: SessionLimits
   /** Number of batches between checkpoints. Must be the same on all replicas of a partition. */
@@ -194,19 +173,12 @@ export interface ReplicaOptions extends Membership {
    */
   readonly before?: { readonly seq: number; readonly chain: Digest }
   /**
-   * Header of the checkpoint of which this replica stores a shard. The replica cannot start from it, but
-   * reads the schema and build from it.
-   */
-  readonly shardOf?: Uint8Array
-  /**
    * Reads persisted rows back from disk, so that idle actors can be evicted from memory. Without it, a
    * restored checkpoint does not count as persisted.
    */
   readonly shelf?: CheckpointReader
   /** Approximate memory budget for actors that are also on disk. */
   readonly actorBytesMax?: number
-  /** Maximum number of out-of-order records buffered per writer. The simulator lowers it. */
-  readonly bufferedRecordsMax?: number
   /**
    * Digests of buckets that a state transfer can skip, because an earlier attempt staged them or the local
    * checkpoint has them.
@@ -223,14 +195,8 @@ export interface ReplicaOptions extends Membership {
    * rest.
    */
   readonly acceptsDataLoss?: boolean
-  /** Observes traced commands, in modes whose protocol executes them itself. */
-  readonly observer?: CommandObserver
-  /** Times commands, in modes whose protocol executes them itself. */
-  readonly stopwatch?: Stopwatch
   /** Observes the replication of traced commands from the primary to its backups. */
   readonly shipments?: ShipmentObserver
-  /** Observes the quorum rounds of traced calls, in modes with read and write quorums. */
-  readonly quorums?: QuorumObserver
 }
 
 /**

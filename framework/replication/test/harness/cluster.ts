@@ -6,7 +6,7 @@ import {
   type ClientLimits,
   type ClockReading,
   type ReplicaInput,
-  type ReplicaOptions,
+  type AnyReplicaOptions,
   type ReplicaOutput,
   type ReplicaProtocol,
   type ReplicationMode,
@@ -22,7 +22,7 @@ import { Seen } from "./seen.ts"
 
 type Setting = "checkpointEveryBatches" | "checkpointEveryBytes" | "shipments" | "sessionLimits"
 
-export interface ClusterOptions extends Partial<Pick<ReplicaOptions, Setting>> {
+export interface ClusterOptions extends Partial<Pick<AnyReplicaOptions, Setting>> {
   /** Default: a counter. */
   readonly actors?: ReadonlyArray<ActorClass>
   /** In place of what these classes say of themselves. */
@@ -54,7 +54,7 @@ export class Cluster implements Surroundings {
   readonly lingering: Array<() => void> = []
   readonly #mode: ReplicationMode
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
-  readonly #options: Partial<Pick<ReplicaOptions, Setting>>
+  readonly #options: Partial<Pick<AnyReplicaOptions, Setting>>
   readonly #limits: Partial<ClientLimits> | undefined
   /** The client's name, and those before it. */
   readonly #callers = [ClientId("client")]

@@ -3,7 +3,7 @@ import type { ReplicaId } from "@lockstep/core"
 import type {
   Checkpoint,
   ReplicaInput,
-  ReplicaOptions,
+  AnyReplicaOptions,
   ReplicaOutput,
   ReplicaProtocol,
   ReplicationMode,
@@ -23,7 +23,7 @@ export interface Surroundings {
   nowMs: number
   readonly log: Log
   /** What a replica starts with, but for what is its own. */
-  options(node: Node): Omit<ReplicaOptions, "replica" | "definitions" | "determinism">
+  options(node: Node): Omit<AnyReplicaOptions, "replica" | "definitions" | "determinism">
   /** Whatever a replica says that is not about its own disk. */
   carryOut(node: Node, output: ReplicaOutput): void
 }
@@ -39,7 +39,7 @@ export class Node {
   /** By how much its machine's clock is wrong. */
   clockAheadMs = 0
   /** Overrides for its next starts. */
-  options: Partial<ReplicaOptions> = {}
+  options: Partial<AnyReplicaOptions> = {}
   readonly #around: Surroundings
   #isAttached = false
   /** Up to where it has been given the log. */

@@ -4,7 +4,7 @@ import {
   type CheckpointChanges,
   type Probation,
   type ReplicaInput,
-  type ReplicaOptions,
+  type AnyReplicaOptions,
   type ReplicationMode,
   InMemoryStaging,
   type StagedBucket,
@@ -17,7 +17,7 @@ import type { ReplicaTimings } from "../telemetry/metrics/replica-timings.ts"
 import { CheckpointTransfers } from "../transport/transfers.ts"
 
 /** The protocol options that carry a restored checkpoint. */
-type RestoreOptions = Pick<ReplicaOptions, "restore" | "shardOf">
+type RestoreOptions = Pick<AnyReplicaOptions, "restore" | "shardOf">
 
 /**
  * Manages one replica's checkpoints: persists its own if it has a `dataDir`, and fetches and installs those
@@ -64,7 +64,7 @@ export class ReplicaCheckpoints {
   }
 
   /** Returns the storage options for any new protocol instance, whether or not it restores a checkpoint. */
-  protocolOptions(): Pick<ReplicaOptions, "shelf" | "staged" | "probation"> {
+  protocolOptions(): Pick<AnyReplicaOptions, "shelf" | "staged" | "probation"> {
     return { ...this.#fullCopyPersister?.protocolOptions(), ...this.#persister?.probationOptions() }
   }
 

@@ -11,7 +11,7 @@ import type { Connection, Environment, GroupDescriptor } from "@lockstep/nats"
 import {
   OrphanedReplica,
   type ReplicaInput,
-  type ReplicaOptions,
+  type AnyReplicaOptions,
   type ReplicaProtocol,
   type ReplicationMode,
 } from "@lockstep/replication"
@@ -149,7 +149,7 @@ export class ReplicaParts {
   }
 
   /** Creates a protocol instance, which replaces any previous one. */
-  createProtocol(beginning: Partial<ReplicaOptions>): ReplicaProtocol {
+  createProtocol(beginning: Partial<AnyReplicaOptions>): ReplicaProtocol {
     const { group, definitions, options, determinism, build, environment, times, disk } = this.#setup
     const { mode, observer, replications } = this.#modeAndObservers
     replications.end()
@@ -177,7 +177,7 @@ export class ReplicaParts {
       ...this.executedLogs?.protocolOptions(),
       ...disk?.begin({ journalFirst: this.journal?.first, hasCheckpoint: beginning.restore !== undefined }),
       ...beginning,
-    })
+    } satisfies AnyReplicaOptions)
   }
 
   /** Closes the journal and checkpoints. Resolves when all writes are durable. */
@@ -194,7 +194,7 @@ export class ReplicaParts {
   }
 
   /** The replica's identity, its initial roster and the id of its log. */
-  get #place(): Pick<ReplicaOptions, "group" | "partition" | "replica" | "roster" | "logId"> {
+  get #place(): Pick<AnyReplicaOptions, "group" | "partition" | "replica" | "roster" | "logId"> {
     const { group, partition, replica } = this.#setup
     const first = genesisRoster(group.replicas)
     // A replica that reads no log cannot replay roster changes, so it starts with the latest roster.

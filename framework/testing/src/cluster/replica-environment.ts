@@ -5,7 +5,7 @@ import type {
   Membership,
   ClockReading,
   ReplicaInput,
-  ReplicaOptions,
+  AnyReplicaOptions,
   ReplicaOutput,
   ReplicaProtocol,
   ReplicaStatus,
@@ -44,7 +44,7 @@ export interface SimulatedReplicaHooks {
    */
   onStart(
     header: Uint8Array | undefined,
-  ): Pick<ReplicaOptions, "build" | "definitions" | "incarnation" | "journal"> & Partial<ReplicaOptions>
+  ): Pick<AnyReplicaOptions, "build" | "definitions" | "incarnation" | "journal"> & Partial<AnyReplicaOptions>
   /** Runs one protocol step and returns the outputs to perform, which the hook may alter. */
   step(protocol: ReplicaProtocol, input: ReplicaInput, now: ClockReading): ReadonlyArray<ReplicaOutput>
   /** Called just before the replica performs an output. */
@@ -63,7 +63,7 @@ export interface SimulatedReplicaOptions extends SimulatedReplicaEnvironment {
   readonly membership: Membership
   readonly hooks: SimulatedReplicaHooks
   readonly settings: Pick<
-    ReplicaOptions,
+    AnyReplicaOptions,
     | "actorBytesMax"
     | "checkpointEveryBatches"
     | "checkpointEveryBytes"

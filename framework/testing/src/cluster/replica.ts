@@ -6,7 +6,7 @@ import {
   type ClockReading,
   type ReplicaEvent,
   type ReplicaInput,
-  type ReplicaOptions,
+  type AnyReplicaOptions,
   type ReplicaOutput,
   type ReplicaProtocol,
   type TransferReply,
@@ -114,7 +114,7 @@ export class SimulatedReplica {
   }
 
   #createProtocol(
-    from: Pick<ReplicaOptions, "restore" | "shardOf" | "takesOverAt"> | undefined,
+    from: Pick<AnyReplicaOptions, "restore" | "shardOf" | "takesOverAt"> | undefined,
   ): ReplicaProtocol {
     const { mode, membership, settings, disk, replica, hooks } = this.#options
     const { state } = disk

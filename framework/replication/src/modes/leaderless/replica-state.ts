@@ -1,6 +1,6 @@
 import { type ClientId, digest, encodeVote, type ReplicaId } from "@lockstep/core"
 import { WriterId } from "../../crdt/version.ts"
-import type { ReplicaOptions, ReplicaOutput } from "../../protocol/mode.ts"
+import type { ReplicaOutput } from "../../protocol/mode.ts"
 import { encode } from "../../wire/codec.ts"
 import { ReplicaStore } from "./store.ts"
 import type { LeaderlessLimits } from "./limits.ts"
@@ -11,13 +11,14 @@ import { LeaderlessReply } from "./request.ts"
 import type { RangeRoute } from "./placement-ring.ts"
 import type { QuorumRules } from "./rules.ts"
 import { ReplicaSessions } from "./replica-sessions.ts"
+import type { LeaderlessReplicaOptions } from "./options.ts"
 
 /** Time that a starting replica waits for its peers' first heartbeats. */
 const DISCOVERY_MS = 250
 
 /** State shared by the components of one leaderless replica. */
 export class LeaderlessReplicaState {
-  readonly options: ReplicaOptions
+  readonly options: LeaderlessReplicaOptions
   readonly rules: QuorumRules
   readonly limits: LeaderlessLimits
   readonly replica: ReplicaId
@@ -49,7 +50,7 @@ export class LeaderlessReplicaState {
   #token: number
   #writerRotations = 0
 
-  constructor(options: ReplicaOptions, rules: QuorumRules, limits: LeaderlessLimits) {
+  constructor(options: LeaderlessReplicaOptions, rules: QuorumRules, limits: LeaderlessLimits) {
     const seed = digest(options.incarnation ?? "only")
     this.options = options
     this.rules = rules

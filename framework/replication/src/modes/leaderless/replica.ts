@@ -1,12 +1,6 @@
 import { digest, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 import type { HaltReport } from "../../protocol/halt.ts"
-import type {
-  ClockReading,
-  ReplicaInput,
-  ReplicaOptions,
-  ReplicaOutput,
-  ReplicaProtocol,
-} from "../../protocol/mode.ts"
+import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import { StoreDamaged } from "../../storage/store-damaged.ts"
 import { initialStatus, type ReplicaRole, type ReplicaStatus } from "../../protocol/status.ts"
 import { AntiEntropy } from "./anti-entropy.ts"
@@ -23,6 +17,7 @@ import { LeaderlessReplicaState } from "./replica-state.ts"
 import { LeaderlessRequest } from "./request.ts"
 import type { QuorumRules } from "./rules.ts"
 import { WriteRounds } from "./write-rounds.ts"
+import type { LeaderlessReplicaOptions } from "./options.ts"
 
 const HEARTBEAT_MS = 500
 const CLOCK_AHEAD = "has a clock that is more than clockErrorMs ahead of its peers"
@@ -49,7 +44,7 @@ export class LeaderlessReplica implements ReplicaProtocol {
   #heartbeatMs = Number.NEGATIVE_INFINITY
 
   constructor(
-    options: ReplicaOptions,
+    options: LeaderlessReplicaOptions,
     rules: QuorumRules,
     limits: LeaderlessLimits = DEFAULT_LEADERLESS_LIMITS,
   ) {

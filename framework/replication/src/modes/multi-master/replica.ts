@@ -2,13 +2,7 @@ import { encodeVote, Malformed, ReplicaId, type Roster } from "@lockstep/core"
 import type { HaltReport } from "../../protocol/halt.ts"
 import { HybridClock, type HlcStamp } from "../../crdt/clock.ts"
 import { VersionVector, WriterId } from "../../crdt/version.ts"
-import type {
-  ClockReading,
-  ReplicaInput,
-  ReplicaOptions,
-  ReplicaOutput,
-  ReplicaProtocol,
-} from "../../protocol/mode.ts"
+import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import { initialStatus, type PeerLag, type ReplicaStatus } from "../../protocol/status.ts"
 import { CheckpointFetch } from "./checkpoint-fetch.ts"
 import { CausalBuffer } from "./causal-buffer.ts"
@@ -24,6 +18,7 @@ import type { ReplicaState } from "./replica-state.ts"
 import { decodeRequest, encodeReply } from "./request.ts"
 import type { Conflicts } from "../../crdt/conflicts.ts"
 import { ShipmentTracer } from "./shipment-tracer.ts"
+import type { MultiMasterReplicaOptions } from "./options.ts"
 
 /**
  * On shutdown, how long a replica waits for its clients to move (`REDIRECT_MS`) and for its peers to catch up
@@ -41,7 +36,7 @@ const GATHERED_BYTES_MAX = 64 * 1024
  * writes of its peers.
  */
 export class MultiMasterReplica implements ReplicaProtocol {
-  readonly #options: ReplicaOptions
+  readonly #options: MultiMasterReplicaOptions
   readonly #state: ReplicaState
   readonly #store: ReplicaStore
   readonly #identity: WriterIdentity
@@ -69,7 +64,7 @@ export class MultiMasterReplica implements ReplicaProtocol {
   /** The synced journal position at the last `Seen` broadcast. */
   #syncedAtLastSeen = 0
 
-  constructor(options: ReplicaOptions, conflicts: Conflicts) {
+  constructor(options: MultiMasterReplicaOptions, conflicts: Conflicts) {
     const { replica, incarnation = "only", roster } = options
     this.#options = options
     this.#store = new ReplicaStore(options)

@@ -15,11 +15,11 @@ import {
   SEMANTICS_VERSION,
   semanticsVersionOf,
 } from "@lockstep/core"
-import type { ReplicaOptions } from "../../protocol/mode.ts"
 import type { BuildStatus } from "../../protocol/status.ts"
 import type { CheckpointHeader } from "./checkpoint.ts"
 import type { StableCheckpoint } from "./attestation-tally.ts"
 import { canSucceed, ActiveBuildTracker, type BuildStatement } from "./active-build-tracker.ts"
+import type { StateMachineReplicaOptions } from "./options.ts"
 
 /** Retry interval, in ticks, for a build announcement that has not appeared in the log. */
 const ANNOUNCE_RETRY_TICKS = 2
@@ -58,7 +58,7 @@ export class BuildCutover {
   #ticks = 0
 
   constructor(
-    options: ReplicaOptions,
+    options: StateMachineReplicaOptions,
     how: { readonly votes: number; readonly roster: Roster; readonly keepsCopies: boolean },
   ) {
     const { replica, build, acceptsEngines, mayWaive, takesOverAt, shelf, checkpointEveryBatches } = options

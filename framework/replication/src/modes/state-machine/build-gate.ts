@@ -10,7 +10,6 @@ import {
 import { authenticEnvelopeOf } from "../../replica/authentic-envelope.ts"
 import type { Checkpoint, TransferReply } from "../../protocol/checkpoint.ts"
 import type { LogAttached } from "../../protocol/log.ts"
-import type { ReplicaOptions } from "../../protocol/mode.ts"
 import { LogCursor } from "../../replica/log-cursor.ts"
 import { InMemoryStaging } from "../../storage/in-memory-staging.ts"
 import { SchemaTracker } from "./schema-tracker.ts"
@@ -20,6 +19,7 @@ import { BatchExecutor } from "./batch-executor.ts"
 import type { CheckpointQuorum } from "./attestation-tally.ts"
 import { type TransferRequestOutput, StateTransfer } from "./state-transfer.ts"
 import { BuildCutover } from "./build-cutover.ts"
+import type { StateMachineReplicaOptions } from "./options.ts"
 
 /** Inputs of a `BuildGate`: log entries, checkpoint transfer replies, the voters' votes, and ticks. */
 export type BuildGateInput =
@@ -50,7 +50,7 @@ export interface BuildGateStatus {
  * checkpoint without voting, and compares its results with the voters'.
  */
 export class BuildGate {
-  readonly #options: ReplicaOptions
+  readonly #options: StateMachineReplicaOptions
   readonly #votes: number
   readonly #transfer: StateTransfer
   readonly #stage = new InMemoryStaging()
@@ -67,14 +67,14 @@ export class BuildGate {
    * executes those too, and compares every entry since the checkpoint.
    */
   constructor(
-    options: ReplicaOptions,
+    options: StateMachineReplicaOptions,
     {
       from,
       stated,
       ...quorum
     }: CheckpointQuorum & {
       readonly from: number
-      readonly stated: ReplicaOptions["definitions"] | undefined
+      readonly stated: StateMachineReplicaOptions["definitions"] | undefined
     },
   ) {
     this.#options = options
@@ -166,7 +166,7 @@ class ShadowState {
   readonly #sessions = new SessionTable()
   readonly #execution: BatchExecutor
 
-  constructor(options: ReplicaOptions, past: LogCursor) {
+  constructor(options: StateMachineReplicaOptions, past: LogCursor) {
     this.#actors = new ActorTable(options)
     const state = { log: options.logId, past, actors: this.#actors, sessions: this.#sessions }
     this.#execution = new BatchExecutor({ ...state, observer: undefined, stopwatch: undefined })

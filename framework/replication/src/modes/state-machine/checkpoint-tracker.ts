@@ -19,10 +19,10 @@ import {
   ENTRY_OVERHEAD_BYTES,
 } from "../../protocol/checkpoint.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
-import type { ReplicaOptions } from "../../protocol/mode.ts"
 import { Checkpointer, type CheckpointHeader } from "./checkpoint.ts"
 import type { Voter } from "./voter.ts"
 import { type CheckpointQuorum, AttestationTally } from "./attestation-tally.ts"
+import type { StateMachineReplicaOptions } from "./options.ts"
 
 /**
  * Retry interval, in ticks, for an attestation that is not yet in the log, and for a checkpoint write that
@@ -87,7 +87,7 @@ interface PartialCheckpoint {
 
 /** Schedules and takes this replica's checkpoints, and compares them with the attestations in the log. */
 export class CheckpointTracker {
-  readonly #options: ReplicaOptions
+  readonly #options: StateMachineReplicaOptions
   readonly #voter: Voter
   readonly #actors: ActorTable
   readonly #sessions: SessionTable
@@ -126,7 +126,7 @@ export class CheckpointTracker {
   #unpersisted: CheckpointChanges | undefined
 
   constructor(
-    options: ReplicaOptions,
+    options: StateMachineReplicaOptions,
     holding: CheckpointPolicy,
     voter: Voter,
     actors: ActorTable,

@@ -4,6 +4,7 @@ import type { ReplicationMode, SubmittedCall } from "../../protocol/mode.ts"
 import { CertificateReader } from "./certificate-reader.ts"
 import { StateMachineClient } from "./client.ts"
 import { StateMachineReplica } from "./replica.ts"
+import type { StateMachineReplicaOptions } from "./options.ts"
 
 /** Options of `stateMachine()`: the faults to tolerate, and how to store checkpoints. */
 export interface StateMachineOptions {
@@ -64,7 +65,7 @@ export function stateMachine(options: StateMachineOptions): StateMachineMode {
     execution: "everywhere",
     tickMs: 500,
     certificates: (log) => new CertificateReader({ ...log, quorum: holding }),
-    replica: ({ caution, ...init }) =>
+    replica: ({ caution, ...init }: StateMachineReplicaOptions) =>
       new StateMachineReplica(init, {
         votes: caution?.quorum ?? votes,
         holders: caution?.holders ?? holding.holders,

@@ -15,13 +15,7 @@ import {
 import type { CheckpointChanges } from "../../protocol/checkpoint.ts"
 import type { HaltReport } from "../../protocol/halt.ts"
 import type { LogAttached } from "../../protocol/log.ts"
-import type {
-  ClockReading,
-  ReplicaInput,
-  ReplicaOptions,
-  ReplicaOutput,
-  ReplicaProtocol,
-} from "../../protocol/mode.ts"
+import type { ClockReading, ReplicaInput, ReplicaOutput, ReplicaProtocol } from "../../protocol/mode.ts"
 import type { ReplicaStatus } from "../../protocol/status.ts"
 import { authenticEnvelopeOf } from "../../replica/authentic-envelope.ts"
 import { SchemaTracker } from "./schema-tracker.ts"
@@ -34,6 +28,7 @@ import { PeerGossip } from "./peer-gossip.ts"
 import type { BuildStatement } from "./active-build-tracker.ts"
 import { StateTransfer } from "./state-transfer.ts"
 import { BuildCutover } from "./build-cutover.ts"
+import type { StateMachineReplicaOptions } from "./options.ts"
 
 /**
  * Replica protocol of the state machine mode, for one partition: executes log entries and emits votes. Its
@@ -41,7 +36,7 @@ import { BuildCutover } from "./build-cutover.ts"
  * or chunked.
  */
 export class StateMachineReplica implements ReplicaProtocol {
-  readonly #options: ReplicaOptions
+  readonly #options: StateMachineReplicaOptions
   readonly #voter: Voter
   readonly #build: SchemaTracker
   /** Tracks whether this replica runs the active build. */
@@ -81,7 +76,7 @@ export class StateMachineReplica implements ReplicaProtocol {
   /** The shell's monotonic clock at the last step. */
   #nowMs = 0
 
-  constructor(options: ReplicaOptions, holding: CheckpointPolicy) {
+  constructor(options: StateMachineReplicaOptions, holding: CheckpointPolicy) {
     this.#options = options
     this.#holding = holding
     this.#voter = new Voter(options, holding.votes)

@@ -26,7 +26,7 @@ import {
   encodeCheckpointHeader,
   erasureCoded,
   type ReplicaInput,
-  type ReplicaOptions,
+  type AnyReplicaOptions,
   type ReplicaOutput,
   type ReplicaProtocol,
   stateMachine,
@@ -44,7 +44,7 @@ const first = genesisRoster([r0, r1, r2])
 const coding = { data: 2, parity: 1 }
 const coded = stateMachine({ faults: 1, faultModel: "byzantine", checkpoints: erasureCoded(coding) })
 
-function replica(more: Partial<ReplicaOptions> = {}): ReplicaProtocol {
+function replica(more: Partial<AnyReplicaOptions> = {}): ReplicaProtocol {
   return coded.replica({
     group: GroupName("group"),
     partition: Partition(0),
