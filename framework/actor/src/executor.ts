@@ -387,7 +387,7 @@ function activateCrdtActor(
     return determinismGuard.silently(() => state.activate(definition, row, writer))
   } catch (error) {
     return new FrozenActor(
-      error instanceof WrongBuild ? error.message : `it cannot be woken: ${String(error)}`,
+      error instanceof WrongBuild ? error.message : `the actor cannot be loaded: ${String(error)}`,
       {
         error,
       },

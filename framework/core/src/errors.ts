@@ -133,7 +133,7 @@ abstract class UndecidedError extends LockstepError {
   readonly command: CommandId | undefined
 
   constructor(undecided: UndecidedDetails, advice: string) {
-    super(`${undecided.detail} ${describeReplies(undecided)} ${advice}`)
+    super([undecided.detail, describeReplies(undecided), advice].filter((text) => text !== "").join(" "))
     this.needed = undecided.needed
     this.testimonies = undecided.testimonies
     if (undecided.holders !== undefined) this.holders = undecided.holders
@@ -312,12 +312,16 @@ function describeReplies(undecided: UndecidedDetails): string {
   const replied = undecided.testimonies.map(
     ({ replica, seq, digest, outcome }) =>
       // The digest covers the whole batch: replicas that agree on this command may differ on another.
-      `${replica} answered ${outcome === undefined ? "" : `${describe(outcome)} `}(digest ${digest.slice(0, 12)}) at ${seq}`,
+      `${replica} answered ${outcome === undefined ? "" : `${describe(outcome)} `}(digest ${digest.slice(0, 12)}) at position ${seq}`,
   )
   const silent = undecided.missing.map((replica) => `${replica} did not reply`)
   if (undecided.holders !== undefined) {
     const all = [...undecided.holders.map((replica) => `${replica} stored the command`), ...silent]
     return `Needed a quorum of ${undecided.needed}${all.length === 0 ? "" : `: ${all.join(", ")}`}.`
+  }
+  if (undecided.needed === 1 && replied.length === 0) {
+    const unnamed = undecided.missing.filter((replica) => !undecided.detail.split(" ").includes(replica))
+    return unnamed.length === 0 ? "" : `No reply came from ${unnamed.join(", ")}.`
   }
   return `Needed ${undecided.needed === 1 ? "1 reply" : `${undecided.needed} matching replies`}: ${[...replied, ...silent].join(", ") || "no replica replied"}.`
 }

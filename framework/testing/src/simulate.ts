@@ -80,7 +80,7 @@ export class SimulationFailed extends Error {
           .story()
           .map((line) => `    ${line}\n`)
           .join("") +
-        `  smallest scenario: ${clients} clients with ${callersPerClient} callers each, ${faults.join("; ") || "no faults"}\n` +
+        `  smallest scenario: clients: ${clients}, callers per client: ${callersPerClient}; ${faults.join("; ") || "no faults"}\n` +
         `  to reproduce: simulate(${actorClass}, { …, firstSeed: ${seed}, seeds: 1 })`,
     )
     this.seed = seed

@@ -26,7 +26,7 @@ function unreadyReasonOf(name: string, own: PartitionReport, survey: GroupSurvey
   const { halted, onProbation, caughtUp, waits, log, build, term, role, partition } = own
   if (halted !== undefined) return `has halted: ${halted.detail}`
   if (onProbation) return "is on probation"
-  if (!caughtUp) return waits === undefined ? "has not caught up" : `waits: ${waits}`
+  if (!caughtUp) return waits === undefined ? "has not caught up" : `is waiting: ${waits}`
   if (log?.isFull === true) return "reports that the log is full"
   if (role === "voter" && term?.inSync.some((one) => one === name) === false) return "is not in sync"
   if (build === undefined) return undefined

@@ -54,7 +54,7 @@ function certificateProblemOf(file: string, nowMs: number, host?: string): strin
     const certificate = new X509Certificate(readFileSync(file))
     const end = certificate.validToDate
     if (end.getTime() - nowMs < EXPIRY_WARNING_DAYS * DAY_MS)
-      return `${end.getTime() < nowMs ? "ended" : "ends"} on ${end.toISOString().slice(0, 10)}`
+      return `${end.getTime() < nowMs ? "expired" : "expires"} on ${end.toISOString().slice(0, 10)}`
     return host === undefined || isCertificateForHost(certificate, host)
       ? undefined
       : `is not valid for host ${host}`

@@ -68,7 +68,7 @@ function partitionFindingOf(
       remedy: "repair or restore the log (docs/operating/backup.md); a restart alone does not help",
     }
   if (onProbation) return { found: "is on probation", remedy }
-  if (!caughtUp) return { found: waits === undefined ? "has not caught up" : `waits: ${waits}`, remedy }
+  if (!caughtUp) return { found: waits === undefined ? "has not caught up" : `is waiting: ${waits}`, remedy }
   return term === undefined || term.inSync.some((one) => one === replica)
     ? undefined
     : { found: "is not in sync", remedy }

@@ -58,7 +58,7 @@ function replicaTable(overview: GroupOverview): StatusTable {
   )
   const silent = overview.silent.map((name) =>
     columns
-      .map((column): TableCell => (column === "State" ? { text: "silent", tone: "bad" } : UNKNOWN_CELL))
+      .map((column): TableCell => (column === "State" ? { text: "no reply", tone: "bad" } : UNKNOWN_CELL))
       .with(0, name),
   )
   const rows = [...replied, ...silent].toSorted(([a], [b]) => compareNames(cellTextOf(a), cellTextOf(b)))
@@ -127,7 +127,7 @@ function dissentTable({ dissents, replicas: [first] }: GroupOverview): StatusTab
     dissents === undefined
       ? "Dissents cannot be shown: this key is not allowed to subscribe to votes."
       : "No dissenting votes were seen while this command ran."
-  return { title: "Dissents", columns: ["Entry", "Call", "Replicas", "Vote", "Answer"], rows, empty }
+  return { title: "Dissents", columns: ["Entry", "Call", "Replicas", "Vote", "Result"], rows, empty }
 }
 
 function formatCount(number: number | undefined): string {

@@ -98,7 +98,10 @@ const CONGESTION_BYTES = 64 * 1024 * 1024
 /** Replies of at least this size are dropped while the connection is congested. */
 const LARGE_REPLY_BYTES_MIN = 64 * 1024
 
-/** NATS or JetStream could not be reached or used at the given addresses. Nothing was sent. */
+/**
+ * NATS or JetStream could not be reached or used at the given addresses. No command was sent. If an
+ * administrative change may have taken effect, the message says so.
+ */
 export class LogUnavailable extends Error {
   readonly _tag = "LogUnavailable"
   override readonly name = "LogUnavailable"
@@ -109,9 +112,10 @@ export class LogUnavailable extends Error {
     servers: string | ReadonlyArray<string>,
     detail: string,
     remedy = "Check that a NATS server is running at that address.",
+    effect = "Nothing was sent.",
   ) {
     const list = typeof servers === "string" ? servers : servers.join(", ")
-    super(`Cannot use NATS at ${list || "an empty address list"} (${detail}). Nothing was sent. ${remedy}`)
+    super(`Cannot use NATS at ${list || "an empty address list"} (${detail}). ${effect} ${remedy}`)
     this.servers = list
     this.detail = detail
   }

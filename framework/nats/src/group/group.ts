@@ -285,8 +285,8 @@ async function awaitLog(
   }
   throw new GroupMismatch(
     group,
-    "the log of partition",
-    `${partition} missing`,
+    "no log for partition",
+    String(partition),
     "one log per partition",
     "if createGroup() was interrupted, call it again; if the log was deleted, the writes acknowledged in that partition were lost with it",
   )

@@ -148,6 +148,7 @@ export async function retryJetStream<Result>(
           cause instanceof JetStreamApiError && cause.code === NO_CLUSTER
             ? "A log with several copies needs a NATS cluster with at least that many servers."
             : "Check the NATS server logs.",
+          final ? "The request was refused." : "The request may have taken effect.",
         )
     }
     await new Promise((resolve) => setTimeout(resolve, ATTEMPT_WAIT_MS))

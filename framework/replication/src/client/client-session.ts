@@ -199,7 +199,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
   #handleExpired(batch: Sent, isOnlyCopy: boolean): void {
     this.#dropSession(batch.session)
     if (isOnlyCopy && !batch.calls.includes(undefined)) this.#putBack(batch)
-    else this.#failAll(batch.calls, () => new SessionExpired(`number ${batch.number}`))
+    else this.#failAll(batch.calls, () => new SessionExpired(`Command ${batch.number}`))
   }
 
   #dropSession(session: SessionId): void {
@@ -247,7 +247,7 @@ export class ClientSession<Call extends SubmittedCall, Sent extends InFlightBatc
     const undecided = this.undecided.take(number)
     const batch = undecided ?? this.inFlight.values().find((other) => other.holds(number))
     if (batch === undefined) {
-      this.#fail(call, new SessionExpired(`number ${number}`))
+      this.#fail(call, new SessionExpired(`Command ${number}`))
       return undefined
     }
     const index = number - batch.number

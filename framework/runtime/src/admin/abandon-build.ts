@@ -62,6 +62,7 @@ export async function abandonBuild(options: AbandonBuildOptions): Promise<void> 
         connection.nats.getServer(),
         result.detail,
         "Call `abandonBuild()` again; repeating it is safe.",
+        "The entry may have been recorded.",
       )
   } finally {
     await connection.close()

@@ -178,6 +178,7 @@ export async function changeMembership(options: ChangeMembershipOptions): Promis
 type Membership = Omit<Roster, "epoch">
 
 const POLL_MS = 20
+const MAYBE_RECORDED = "The new roster may have been recorded."
 const RETRY_ADVICE = "Fix the cause, then retry the membership change."
 /** Maximum number of attempts to append a roster entry that the log does not confirm. */
 const APPEND_ATTEMPTS_MAX = 5
@@ -370,14 +371,19 @@ async function commitRoster(
     // Retrying is safe: a duplicate entry takes effect only once.
     const result = await appendRoster(connection, log, nextRoster(before, wanted))
     if (result._tag === "Refused")
-      throw new LogUnavailable(connection.nats.getServer(), result.detail, RETRY_ADVICE)
+      throw new LogUnavailable(connection.nats.getServer(), result.detail, RETRY_ADVICE, MAYBE_RECORDED)
     current = (await readLoggedRoster(connection, log, current, quorum)).roster
     if (current.epoch > before.epoch) break
   }
   // Also copies another operator's roster: any operator completes an interrupted change.
   if (current.voters.length > 0) await copyUntilCurrent(connection, log, current, mode)
   if (current.epoch === before.epoch && !isSameMembership(wanted, current))
-    throw new LogUnavailable(connection.nats.getServer(), "the log did not confirm the roster entry")
+    throw new LogUnavailable(
+      connection.nats.getServer(),
+      "the log did not confirm the roster entry",
+      RETRY_ADVICE,
+      MAYBE_RECORDED,
+    )
   if (!isSameMembership(wanted, current)) throw new MembershipConflict(log.partition, current)
 }
 

@@ -290,16 +290,21 @@ class PartitionUpgrade {
     for (let left = APPEND_ATTEMPTS_MAX; left > 0 && this.#current.number === before; left--) {
       // Retrying is safe: a duplicate entry takes effect only once.
       const result = await appendSchema(this.#connection, this.#log, next)
-      if (result._tag === "Refused")
-        throw this.#unavailable(result.detail, "Fix the cause, then call `upgradeSchema()` again.")
+      if (result._tag === "Refused") throw this.#unavailable(result.detail)
       await this.#readLoggedSchemas()
     }
     if (this.#current.number === before) throw this.#unavailable("the log did not confirm the schema entry")
     if (!isSameSchema(this.#current, next)) throw new SchemaConflict(this.#log.partition, this.#current)
   }
 
-  #unavailable(detail: string, remedy?: string): LogUnavailable {
-    return new LogUnavailable(this.#connection.nats.getServer(), detail, remedy)
+  #unavailable(detail: string): LogUnavailable {
+    const remedy = "Fix the cause, then call `upgradeSchema()` again."
+    return new LogUnavailable(
+      this.#connection.nats.getServer(),
+      detail,
+      remedy,
+      "The upgrade may have been recorded.",
+    )
   }
 
   /**

@@ -411,4 +411,4 @@ const COORDINATOR_LOST =
   "The command's coordinator is unreachable. The command changed no actor, but may have had external side effects."
 const SUPERSEDED_BY_RETRY = "A later retry of the same command replaced this call."
 const ADVICE =
-  "The command may or may not take effect. Call retry(error) to resolve it; it is never applied twice."
+  "The command may or may not take effect. Call client.retry(error) to resolve it; it is never applied twice."

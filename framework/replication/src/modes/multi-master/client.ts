@@ -347,4 +347,4 @@ const TIMEOUT_DETAIL =
   "The replica that the command was sent to did not reply before the deadline, and no other replica reported a result."
 const SUPERSEDED_DETAIL = "This call was superseded by another retry of the same command."
 const OUTCOME_UNKNOWN_ADVICE =
-  "The command may or may not take effect. `retry(error)` returns its result, and executes it again only if it is certain that no replica has recorded it."
+  "The command may or may not take effect. client.retry(error) returns its result, and executes it again only if it is certain that no replica has recorded it."

@@ -23,12 +23,7 @@ import type {
 import { PrimaryLocator } from "./primary-locator.ts"
 import { InFlightBatch } from "./in-flight-batch.ts"
 import { decodeReply, encodeRequest, type Reply } from "./request.ts"
-import {
-  OUTCOME_UNKNOWN_ADVICE,
-  SUPERSEDED_DETAIL,
-  TIMEOUT_DETAIL,
-  UNRECORDED_DETAIL,
-} from "./outcome-unknown.ts"
+import { OUTCOME_UNKNOWN_ADVICE, SUPERSEDED_DETAIL, UNRECORDED_DETAIL } from "./outcome-unknown.ts"
 
 /** After this many sends without a reply, the primary may be down, and the client locates it again. */
 const SENDS_BEFORE_LOCATE = 2
@@ -285,7 +280,9 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
   }
 
   #expire(pending: InFlightBatch<Call>): void {
-    if (pending.mayBeExecuted) this.#session.giveUp(pending, this.#outcomeUnknown(TIMEOUT_DETAIL))
+    const { primary } = this.#locator
+    const detail = `${primary === undefined ? "The primary" : `Primary ${primary}`} did not reply within ${this.#options.limits.deadlineMs} ms.`
+    if (pending.mayBeExecuted) this.#session.giveUp(pending, this.#outcomeUnknown(detail))
     else this.#session.abandon(pending, () => this.#locator.unreachableError())
   }
 

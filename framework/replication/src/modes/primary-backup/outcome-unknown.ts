@@ -2,6 +2,5 @@
 export const UNRECORDED_DETAIL =
   "The primary that the command was sent to was replaced, and the new primary has no record of the command."
 export const OUTCOME_UNKNOWN_ADVICE =
-  "The command may or may not take effect. `retry(error)` returns its result, or executes it again if no primary has a record of it. Its external side effects may then happen twice, with the same `context.id`."
-export const TIMEOUT_DETAIL = "The primary did not reply before the deadline."
+  "The command may or may not take effect. client.retry(error) returns its result, or executes it again if no primary has a record of it. Its external side effects may then happen twice, with the same `context.id`."
 export const SUPERSEDED_DETAIL = "This call was superseded by another retry of the same command."

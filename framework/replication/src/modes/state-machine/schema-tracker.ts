@@ -148,7 +148,7 @@ export class SchemaTracker {
     const remedy = isOld
       ? "start a build with that version"
       : "this replica waits for a checkpoint taken at the upgrade. Call upgradeSchema() while enough replicas still run the previous build"
-    return `${where} ${what}, and ${here}: ${remedy}`
+    return `${where} ${what}, but ${here}: ${remedy}`
   }
 
   /**

@@ -209,7 +209,7 @@ export const METRICS = {
     name: "lockstep.replica.actors",
     kind: "gauge",
     unit: "{actor}",
-    meaning: "actors",
+    meaning: "Actors stored on the replica, whether or not they are in memory.",
     attributes: REPLICA,
   },
   resident: {

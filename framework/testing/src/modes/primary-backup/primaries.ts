@@ -11,7 +11,7 @@ export function checkOnePrimary(announcements: ReadonlyArray<TermAnnouncement>):
     if (other === undefined) known.set(report.term, announcement)
     if (other === undefined || describeAnnouncement(other.report) === describeAnnouncement(report)) return []
     return [
-      `term ${report.term}: ${replica} says ${describeAnnouncement(report)}, and ${other.replica} ${describeAnnouncement(other.report)}`,
+      `term ${report.term}: ${replica} reports ${describeAnnouncement(report)}, but ${other.replica} reports ${describeAnnouncement(other.report)}`,
     ]
   })
 }
