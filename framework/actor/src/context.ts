@@ -20,7 +20,9 @@ export interface ActorContext {
   readonly key: string
   /** The id of the client that issued the command. */
   readonly caller: string
-  /** The caller's authenticated name in a signed group, as the manifest lists it; undefined in other groups. */
+  /**
+   * The caller's authenticated name in a signed group, as the manifest lists it; undefined in other groups.
+   */
   readonly callerName?: string | undefined
   /**
    * A unique id for this command that stays the same across retries. External systems can use it to

@@ -40,13 +40,15 @@ const TOKEN = new RegExp(
     /"(?:\\[^]|[^"\\\n])*"/, // a string
     /'(?:\\[^]|[^'\\\n])*'/,
     /`(?:\\[^]|[^`\\])*`/, // a template; nested ones match in pieces
-    /(?<=(?:[(,=:[!&|?{};+\-*%~^<>]|\breturn|\bcase|\btypeof)\s*)\/(?:\\.|\[(?:\\.|[^\]\\\n])*\]|[^/\\\n])+\//, // a regular expression
+    // a regular expression
+    /(?<=(?:[(,=:[!&|?{};+\-*%~^<>]|\breturn|\bcase|\btypeof)\s*)\/(?:\\.|\[(?:\\.|[^\]\\\n])*\]|[^/\\\n])+\//,
     /[{}]/,
     /\bstatic\s+#[\p{ID_Continue}$]+/u,
     /\.\s*#[\p{ID_Continue}$]+/u, // a field access
     /(?<field>#[\p{ID_Continue}$]+)(?!\s*\(|\s+in\b|[\p{ID_Continue}$])/u,
     /(?<![.\w$])(?<key>[\w$]+)\.set\(this, /, // TypeScript's output, or a hand-written WeakMap
-    /\b(?:__privateAdd|_classPrivateFieldInitSpec|_class_private_field_init)\(this, (?<helped>[\w$]+), /, // esbuild, Babel and Oxc, SWC
+    // esbuild, Babel and Oxc, SWC
+    /\b(?:__privateAdd|_classPrivateFieldInitSpec|_class_private_field_init)\(this, (?<helped>[\w$]+), /,
   ]
     .map(({ source }) => source)
     .join("|"),

@@ -54,7 +54,8 @@ export class EventThrottle {
   #emitSummaries(): void {
     for (const [name, kind] of this.#kinds) {
       if (kind.repeated > 0) this.#emit({ ...kind.last, repeated: kind.repeated })
-      if (kind.received === 0) this.#kinds.delete(name) // the failure has stopped, so log the next one in full
+      // the failure has stopped, so log the next one in full
+      if (kind.received === 0) this.#kinds.delete(name)
       kind.received = 0
       kind.repeated = 0
       kind.last = undefined

@@ -75,7 +75,8 @@ function valueOf(document: Document, file: string): unknown {
   try {
     return document.toJS()
   } catch (cause) {
-    throw invalidManifest([`${file}: ${errorMessageOf(cause)}`]) // an undefined YAML alias, or too many aliases
+    // an undefined YAML alias, or too many aliases
+    throw invalidManifest([`${file}: ${errorMessageOf(cause)}`])
   }
 }
 

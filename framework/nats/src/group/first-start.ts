@@ -18,8 +18,9 @@ export const STARTS_METADATA_KEY = "lockstep.starts"
 const STARTED = Buffer.from("started")
 
 /**
- * Records in the log that a replica has started. Returns true only if the log proves that it never did before.
- * Rejects with LogUnavailable: the replica must not serve, because a later start would look like its first.
+ * Records in the log that a replica has started. Returns true only if the log proves that it never did
+ * before. Rejects with LogUnavailable: the replica must not serve, because a later start would look like its
+ * first.
  */
 export function recordStart(connection: Connection, log: LogRef, replica: ReplicaId): Promise<boolean> {
   const stream = streamName(log.group, log.partition)

@@ -1,12 +1,14 @@
 import { decodeVote, Malformed, type Vote } from "@lockstep/core"
 import { PartAssembler } from "../wire/part-assembler.ts"
 
-/** One message of a reply. Modes without voting use the wire format of votes, with the reply as its statement. */
+/**
+ * One message of a reply. Modes without voting use the wire format of votes, with the reply as its statement.
+ */
 export type ReplyMessage = Vote
 
 /**
- * Decodes a message that arrived on the subject of replica `from`, and passes it to `handle`. Returns false if
- * the message or its outcomes are malformed, or if it names another replica.
+ * Decodes a message that arrived on the subject of replica `from`, and passes it to `handle`. Returns false
+ * if the message or its outcomes are malformed, or if it names another replica.
  */
 export function receiveReply<Reply>(
   { from, bytes }: { readonly from: string; readonly bytes: Uint8Array },

@@ -31,8 +31,8 @@ export interface ConnectOptions extends Omit<ConnectionOptions, "name"> {
   /** Connection name shown in NATS server monitoring. */
   readonly name?: string
   /**
-   * The name that `allow` and `context.callerName` see under `develop()` and `lockstep dev`. A signed group takes
-   * the name from the key instead.
+   * The name that `allow` and `context.callerName` see under `develop()` and `lockstep dev`. A signed group
+   * takes the name from the key instead.
    */
   readonly callerName?: string
   /**

@@ -84,7 +84,10 @@ export class ContractWatch {
     if (nowMs >= this.#requestedMs + (this.#isSettled ? REFRESH_MS : SETTLE_MS)) this.#requestAll()
   }
 
-  /** Call before sending to a replica. Messages keep their order, so a contract precedes the group's first reply. */
+  /**
+   * Call before sending to a replica. Messages keep their order, so a contract precedes the group's first
+   * reply.
+   */
   sending(replica: ReplicaId): void {
     if (this.#silent.size === this.#requestedReplicas.length) this.#requestFrom(replica)
   }

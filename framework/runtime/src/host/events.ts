@@ -149,7 +149,9 @@ export type HostEvent =
   | { readonly event: "group-differs"; readonly detail: string }
   /** The mode or schemas of a class guarantee less than its author may expect. Emitted once, at start. */
   | { readonly event: "mode-warning"; readonly detail: string }
-  /** The build digest does not cover some code, such as an import that cannot be resolved. Emitted at start. */
+  /**
+   * The build digest does not cover some code, such as an import that cannot be resolved. Emitted at start.
+   */
   | { readonly event: "build-warning"; readonly detail: string }
   | { readonly event: "failed"; readonly partition: number; readonly error: string }
 

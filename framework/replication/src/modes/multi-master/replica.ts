@@ -255,7 +255,8 @@ export class MultiMasterReplica implements ReplicaProtocol {
       this.#updateReadiness()
       this.#executor.resumeHeld()
     }
-    if (standing === "new") this.#broadcastSeen() // the peer may be waiting for its incarnation to be acknowledged
+    // the peer may be waiting for its incarnation to be acknowledged
+    if (standing === "new") this.#broadcastSeen()
   }
 
   #handleMissing(to: ReplicaId, { seen }: PeerMessage & { readonly _tag: "Missing" }): void {

@@ -27,7 +27,8 @@ export function allowTelemetryInCommands(): void {
   const tracer = registeredTracer()
   if (tracer !== undefined) allowTracerInCommands(tracer)
   const starting = trace.getActiveSpan()
-  if (starting !== undefined) allowSpanInCommands(starting) // it stays active afterwards, including in commands
+  // it stays active afterwards, including in commands
+  if (starting !== undefined) allowSpanInCommands(starting)
   const logger = logs.getLogger(INSTRUMENTATION_SCOPE)
   determinismGuard.admit(logger, ["emit"], emitInCommand)
   determinismGuard.admit(logger, ["enabled"], quietly(true))

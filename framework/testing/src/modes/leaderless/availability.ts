@@ -59,7 +59,8 @@ export class LeaderlessAvailabilityChecker {
   }
 
   onFault({ kind, durationMs }: Fault): void {
-    if (kind !== "client-isolated" && LOG_AND_CLIENT_FAULTS.some((other) => other === kind)) return // no call needs the log
+    // no call needs the log
+    if (kind !== "client-isolated" && LOG_AND_CLIENT_FAULTS.some((other) => other === kind)) return
     const endMs = Math.min(this.#world.schedule.nowMs + durationMs, this.#world.scenario.durationMs)
     this.#addPeriod("failover")
     this.#periods.push({ cause: "failover", fromMs: endMs, untilMs: endMs })
