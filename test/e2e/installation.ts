@@ -1,0 +1,70 @@
+import { execFileSync } from "node:child_process"
+import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs"
+import { createRequire } from "node:module"
+import { tmpdir } from "node:os"
+import { dirname, join } from "node:path"
+import { setTimeout as sleep } from "node:timers/promises"
+import { findServerBinary } from "@lockstep/nats"
+import { afterAll, beforeAll } from "vitest"
+import { root } from "../source.ts"
+
+interface Manifest {
+  readonly files: ReadonlyArray<string>
+  readonly exports: Readonly<Record<string, string | Readonly<Record<string, string>>>>
+  readonly dependencies: Readonly<Record<string, string>>
+  readonly peerDependencies: Readonly<Record<string, string>>
+  readonly devDependencies: Readonly<Record<string, string>>
+}
+
+export const manifest: Manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8"))
+
+const require = createRequire(import.meta.url)
+
+/** Path of the TypeScript compiler's command-line script. */
+export const TSC = join(dirname(require.resolve("typescript/package.json")), "bin/tsc")
+
+/** Environment for programs that use the installed package, so that they need not download a nats-server. */
+export function userEnvironment(): NodeJS.ProcessEnv {
+  return { ...process.env, NATS_SERVER: findServerBinary() }
+}
+
+/** Runs a program and returns its stdout. Throws if the program fails. */
+export function run(cwd: string, program: string, ...args: ReadonlyArray<string>): string {
+  return execFileSync(program, args, { cwd, env: userEnvironment(), encoding: "utf8", timeout: 240_000 })
+}
+
+/**
+ * Before the calling file's tests, packs the package and installs the tarball into a new project outside the
+ * repository, as a user would. `packages` are installed too, at the versions that the repository uses.
+ * Returns the project's folder, which is removed after the tests.
+ */
+export function useInstallation(packages: ReadonlyArray<string>): string {
+  const folder = mkdtempSync(join(tmpdir(), "lockstep-install-"))
+  beforeAll(async () => {
+    await pack(folder)
+    const tarballs = globSync("*.tgz", { cwd: folder }).map((tarball) => `./${tarball}`)
+    run(folder, "npm", "init", "-y")
+    run(folder, "npm", "install", "--prefer-offline", "--no-audit", ...tarballs, ...packages.map(pinned))
+  }, 480_000)
+  afterAll(() => rmSync(folder, { recursive: true, force: true }), 60_000)
+  return folder
+}
+
+/** Writes the package's tarball into a folder. Packing rebuilds dist/, so test files take turns. */
+export async function pack(folder: string): Promise<void> {
+  // All workers of one vitest run have the same parent, so a run that was killed does not block the next.
+  const lock = join(tmpdir(), `lockstep-pack-${process.ppid}.lock`)
+  while (mkdirSync(lock, { recursive: true }) === undefined) await sleep(200)
+  try {
+    run(root, "npm", "pack", "--silent", "--pack-destination", folder)
+  } finally {
+    rmSync(lock, { recursive: true })
+  }
+}
+
+function pinned(name: string): string {
+  const { version }: { readonly version: string } = JSON.parse(
+    readFileSync(join(root, "node_modules", name, "package.json"), "utf8"),
+  )
+  return `${name}@${version}`
+}
