@@ -7,7 +7,7 @@ it.each([
   [["apply", "--timeout=-1"], {}, "a whole number from 0"],
   [["upgrade", "--accept", "add"], {}, "write it as Counter.method"],
   [["upgrade", "--restart", "echo {host}"], {}, "another command for each replica"],
-])("%j is refused before any server is asked", { timeout: 30_000 }, async (args, changes, why) => {
+])("rejects %j before contacting a server", { timeout: 30_000 }, async (args, changes, why) => {
   using project = new Project({ "actors.js": ACTORS })
   await writeManifest(project, changes)
   expect(await project.run(...args)).toEqual({ code: 2, stdout: "", stderr: expect.stringContaining(why) })

@@ -9,7 +9,7 @@ it.each([
   [PRIMARY, "fee = 2; count = ", "`fee` is new"],
   ["multiMaster({ conflicts: crdt() })", "total = ", "`count` is gone"],
   [LEADERLESS, "count = 1", "`count` has another default"],
-])("dev keeps the old code if an edit would misread actors: %s", async (mode, edit, reason) => {
+])("dev keeps the old code if an edit would misread stored actors: %s", async (mode, edit, reason) => {
   const files = counterFiles(mode)
   using project = new Project(files)
   await using dev = await startDev(project)

@@ -7,7 +7,7 @@ const FOLDERS = [
   ...(process.env["PATH"] ?? "").split(delimiter),
 ]
 
-/** An outside program, as infra/scripts/get-checkers.mjs installs it. */
+/** Finds an external validation tool, as installed by infra/scripts/get-checkers.mjs. */
 export function checker(name: string) {
   const program = FOLDERS.map((folder) => join(folder, name)).find((file) => existsSync(file))
   const run = (cwd: string, ...args: ReadonlyArray<string>) => {

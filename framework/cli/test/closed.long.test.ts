@@ -13,24 +13,27 @@ class Counter {
 }
 
 describe("three servers with keys and TLS", () => {
-  it.each(["127.0.0.1", "localhost"])("hold a group at %s, whose replicas lack no permission", async (at) => {
-    await using closed = await startClosed({ count: 3, host: at })
-    const log = { copies: 3, maxBytes: 2 ** 26, maxEntryBytes: 2 ** 20 } as const
-    await createGroup({ ...closed.as("operator"), replicas: REPLICAS, log, partitions: 2, signed: true })
-    await using hosts = new AsyncDisposableStack()
-    const events: Array<string> = []
-    for (const replica of REPLICAS)
-      hosts.use(
-        await host({
-          ...closed.as(`replica-${replica}`),
-          replica,
-          actors: [Counter],
-          environment: "production",
-          onEvent: ({ event }) => void events.push(event),
-        }),
-      )
-    await using client = await connect(closed.as("caller-shop"))
-    expect(await client.actor(Counter, "a").add()).toBe(1)
-    expect(events).not.toContain("forbidden")
-  })
+  it.each(["127.0.0.1", "localhost"])(
+    "host a group at %s whose replicas have every permission they need",
+    async (at) => {
+      await using closed = await startClosed({ count: 3, host: at })
+      const log = { copies: 3, maxBytes: 2 ** 26, maxEntryBytes: 2 ** 20 } as const
+      await createGroup({ ...closed.as("operator"), replicas: REPLICAS, log, partitions: 2, signed: true })
+      await using hosts = new AsyncDisposableStack()
+      const events: Array<string> = []
+      for (const replica of REPLICAS)
+        hosts.use(
+          await host({
+            ...closed.as(`replica-${replica}`),
+            replica,
+            actors: [Counter],
+            environment: "production",
+            onEvent: ({ event }) => void events.push(event),
+          }),
+        )
+      await using client = await connect(closed.as("caller-shop"))
+      expect(await client.actor(Counter, "a").add()).toBe(1)
+      expect(events).not.toContain("forbidden")
+    },
+  )
 })

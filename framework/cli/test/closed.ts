@@ -9,7 +9,7 @@ import { Project } from "./program.ts"
 
 export const REPLICAS = ["r0", "r1", "r2"]
 
-/** With a server for each two ports. */
+/** Returns a manifest with one server per pair of ports (client port, route port). */
 export function manifestText(ports: ReadonlyArray<number>, host = "127.0.0.1"): string {
   const servers = Array.from({ length: ports.length / 2 }, (_, i) => ({
     name: `n${i}`,
@@ -27,7 +27,7 @@ export function manifestText(ports: ReadonlyArray<number>, host = "127.0.0.1"): 
   })
 }
 
-/** Servers with the keys, permissions and TLS that a manifest makes. */
+/** Starts servers with the keys, permissions and TLS settings generated from a manifest. */
 export async function startClosed({ count = 1, host = "127.0.0.1", edit = (config: string) => config } = {}) {
   const project = new Project({ "lockstep.yaml": manifestText(await findFreePorts(2 * count), host) })
   const manifest = readManifest(project.path("lockstep.yaml"))
@@ -44,7 +44,7 @@ export async function startClosed({ count = 1, host = "127.0.0.1", edit = (confi
   render()
   const servers = await Promise.all(
     manifest.log.servers.map(({ name, port }) => {
-      // the server runs with a copy of this, in a temporary folder beside the project
+      // The server runs from a copy of this file, in a temporary folder next to the project.
       project.write(`${name}.start`, `include "../${basename(project.folder)}/${name}.conf"`)
       return startServer({ port, configFile: project.path(`${name}.start`) })
     }),

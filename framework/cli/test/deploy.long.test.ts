@@ -13,7 +13,10 @@ const blocks = (language: string) =>
   [...GUIDE.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)\n\`\`\`$`, "gms"))].map(([, code = ""]) => code)
 const [FOUR_COMMANDS = "", REPLACE = "", UPGRADE = ""] = blocks("sh")
 
-/** Types a block of the guide into a shell. The test's supervisor stands in for systemctl and ssh. Yields stdout. */
+/**
+ * Runs a code block of the guide in a shell and returns stdout. The test's supervisor replaces systemctl and
+ * ssh.
+ */
 async function type(group: Deployed, block: string): Promise<string> {
   const { project, supervisor } = group
   const tools = { npx: `shift; exec "${process.execPath}" "${PROGRAM}" "$@"`, ssh: 'echo "$@"' }
@@ -35,7 +38,7 @@ async function type(group: Deployed, block: string): Promise<string> {
   return stdout
 }
 
-/** Each actor takes some ten million steps to migrate. */
+/** A slow migration: ten million iterations per actor. */
 const MIGRATED = {
   fields: "total = 0; proof = 0",
   add: "return (this.total += amount)",
@@ -47,7 +50,7 @@ const MIGRATED = {
 }
 
 it(
-  "deploys as the guide says, and fails no call while parts are replaced and the code is upgraded",
+  "deploys by the guide, and fails no call during replacements and an upgrade",
   { timeout: 800_000 },
   async ({ annotate }) => {
     await using group = new Deployed()
@@ -60,7 +63,7 @@ it(
     await using load = new Load(caller.add)
     await load.round()
 
-    // a replica dies; its replacement first has other code
+    // A replica dies. Its replacement first starts with the wrong build.
     await supervisor.stop("replica-r2", "SIGKILL")
     const replicas = manifest.replicas.map((one) => (one.name === "r2" ? { ...one, name: "r3" } : one))
     await group.render({ ...manifest, replicas })
@@ -78,14 +81,14 @@ it(
     supervisor.start("replica-r3")
     expect(await type(group, REPLACE)).toBe("change the voters: add r3, remove r2\n".repeat(2))
 
-    // a server dies with its disk
+    // A server dies and loses its disk.
     await supervisor.stop("server-n1", "SIGKILL")
     rmSync(project.path("data/bank/server-n1"), { recursive: true })
     await load.round()
     supervisor.start("server-n1")
     expect(await group.succeed("apply")).toBe("")
 
-    // a build hides a change
+    // Upgrade to a build with an undeclared change of behaviour.
     using hiding = group.upgrade(
       counter({ add: "return (this.value += amount) + (this.value > 2 ? 0.5 : 0)" }),
       "--watch",
@@ -99,7 +102,7 @@ it(
     })
     expect(group.restarts).toEqual([])
 
-    // a good one, whose command is killed after the first replica
+    // Upgrade to a correct build. The command is killed after the first replica has restarted.
     load.longestMs = 0
     using killed = group.upgrade(
       counter(MIGRATED),

@@ -12,7 +12,7 @@ interface Counter {
   add(amount: number): number
 }
 
-/** A build of `actors.js`. */
+/** Returns the source of one build of `actors.js`. */
 export function counter({
   before = "",
   fields = "value = 0",
@@ -36,7 +36,7 @@ export const actors = [Counter]
 export class Deployed implements AsyncDisposable {
   readonly project: Project
   readonly supervisor: Supervisor
-  /** Replicas, in the order in which an upgrade has had them restarted. */
+  /** The replicas that upgrades have restarted, in order. */
   readonly restarts: Array<string> = []
 
   constructor(actors = counter()) {
@@ -52,14 +52,14 @@ export class Deployed implements AsyncDisposable {
     return manifest
   }
 
-  /** Yields stdout. */
+  /** Runs `lockstep`, asserts exit code 0 and returns stdout. */
   async succeed(...args: ReadonlyArray<string>): Promise<string> {
     const { code, stdout, stderr } = await this.project.run(...args)
     expect({ code, stderr: code === 0 ? "" : stderr }).toEqual({ code: 0, stderr: "" })
     return stdout
   }
 
-  /** `lockstep upgrade` to this build. Without `--watch` it compares past calls only. */
+  /** Starts `lockstep upgrade` to this build. Without `--watch`, only past calls are compared. */
   upgrade(actors: string, ...args: ReadonlyArray<string>) {
     this.project.write("actors.js", actors)
     const running = this.project.start(
@@ -71,7 +71,7 @@ export class Deployed implements AsyncDisposable {
     return running
   }
 
-  /** Restarts the replica that this output asks for. */
+  /** Restarts a replica if `output` requests it. */
   async obey(output: string): Promise<void> {
     const [, name] = /(?:Restart |restart lockstep-bank-replica-)(r\d)/.exec(output) ?? []
     if (name === undefined) return
@@ -109,7 +109,7 @@ export class Deployed implements AsyncDisposable {
   }
 }
 
-/** Four callers that go round 100 counters, and know what each must answer. */
+/** Four callers that cycle through 100 counters and check every result. */
 export class Load implements AsyncDisposable {
   readonly failures: Array<unknown> = []
   calls = 0
@@ -121,7 +121,7 @@ export class Load implements AsyncDisposable {
     this.#loops = Promise.all([0, 1, 2, 3].map((caller) => this.#call((key) => add(`k${caller}-${key}`))))
   }
 
-  /** Until each counter was called once more, about. */
+  /** Waits until every counter has been called about once more. */
   async round(): Promise<void> {
     await expect.poll(() => this.calls, { timeout: 60_000 }).toBeGreaterThan(this.calls + 110)
   }

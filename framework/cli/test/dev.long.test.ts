@@ -10,12 +10,12 @@ it.each([
   WITH_PRIMARY,
   "multiMaster({ conflicts: crdt() })",
   "leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() })",
-])("answers the next call with the new code and the old state: %s", async (mode) => {
+])("runs the next call with the new code and the old state: %s", async (mode) => {
   using project = new Project(counterFiles(mode))
   await using dev = await startDev(project)
   expect(await dev.counter.add()).toBe(1)
   const { replicas } = await dev.look()
-  // what calls a second are counted from
+  // The call rate is computed from this count.
   const executed = replicas.reduce((sum, { partitions }) => sum + (partitions[0]?.executed ?? 0), 0)
   expect(mode === VOTING ? [2, 3] : [1]).toContain(executed)
   const lags = replicas.flatMap(({ partitions }) => Object.keys(partitions[0]?.term?.lag ?? {}))
@@ -27,7 +27,7 @@ it.each([
   await expect.poll(dev.look, PATIENTLY).toMatchObject({ health: "healthy", problems: [] })
 })
 
-it("keeps the old code running after broken edits, and tells where a class threw", async () => {
+it("keeps the old code running after broken edits, and reports the line at which a class threw", async () => {
   const files = counterFiles()
   const source = files["actors.ts"]
   using project = new Project(files)
@@ -54,7 +54,7 @@ it("keeps the old code running after broken edits, and tells where a class threw
   expect(await dev.counter.add()).toBe(count + 100)
 })
 
-it("leaves no process when it is killed, and keeps state and addresses until --fresh", async () => {
+it("leaves no process behind when killed, and keeps state and addresses until --fresh", async () => {
   using project = new Project(counterFiles())
   await using first = await startDev(project)
   expect(await first.counter.add()).toBe(1)
@@ -82,7 +82,7 @@ it("leaves no process when it is killed, and keeps state and addresses until --f
   expect(await third.counter.add()).toBe(10)
 })
 
-/** Those that have not ended. */
+/** Lists the running processes, without zombies. */
 function processes() {
   return execFileSync("ps", ["-Awwo", "pid=,ppid=,stat=,args="], { encoding: "utf8" })
     .trim()

@@ -8,7 +8,7 @@ it.each([
   ["actors.ts:1:7", "const = 1", ["actors.ts"]],
   ["export const actors = [YourClass]", "export const actor = 1", ["actors.ts"]],
   ["@Replicated", "export const actors = [class Plain {}]", ["actors.ts"]],
-])("dev refuses to start, and says: %s", async (said, source, args) => {
+])("dev refuses to start and prints: %s", async (said, source, args) => {
   using project = new Project({ "actors.ts": source })
   expect(await project.run("dev", ...args)).toEqual({
     code: 2,
@@ -17,7 +17,7 @@ it.each([
   })
 })
 
-it("compiles aliases, and types that are imported as tsc allows", async () => {
+it("compiles path aliases, and types that are imported without `type`", async () => {
   using project = new Project({
     "tsconfig.json": '{ "compilerOptions": { "paths": { "@/*": ["./lib/*"] } } }',
     "lib/order.ts": "export interface Order {}; export const NAME = 'from the alias'",

@@ -7,7 +7,7 @@ import type { Project } from "./program.ts"
 export const PATIENTLY = { timeout: 60_000, interval: 50 }
 export const VOTING = 'stateMachine({ faults: 1, faultModel: "byzantine" })'
 
-/** A user's files: a counter that grows by what another file says. */
+/** Returns a user's source files: a counter whose step is defined in a second file. */
 export function counterFiles(mode = VOTING) {
   const [field, add] = mode.startsWith("multiMaster")
     ? ["new PNCounter()", "this.count.add(STEP); return this.count.value"]
@@ -29,13 +29,13 @@ export const actors = [Counter]`,
 
 type CounterClass = new () => { add(): number; fail(): void }
 
-/** `lockstep dev actors.ts` once it is ready, and a caller. */
+/** Starts `lockstep dev actors.ts`, waits until it is ready and connects a client. */
 export async function startDev(project: Project, ...flags: ReadonlyArray<string>) {
   await using stack = new AsyncDisposableStack()
   const dev = project.start("dev", "actors.ts", ...flags)
   stack.defer(async () => void (dev.child.kill(), await dev.ended))
   let read = 0
-  /** Waits until it says so, after what was waited for last. */
+  /** Waits for `text` on stderr, after the previous match. */
   const says = (text: string) =>
     vi.waitFor(() => {
       const at = dev.output.stderr.indexOf(text, read)
@@ -47,7 +47,7 @@ export async function startDev(project: Project, ...flags: ReadonlyArray<string>
   const module = pathToFileURL(project.path(".lockstep/actors/actors.mjs")).href
   const { Counter }: { Counter: CounterClass } = await import(module)
   const client = stack.use(await connect({ servers, limits: { deadlineMs: PATIENTLY.timeout } }))
-  const look = async () => (await (await fetch(`${page}status.json`)).json()) as GroupOverview // its own
+  const look = async () => (await (await fetch(`${page}status.json`)).json()) as GroupOverview // served by the code under test
   const kept = stack.move()
   return {
     ...dev,

@@ -9,7 +9,7 @@ import type { GroupSurvey } from "../src/status/survey.ts"
 import { Project } from "./program.ts"
 import { ACTORS, writeManifest } from "./supervisor.ts"
 
-// What a running group can be made to show is in rendered-group.long.test.ts.
+// Checks against a running group are in rendered-group.long.test.ts.
 
 const MIB = 1024 ** 2
 const told = (...all: ReadonlyArray<Iterable<DoctorFinding>>) =>
@@ -43,7 +43,7 @@ const SURVEY = {
 } as unknown as GroupSurvey
 
 describe("lockstep doctor", () => {
-  it("checks what it can without a group, and calls nothing else well", async () => {
+  it("runs the offline checks without a group, and reports the others as unknown", async () => {
     using project = new Project({ "actors.js": ACTORS })
     await writeManifest(project, {
       replicas: ["r0", "r1", "r2"].map((name) => ({ name, host: "localhost" })),
@@ -58,7 +58,7 @@ describe("lockstep doctor", () => {
     })
   })
 
-  it("tells of certificates a month before they end", async () => {
+  it("reports certificates a month before they expire", async () => {
     using project = new Project()
     await writeManifest(project)
     const manifest = readManifest(project.path("lockstep.yaml"))
@@ -69,7 +69,7 @@ describe("lockstep doctor", () => {
     expect(after(4000)[0]).toContain("ca.pem ended on")
   })
 
-  it("finds what is wrong in what servers and replicas say", async () => {
+  it("finds problems in the reports of servers and replicas", async () => {
     using project = new Project()
     await writeManifest(project)
     const manifest = readManifest(project.path("lockstep.yaml"))

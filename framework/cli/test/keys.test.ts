@@ -24,7 +24,7 @@ async function withKeys(): Promise<Project> {
 }
 
 describe("lockstep keys", { timeout: 60_000 }, () => {
-  it("keeps secrets from other users, git and its output, and changes none the second time", async () => {
+  it("hides secrets from other users, git and its output, and changes none on a second run", async () => {
     using project = new Project({ "lockstep.yaml": MANIFEST })
     const { code, stdout, stderr } = await project.run("keys")
     const files = filesOf(project)
@@ -45,7 +45,7 @@ describe("lockstep keys", { timeout: 60_000 }, () => {
     expect([filesOf(project), modes()]).toEqual([files, new Set([0o600])])
   })
 
-  it("rotates and retires the key that is named, and no other", async () => {
+  it("rotates and retires only the named key", async () => {
     using project = await withKeys()
     expect(await project.run("keys", "--rotate", "shop")).toEqual({
       code: 0,
@@ -63,7 +63,7 @@ describe("lockstep keys", { timeout: 60_000 }, () => {
     })
   })
 
-  it("follows the manifest, and does not miss a secret that was handed out", async () => {
+  it("follows manifest changes, and does not regenerate a secret that was handed out", async () => {
     using project = await withKeys()
     rmSync(project.path("keys/caller-shop.key"))
     project.write("lockstep.yaml", MANIFEST.replace("r2", "r3").replace("127.0.0.1", "::1"))
@@ -76,7 +76,7 @@ describe("lockstep keys", { timeout: 60_000 }, () => {
     ["keys/authority.key", "shop"],
     ["keys/ca.key", "n0"],
     ["ca.pem", "shop"],
-  ])("changes nothing where %s is lost", async (lost, rotate) => {
+  ])("changes nothing if %s is lost", async (lost, rotate) => {
     using project = await withKeys()
     rmSync(project.path(lost))
     const files = filesOf(project)
@@ -87,7 +87,7 @@ describe("lockstep keys", { timeout: 60_000 }, () => {
     expect(filesOf(project)).toEqual(files)
   })
 
-  it.each([operatorConnectionOf, natsAccountsOf])("is what %o asks for without keys", (needs) => {
+  it.each([operatorConnectionOf, natsAccountsOf])("is suggested by %o if the keys are missing", (needs) => {
     using project = new Project({ "lockstep.yaml": MANIFEST })
     expect(() => needs(manifestOf(project))).toThrow(expect.objectContaining({ next: "lockstep keys" }))
   })

@@ -8,7 +8,7 @@ import { startClosed } from "./closed.ts"
 
 const PATIENT = { timeout: 30_000 }
 
-/** All that would be printed of the error, or "in". */
+/** Tries to connect. Returns "in" on success, otherwise the error as it would be printed. */
 function attempt(options: ConnectionOptions): Promise<string> {
   return openConnection(options).then(
     (connection) => connection.close().then(() => "in"),
@@ -16,8 +16,8 @@ function attempt(options: ConnectionOptions): Promise<string> {
   )
 }
 
-describe("a server that a manifest makes", { timeout: 60_000 }, () => {
-  it("lets in nobody without its key and TLS, and no error tells a secret", async () => {
+describe("a server configured from a manifest", { timeout: 60_000 }, () => {
+  it("rejects clients without a valid key and TLS, and no error leaks a secret", async () => {
     await using closed = await startClosed()
     const { keyFile, ...nobody } = closed.as("caller-shop")
     const [key, stranger] = [readFileSync(keyFile, "utf8"), generateKeyFileText()]
@@ -38,7 +38,7 @@ describe("a server that a manifest makes", { timeout: 60_000 }, () => {
     }
   })
 
-  it("may ask for a client's certificate, which the replica program has, too", async () => {
+  it("can require a client certificate, which the replica program supports", async () => {
     await using closed = await startClosed({
       edit: (config) => config.replace('"timeout"', '"verify": true, "timeout"'),
     })
@@ -63,11 +63,11 @@ describe("a server that a manifest makes", { timeout: 60_000 }, () => {
     const log = spawnSync(process.execPath, [join(service, "dist/main.js")], { env, ...PATIENT }).output.join(
       "",
     )
-    expect(log).toContain("UnknownGroup") // so it was let in
+    expect(log).toContain("UnknownGroup") // proves that the login succeeded
     expect(log).not.toMatch(/SU[A-Z2-7]{56}|PRIVATE KEY/)
   })
 
-  it("takes a new key and certificate without a disconnect, and drops a key that is retired", async () => {
+  it("reloads a rotated key and certificate without a disconnect, and rejects a retired key", async () => {
     await using closed = await startClosed()
     const { keyFile, ...nobody } = closed.as("caller-shop")
     const old = { ...nobody, key: readFileSync(keyFile, "utf8") }
@@ -83,7 +83,7 @@ describe("a server that a manifest makes", { timeout: 60_000 }, () => {
     expect([await attempt(old), reconnected]).toEqual(["in", []])
     await closed.reload({ retire: "shop" })
     await expect.poll(() => attempt(old), PATIENT).toContain("Authorization")
-    await expect.poll(() => reconnected, PATIENT).toEqual(["shop"]) // with what its file holds now
+    await expect.poll(() => reconnected, PATIENT).toEqual(["shop"]) // with the new key from its file
     await Promise.all([shop.flush(), office.flush()])
   })
 

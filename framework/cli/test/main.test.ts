@@ -3,7 +3,7 @@ import { Project } from "./program.ts"
 
 describe("the lockstep command", () => {
   it.each([["--help"], ["--version"], ["--completions", "bash"]])(
-    "answers %s on stdout, without colour",
+    "prints %s on stdout, without colour",
     async (...args) => {
       using project = new Project()
       const { code, stdout, stderr } = await project.run(...args)
@@ -13,7 +13,7 @@ describe("the lockstep command", () => {
     },
   )
 
-  it("tells a mistake on stderr, and ends with 2", async () => {
+  it("reports a usage error on stderr and exits with 2", async () => {
     using project = new Project()
     expect(await project.run("--colour")).toEqual({
       code: 2,

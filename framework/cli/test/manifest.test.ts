@@ -29,7 +29,7 @@ function read(text: string | Uint8Array) {
 }
 
 describe("a manifest", () => {
-  it("says what runs", () => {
+  it("is parsed, with defaults filled in", () => {
     const { partitions, log } = read(CLEAN)
     expect([partitions, log.maxBytes]).toEqual([4, 50 * 2 ** 30])
     expect(log.servers[2]).toEqual({
@@ -51,7 +51,7 @@ describe("a manifest", () => {
       "50G": CLEAN.replace("50GiB", "50G"),
       "50 gb": CLEAN.replace("50GiB", "50 gb"),
     }),
-  )("says the same with %s", (_, text) => {
+  )("is parsed identically with %s", (_, text) => {
     expect(read(text)).toEqual({ ...read(CLEAN), folder: expect.any(String), placeOf: expect.any(Function) })
   })
 
@@ -69,11 +69,11 @@ describe("a manifest", () => {
     ["copies: 3", "copies: 2", "5:11: log.copies must be 1, 3 or 5"],
     ["copies: 3", "copies: 5", "5:11: 5 copies need as many servers"],
     ["tls: { ca: ca.pem }", "", "8:25: a server off loopback needs TLS"],
-  ])("is refused with line and column where %j is %j", (right, wrong, told) => {
+  ])("is rejected with line and column if %j is replaced by %j", (right, wrong, told) => {
     expect(() => read(CLEAN.replace(right, wrong))).toThrow(`lockstep.yaml:${told}`)
   })
 
-  it("is refused in a legacy code page, and without its module", async () => {
+  it("is rejected in a legacy code page, or if its module is missing", async () => {
     expect(() => read(Buffer.from(`${CLEAN}data: /bücher`, "latin1"))).toThrow("save it as UTF-8")
     await expect(loadClasses(read(CLEAN))).rejects.toThrow("2:9: dist/actors.js cannot be loaded")
   })
@@ -96,13 +96,13 @@ class Account {
   }
 }
 
-describe("what a class promises", () => {
+describe("the fault tolerance of a class", () => {
   it.each([
     ["", "", []],
     [/ {2}- \{ name: r2.*\n/, "", ["Account needs 3 replicas, and there are 2"]],
     [/zone: b/g, "zone: A", ["zone a holds 2 replicas", "zone a may hold 2 of the log's 3 copies"]],
     ["copies: 3", "copies: 1", ["a log with 1 of 3 copies"]],
-  ])("is held against a manifest in which %s is %j", (right, wrong, told) => {
+  ])("is checked against a manifest in which %s is replaced by %j", (right, wrong, told) => {
     const found = findFaultToleranceGaps(read(CLEAN.replace(right, wrong)), { actors: [Account], mode })
     expect(found).toEqual(told.map((text) => expect.stringContaining(text)))
   })

@@ -2,7 +2,7 @@ import { expect, it } from "vitest"
 import { counter, Deployed, Load } from "./deployed.ts"
 import { writeManifest } from "./supervisor.ts"
 
-it("makes a leaderless group, upgrades it, and removes a replica under load", async () => {
+it("creates a leaderless group, upgrades it, and removes a replica under load", async () => {
   const mode = "leaderless({ n: 2, r: 2, w: 2, conflicts: lastWriteWins() })"
   await using group = new Deployed(counter({ mode }))
   const manifest = await group.render()
@@ -26,7 +26,7 @@ it("makes a leaderless group, upgrades it, and removes a replica under load", as
   expect(load.failures).toEqual([])
 })
 
-it("makes a multi-master group, upgrades it, and replaces a lost site", async () => {
+it("creates a multi-master group, upgrades it, and replaces a lost site", async () => {
   const mode = "multiMaster({ conflicts: lastWriteWins() })"
   await using group = new Deployed(counter({ mode }))
   const manifest = await group.render()

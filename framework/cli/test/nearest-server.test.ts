@@ -4,7 +4,7 @@ import { containerEnvironment } from "../src/render/image.ts"
 import { Project } from "./program.ts"
 import { writeManifest } from "./supervisor.ts"
 
-it("names a replica's nearest server first: on its host, or else in its zone", async () => {
+it("lists a replica's nearest server first: same host, otherwise same zone", async () => {
   using project = new Project({ "actors.js": "" })
   const servers = ["a", "a", "b"].map((zone, i) => ({ name: `n${i}`, host: `127.0.0.${i + 1}`, zone }))
   const replicas = [

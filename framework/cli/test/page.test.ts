@@ -17,7 +17,7 @@ function echoOn(replica: string) {
   return Echo
 }
 
-it("shows the call of a batch whose answers differ, as text, and to loopback's names only", async () => {
+it("shows the call with differing results, escapes it, and serves only loopback host names", async () => {
   await using stack = new AsyncDisposableStack()
   const { url: servers } = stack.use(await startServer())
   const replicas = ["r0", "r1", "r2"]

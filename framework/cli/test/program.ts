@@ -6,7 +6,7 @@ import { dirname, join } from "node:path"
 
 export const PROGRAM = join(import.meta.dirname, "../dist/main.js")
 
-/** A user's folder, in which `lockstep` is this clone as it was built last. */
+/** A temporary user project in which `lockstep` resolves to the last build of this repository. */
 export class Project implements Disposable {
   readonly folder = mkdtempSync(join(tmpdir(), "lockstep-project-"))
 
@@ -25,7 +25,7 @@ export class Project implements Disposable {
     writeFileSync(this.path(name), text)
   }
 
-  /** `lockstep …` as a process. `output` grows while it runs. */
+  /** Spawns `lockstep …`. `output` grows while the process runs. */
   start(...args: ReadonlyArray<string>) {
     const child = spawn(process.execPath, [PROGRAM, ...args], { cwd: this.folder })
     const output = { stdout: "", stderr: "" }

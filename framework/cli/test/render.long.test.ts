@@ -54,7 +54,7 @@ beforeAll(async () => {
 afterAll(() => project[Symbol.dispose]())
 
 describe("lockstep render", () => {
-  it("lists its files on stdout, and what to do next on stderr", () => {
+  it("lists its files on stdout and the next steps on stderr", () => {
     const well = {
       code: 0,
       stdout: expect.stringMatching(/^(deploy\/.+\n)+$/),
@@ -63,7 +63,7 @@ describe("lockstep render", () => {
     expect(ended).toEqual([well, well, well])
   })
 
-  it("puts secrets only into key files of mode 0600, and gives a host its own only", () => {
+  it("writes secrets only to key files of mode 0600, and gives each host only its own keys", () => {
     const files = found("deploy/**/*").filter((file) => statSync(project.path(file)).isFile())
     const secret = files.filter((file) => /SU[A-Z2-7]{56}|PRIVATE KEY/.test(read(file)))
     expect(secret).toEqual(found("deploy/**/*.key"))
@@ -74,7 +74,7 @@ describe("lockstep render", () => {
     ])
   })
 
-  it("keeps people's text as it is", () => {
+  it("escapes special characters in paths and names", () => {
     expect(readUnit(project.path(`deploy/${hostOf(0)}/lockstep-bank-replica-r0.service`))).toMatchObject({
       cwd: `/opt/${ODD}`,
       env: { LOCKSTEP_DATA_DIR: `/srv/${ODD}/bank/replica-r0` },
@@ -96,18 +96,21 @@ describe("lockstep render", () => {
     ["compose", {}, 2, "n0 needs a host name of its own"],
     ["kubernetes", {}, 2, "must be its pod, bank-nats-0.bank-nats-headless.default.svc"],
     ["kubernetes", { replicas: three("r").toReversed() }, 2, "replicas need names in a row"],
-  ])("refuses what %s could not run, and writes nothing (%#)", async (target, changes, code, told) => {
-    using own = new Project({ "actors.js": ACTORS })
-    await writeManifest(own, changes)
-    expect(await own.run("render", target)).toEqual({
-      code,
-      stdout: "",
-      stderr: expect.stringContaining(told),
-    })
-    expect(existsSync(own.path("deploy"))).toBe(false)
-  })
+  ])(
+    "rejects a manifest that %s cannot run, and writes nothing (%#)",
+    async (target, changes, code, told) => {
+      using own = new Project({ "actors.js": ACTORS })
+      await writeManifest(own, changes)
+      expect(await own.run("render", target)).toEqual({
+        code,
+        stdout: "",
+        stderr: expect.stringContaining(told),
+      })
+      expect(existsSync(own.path("deploy"))).toBe(false)
+    },
+  )
 
-  it("removes what is no longer rendered, and touches nobody else's file", async () => {
+  it("removes its own stale files, and leaves other files untouched", async () => {
     using own = new Project({ "deploy/compose/compose.yaml": "mine" })
     for (const prefix of ["old", "new"]) {
       await prepare(own, { replicas: three(prefix) })
@@ -120,7 +123,7 @@ describe("lockstep render", () => {
 })
 
 describe("rendered files", () => {
-  it("pass systemd-analyze, which must also be silent: it ends with 0 after a mistake", ({ skip }) => {
+  it("pass systemd-analyze without output, since it exits with 0 even on errors", ({ skip }) => {
     skip(systemd.isMissing, "systemd-analyze is not installed")
     const units = found("deploy/*/*.service")
     expect(units).toHaveLength(7)
@@ -144,7 +147,7 @@ describe("rendered files", () => {
 })
 
 describe("pods", () => {
-  it("start together, stop one at a time, and have time to drain", () => {
+  it("start in parallel, stop one at a time, and have time to drain", () => {
     expect(object("StatefulSet")).toMatchObject({
       replicas: 3,
       podManagementPolicy: "Parallel",
@@ -154,7 +157,7 @@ describe("pods", () => {
     expect(object("PodDisruptionBudget").maxUnavailable).toBe(1)
   })
 
-  it("of servers are reached by certified names, and ready only with current copies", () => {
+  it("of servers use the names in their certificates, and are ready only with current log copies", () => {
     const [values] = documents("kubernetes/nats-values.yaml")
     const certified = [0, 1, 2].map(
       (i) => new X509Certificate(read(`deploy/kubernetes/server-n${i}.pem`)).subjectAltName,
@@ -167,7 +170,7 @@ describe("pods", () => {
     ])
   })
 
-  it("of replicas live while their port is open, replaying or halted", () => {
+  it("of replicas are live while their port is open, even if replaying or halted", () => {
     const open = { tcpSocket: { port: 8080 } }
     expect(container()).toMatchObject({ startupProbe: open, livenessProbe: open })
   })
@@ -177,7 +180,7 @@ describe("pods", () => {
     [200, true, 1],
     [503, false, 1],
   ])(
-    "with /ready at %i and probation %s end their readiness probe with %i",
+    "with /ready at %i and probation %s exit their readiness probe with %i",
     async (status, onProbation, code) => {
       await using server = createServer((_, response) =>
         response.writeHead(status).end(JSON.stringify({ partitions: [{ onProbation }] })),

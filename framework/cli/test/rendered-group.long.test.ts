@@ -50,7 +50,7 @@ afterAll(async () => {
 })
 
 describe("a group of rendered units, step by step", () => {
-  it("starts cold, all at once, before there is a group", async () => {
+  it("starts all units at once, before the group is created", async () => {
     expect(await project.run("keys")).toMatchObject({ code: 0 })
     expect(await project.run("render", "systemd")).toMatchObject({ code: 0 })
     supervisor.start()
@@ -63,7 +63,7 @@ describe("a group of rendered units, step by step", () => {
       .toEqual({ code: 0, stdout: expect.stringMatching(/^(ok .+\n){11}$/), stderr: "" })
   })
 
-  it("shows no secret to ps, in arguments or environment, or in its logs", () => {
+  it("exposes no secret in process arguments, environment or logs", () => {
     const pids = Object.keys(supervisor.output).map((name) => supervisor.process(name).pid)
     const { stdout } = spawnSync("ps", ["eww", "-p", pids.join(",")], { encoding: "utf8" })
     expect(stdout).toContain("LOCKSTEP_KEY_FILE")
@@ -80,11 +80,12 @@ describe("a group of rendered units, step by step", () => {
     expect(await supervisor.stop("truncation")).toBe(0)
   })
 
-  it("answers throughout a rollout that waits for readiness", async () => {
+  it("serves calls throughout a rolling restart that waits for readiness", async () => {
     await using client = await caller()
     for (const [i, replica] of replicas.entries()) {
       expect(await supervisor.stop(`replica-${replica.name}`)).toBe(0)
-      expect(await client.actor(Counter, "rolled").add(1, "")).toBe(i + 1) // by the vote of the one before
+      // needs the vote of the previously restarted replica
+      expect(await client.actor(Counter, "rolled").add(1, "")).toBe(i + 1)
       supervisor.start()
       await ready(replica)
     }
@@ -96,7 +97,7 @@ describe("a group of rendered units, step by step", () => {
     await expect.poll(doctor, PATIENCE).toMatchObject({ code: 1, stdout })
   })
 
-  it("has a server pass the containers' readiness probe only with all that it missed", async () => {
+  it("passes a server's container readiness probe only after the server has caught up", async () => {
     await using client = await caller()
     for (let i = 0; i < 20; i++) await client.actor(Counter, "large").add(1, "x".repeat(100_000))
     const [{ logs }, [port]] = [await survey(operator()), await findFreePorts(1)]
@@ -112,7 +113,7 @@ describe("a group of rendered units, step by step", () => {
     expect(Number(held)).toBeGreaterThanOrEqual(logs[0]?.lastSeq ?? Number.NaN)
   })
 
-  it("fails the doctor for what was changed by hand", async () => {
+  it("fails the doctor after unsafe manual changes", async () => {
     await supervisor.stop("server-n2")
     edit("deploy/localhost/server-n2.conf", /"always"/, '"2m", "max_file_store": 33554432')
     edit("deploy/localhost/lockstep-bank-replica-r0.service", /TimeoutStopSec=\d+/, "TimeoutStopSec=10")

@@ -9,7 +9,7 @@ const PAYLOAD_BYTES = 64 * 1024
 /** Close to the largest argument that a client accepts: the signature has to fit beside it. */
 const PIECE = new Uint8Array(PAYLOAD_BYTES - 2750)
 
-it.for(FOUR_MODES)("a signed %s group returns answers that exceed max_payload", async ([, mode]) => {
+it.for(FOUR_MODES)("a signed %s group returns results that exceed max_payload", async ([, mode]) => {
   const Wallet = walletIn(mode)
   await using stack = new AsyncDisposableStack()
   const { as, project } = stack.use(

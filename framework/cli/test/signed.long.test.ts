@@ -68,7 +68,7 @@ async function startSigned(kind: keyof typeof MODES = "stateMachine") {
     counter: client.actor(Counter, "a"),
     open: async (holder: Parameters<typeof as>[0]) => all.use(await openConnection(as(holder))),
     signer: ({ key }: Connection) => signerOf(key, logIdentityOf(group, 0)) ?? assert.fail("it cannot sign"),
-    /** Waits until the replicas together have passed over so many messages. */
+    /** Waits until the replicas have discarded `count` malformed messages in total. */
     garbage: (count: number) =>
       expect
         .poll(() => hosts.reduce((sum, { status }) => sum + (status[0]?.malformed ?? 0), 0), PATIENT)
@@ -92,7 +92,7 @@ async function lastBatch({ nats }: Connection): Promise<{ subject: string; bytes
 }
 
 describe("a signed group", () => {
-  it("states its contract to a caller", async () => {
+  it("reports its contract to a caller", async () => {
     await using group = await startSigned()
     await using client = await connect(group.as("caller-office"))
     await expect(async () => client.actor(walletIn(MODES.multiMaster), "a").deposit(1n)).rejects.toThrow(
@@ -101,7 +101,7 @@ describe("a signed group", () => {
     expect(await client.actor(group.Counter, "a").add()).toBe(1)
   })
 
-  it("executes no batch in another caller's name, and no replayed one", async () => {
+  it("executes neither a batch forged in another caller's name nor a replayed one", async () => {
     await using group = await startSigned()
     expect(await group.counter.add()).toBe(1)
     const { subject, bytes } = await lastBatch(await group.open("operator"))
@@ -112,29 +112,32 @@ describe("a signed group", () => {
     expect(await group.counter.add()).toBe(2)
   })
 
-  it.each(["primaryBackup", "multiMaster", "leaderless"] as const)("does the same with %s", async (kind) => {
-    await using group = await startSigned(kind)
-    const heard: Array<{ subject: string; to: ReplicaId; bytes: Uint8Array }> = []
-    const ears = await Promise.all(
-      REPLICAS.map(ReplicaId).map(async (to) => {
-        const ear = await group.open(`replica-${to}`)
-        ear.subscribe(`ask.main.0.${to}`, (subject, bytes) => heard.push({ subject, to, bytes }))
-        return ear
-      }),
-    )
-    await Promise.all(ears.map((ear) => ear.flush()))
-    expect(await group.counter.add()).toBe(1)
-    await Promise.all(ears.map((ear) => ear.close()))
-    expect(heard.some(({ bytes }) => Buffer.from(bytes).includes("Counter"))).toBe(true)
-    const office = await group.open("caller-office")
-    for (const { subject, to, bytes } of heard)
-      for (const sent of [bytes, unsigned(bytes), group.signer(office).signRequest(to, unsigned(bytes))])
-        office.publish(subject, sent)
-    await group.garbage(2 * heard.length)
-    expect(await group.counter.add()).toBe(2)
-  })
+  it.each(["primaryBackup", "multiMaster", "leaderless"] as const)(
+    "executes neither forged nor replayed requests with %s",
+    async (kind) => {
+      await using group = await startSigned(kind)
+      const heard: Array<{ subject: string; to: ReplicaId; bytes: Uint8Array }> = []
+      const ears = await Promise.all(
+        REPLICAS.map(ReplicaId).map(async (to) => {
+          const ear = await group.open(`replica-${to}`)
+          ear.subscribe(`ask.main.0.${to}`, (subject, bytes) => heard.push({ subject, to, bytes }))
+          return ear
+        }),
+      )
+      await Promise.all(ears.map((ear) => ear.flush()))
+      expect(await group.counter.add()).toBe(1)
+      await Promise.all(ears.map((ear) => ear.close()))
+      expect(heard.some(({ bytes }) => Buffer.from(bytes).includes("Counter"))).toBe(true)
+      const office = await group.open("caller-office")
+      for (const { subject, to, bytes } of heard)
+        for (const sent of [bytes, unsigned(bytes), group.signer(office).signRequest(to, unsigned(bytes))])
+          office.publish(subject, sent)
+      await group.garbage(2 * heard.length)
+      expect(await group.counter.add()).toBe(2)
+    },
+  )
 
-  it("takes no roster that the operator has not signed, and nothing through a reply subject", async () => {
+  it("ignores rosters that the operator has not signed, and entries injected through a reply subject", async () => {
     await using group = await startSigned()
     const [r0, operator] = [await group.open("replica-r0"), await group.open("operator")]
     const roster = encodeReconfiguration({
@@ -156,7 +159,7 @@ describe("a signed group", () => {
     expect(await group.counter.add()).toBe(1)
   })
 
-  it("hears no entry that a replica has delivered as another's vote", async () => {
+  it("ignores log entries that a replica redirects to another replica's vote subject", async () => {
     await using group = await startSigned()
     await group.counter.add()
     const [r0, shop] = [await group.open("replica-r0"), await group.open("caller-shop")]
@@ -174,7 +177,7 @@ describe("a signed group", () => {
     expect(heard).toEqual([])
   })
 
-  it("keeps its log where a reply subject or a consumer names a purge or a deletion", async () => {
+  it("keeps its log if a reply subject or a consumer targets the purge or delete API", async () => {
     await using group = await startSigned()
     await group.counter.add()
     const [office, operator] = [await group.open("caller-office"), await group.open("operator")]
@@ -197,7 +200,7 @@ describe("a signed group", () => {
     )
   })
 
-  it("tells no caller another's answers, whatever it subscribes to", async () => {
+  it("delivers no caller's replies to another caller, whatever that caller subscribes to", async () => {
     await using group = await startSigned()
     const [office, heard] = [await group.open("caller-office"), new Array<string>()]
     for (const subject of [">", "vote.main.*.>", "answer.main.>", "answer.main.*.>", "answer.main.*.*.*"])
@@ -208,7 +211,7 @@ describe("a signed group", () => {
     expect(heard).toEqual([])
   })
 
-  it("serves others during a flood of forgeries, and keeps none of it", async () => {
+  it("serves other callers during a flood of forgeries, in bounded memory", async () => {
     await using group = await startSigned()
     const office = await group.open("caller-office")
     const forged = group.signer(office).signEntry("client.office--other", Buffer.alloc(2 ** 17))
@@ -219,13 +222,13 @@ describe("a signed group", () => {
           office.publish(subject, forged)
       expect((await Promise.all([group.counter.add(), office.flush()]))[0]).toBe(round)
     }
-    // near a gigabyte: the server drops questions for which a replica is too slow
+    // The flood is close to a gigabyte. The server drops requests that a replica is too slow to read.
     for (const replica of group.hosts)
       await expect.poll(() => replica.status[0]?.malformed, PATIENT).toBeGreaterThanOrEqual(2000)
     expect(process.resourceUsage().maxRSS - beforeKb).toBeLessThan(400 * 1024)
   })
 
-  it("lets the operator truncate, and hand over", async () => {
+  it("lets the operator truncate the log and hand over", async () => {
     await using voting = await startSigned()
     for (let i = 0; i < 30; i++) await voting.counter.add()
     const truncate = () =>
@@ -237,7 +240,7 @@ describe("a signed group", () => {
     expect(await led.counter.add()).toBe(2)
   })
 
-  it("says which key it needs, and is never taken for an unsigned one", async () => {
+  it("names the key it needs, and is never mistaken for an unsigned group", async () => {
     await using group = await startSigned()
     const operator = group.as("operator")
     await expect(connect(operator)).rejects.toThrow("the key is of operator")
@@ -252,7 +255,7 @@ describe("a signed group", () => {
     await expect(createGroup({ ...operator, ...GROUP, group: "open", signed: true })).rejects.toThrow(
       "issued by nobody",
     )
-    // earlier releases refuse a log without it
+    // Earlier releases reject a log without `log_id`.
     const info = await (
       await group.open("operator")
     ).nats.request("$JS.API.STREAM.INFO.LOG_main_0", "", PATIENT)

@@ -1,5 +1,7 @@
-// What signatures cost: a caller and three voting replicas in this process, one server with TLS. Processor time, so that a busy machine matters less.
-//   npx node --conditions=@lockstep/source --import ./infra/scripts/ts-hooks.mjs framework/cli/test/signing-cost.ts
+// Measures the cost of signatures: a caller and three voting replicas in this process, one server with TLS.
+// Reports CPU time, which is less sensitive to machine load.
+//   npx node --conditions=@lockstep/source --import ./infra/scripts/ts-hooks.mjs \
+//     framework/cli/test/signing-cost.ts
 import { Command, connect, createGroup, host, Replicated, stateMachine } from "lockstep"
 import { REPLICAS, startClosed } from "./closed.ts"
 
@@ -16,7 +18,7 @@ class Counter {
 const BATCHES = 500
 const log = { copies: 1, maxBytes: 2 ** 30, maxEntryBytes: 2 ** 20 } as const
 
-// the first two warm up
+// The first two runs are warm-up.
 for (const signed of [false, true, false, true, false, true]) {
   await using stack = new AsyncDisposableStack()
   const { as } = stack.use(await startClosed())

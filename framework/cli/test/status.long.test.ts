@@ -19,7 +19,7 @@ function counterBy(step: number) {
   return Counter
 }
 
-it("follows a group with keys from before it is made until it is down", async () => {
+it("reports the status of a signed group from before its creation until it is down", async () => {
   const [port = 0] = await findFreePorts(1)
   const replicas = ["r0", "r1", "r2"]
   using project = new Project({

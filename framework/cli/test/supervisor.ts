@@ -7,7 +7,7 @@ import { stringify } from "yaml"
 import { CLI_PROGRAM, REPLICA_PROGRAM } from "../src/render/replica.ts"
 import { PROGRAM, type Project } from "./program.ts"
 
-/** For `actors.js`: a class that needs three replicas. */
+/** Source of `actors.js`: a class that needs three replicas. */
 export const ACTORS = `import { Command, Replicated, stateMachine } from "lockstep"
 export class Counter {
   value = 0
@@ -20,7 +20,10 @@ Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultM
 export const actors = [Counter]
 `
 
-/** Writes `lockstep.yaml`: three servers and three replicas with TLS, on free loopback ports. To change it, pass what it yields in again. */
+/**
+ * Writes `lockstep.yaml`: three servers and three replicas with TLS, on free loopback ports. To change the
+ * manifest, edit the result and pass it back as `changes`.
+ */
 export async function writeManifest(project: Pick<Project, "write">, changes: object = {}) {
   const ports = await findFreePorts(9)
   const [host, zones] = ["localhost", ["a", "b", "c"]]
@@ -45,19 +48,25 @@ export async function writeManifest(project: Pick<Project, "write">, changes: ob
   return manifest
 }
 
-/** Runs rendered units as plain processes of this user, and starts again what ends. Units are called `server-n0`, `replica-r0`, `truncation`. */
+/**
+ * Runs rendered units as plain processes of the current user, and restarts them when they exit. Units are
+ * named `server-n0`, `replica-r0`, `truncation`.
+ */
 export class Supervisor implements AsyncDisposable {
-  /** What each has written, in all its lives. */
+  /** Output of each unit, across restarts. */
   readonly output: Record<string, string> = {}
   readonly #out: string
   readonly #running = new Map<string, ChildProcess>()
 
-  /** `out`: where `lockstep render systemd` writes. */
+  /** `out` is the output folder of `lockstep render systemd`. */
   constructor(out: string) {
     this.#out = out
   }
 
-  /** These, or all servers and replicas that are rendered now. Leaves alone what runs, and waits for nothing. */
+  /**
+   * Starts the named units, by default all rendered servers and replicas. Skips running units and does not
+   * wait.
+   */
   start(...names: ReadonlyArray<string>): void {
     const units = this.#units()
     for (const name of names.length > 0 ? names : [...units.keys()].filter((one) => one !== "truncation")) {
@@ -67,7 +76,7 @@ export class Supervisor implements AsyncDisposable {
     }
   }
 
-  /** It stays down. Yields its exit code. */
+  /** Stops a unit without restarting it. Returns the exit code. */
   async stop(name: string, signal: NodeJS.Signals = "SIGTERM"): Promise<number | null> {
     const child = this.process(name)
     this.#running.delete(name)
@@ -75,7 +84,7 @@ export class Supervisor implements AsyncDisposable {
     return child.exitCode
   }
 
-  /** Every server reads its configuration again. */
+  /** Makes every server reload its configuration. */
   reload(): void {
     for (const [name, child] of this.#running) if (name.startsWith("server-")) child.kill("SIGHUP")
   }
@@ -134,7 +143,7 @@ export function readUnit(file: string) {
   }
 }
 
-/** In place of what a host has installed. */
+/** Maps a program that a deployed host would have installed to its local equivalent. */
 function onThisMachine(word: string, cwd: string): string {
   if (word === "node") return process.execPath
   if (word === "nats-server") return findServerBinary()

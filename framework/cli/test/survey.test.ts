@@ -15,7 +15,7 @@ class Counter {
   }
 }
 
-it("tells what replicas and logs say, and who is silent", async () => {
+it("collects the state of replicas and logs, and lists replicas that do not reply", async () => {
   using project = new Project()
   await using group = await develop([Counter])
   const { servers } = group
@@ -32,7 +32,7 @@ it("tells what replicas and logs say, and who is silent", async () => {
   })
 })
 
-it("hears no complaint of a replica that may not use its subjects", async () => {
+it("lists a replica without access to the status subjects as silent, and causes no `forbidden` event", async () => {
   const config = readFileSync(join(import.meta.dirname, "../../../infra/nats/development.conf"), "utf8")
   const user = '{ user: r0, password: r0, permissions: { subscribe: { deny: ["status.*"] } } }'
   using project = new Project({

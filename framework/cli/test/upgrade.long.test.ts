@@ -4,7 +4,7 @@ import { writeManifest } from "./supervisor.ts"
 
 const refused = (text: string | RegExp) => ({ code: 3, stderr: expect.stringMatching(text) })
 
-describe("a group that votes", { timeout: 180_000 }, () => {
+describe("a state-machine group", { timeout: 180_000 }, () => {
   const group = new Deployed()
   const { project, supervisor } = group
   const BONUS = counter({ add: "return (this.value += amount + 1)" })
@@ -15,14 +15,14 @@ describe("a group that votes", { timeout: 180_000 }, () => {
   }, 60_000)
   afterAll(() => group[Symbol.asyncDispose]())
 
-  it("is made once, and not by a dry run", async () => {
+  it("is created once, and not by a dry run", async () => {
     const step = "create group bank: partitions 1, copies 3, voters r0, r1, r2\n"
     expect(await group.succeed("apply", "--dry-run")).toBe(step)
     expect(await group.succeed("apply")).toBe(step)
     expect(await group.succeed("apply")).toBe("")
   })
 
-  it("refuses what cannot be applied before its first step, and lets its log grow", async () => {
+  it("rejects an impossible change before the first step, and lets its log grow", async () => {
     const log = { ...manifest.log, maxBytes: "128MiB" }
     const renamed = log.servers.map((one) => ({ ...one, name: one.name.replace("2", "3") }))
     for (const [change, why] of [
@@ -42,13 +42,13 @@ describe("a group that votes", { timeout: 180_000 }, () => {
     expect((await group.survey()).logs).toMatchObject([{ bytesMax: 134_217_728 }])
   })
 
-  it("is not upgraded without evidence, nor to new fields without a version", async () => {
+  it("is not upgraded without calls to compare, nor to new fields without a new version", async () => {
     expect(await group.upgrade(BONUS).ended).toMatchObject(refused("could compare 0 calls"))
     const forgotten = counter({ fields: "value = 0; notes = []" })
     expect(await group.upgrade(forgotten).ended).toMatchObject(refused("also has `notes`"))
   })
 
-  it("shows a difference in a call of the past, unless that is accepted", async () => {
+  it("blocks an upgrade that changes a past call's result, unless the change is accepted", async () => {
     await using caller = await group.caller()
     await caller.add("ada")
     expect(await group.upgrade(BONUS, "--watch", "0", "--old", "actors.js").ended).toMatchObject(
@@ -64,7 +64,7 @@ describe("a group that votes", { timeout: 180_000 }, () => {
     expect(group.restarts).toEqual([])
   })
 
-  it("stops where the restart command fails", async () => {
+  it("stops an upgrade if the restart command fails", async () => {
     const { ended } = group.upgrade(counter({ before: "// new" }), "--restart", "exit 7 # {replica}")
     expect(await ended).toMatchObject({
       code: 4,
@@ -72,7 +72,7 @@ describe("a group that votes", { timeout: 180_000 }, () => {
     })
   })
 
-  it("loses one replica at most to a build that never gets ready, and goes back", async () => {
+  it("loses at most one replica to a build that never becomes ready, and rolls back", async () => {
     await using caller = await group.caller()
     const old = (await group.survey()).replicas[0]?.build
     const broken = counter({ before: "if (process.env.LOCKSTEP_REPLICA) throw new Error('not here')" })
@@ -89,24 +89,31 @@ describe("a group that votes", { timeout: 180_000 }, () => {
   })
 })
 
-it("says that a primary has no gate, and restarts it last", { timeout: 180_000 }, async () => {
-  const mode = 'primaryBackup({ replication: "synchronous" })'
-  await using group = new Deployed(counter({ mode }))
-  await group.render()
-  group.supervisor.start()
-  await group.succeed("apply")
-  await using caller = await group.caller()
-  await using load = new Load(caller.add)
-  const primary = (await group.survey()).replicas[0]?.partitions[0]?.term?.primary
-  using misreading = group.upgrade(counter({ mode, fields: "value = 0; fee = 2" }), "--watch", "0")
-  expect(await misreading.ended).toMatchObject({
-    code: 3,
-    stderr: expect.stringMatching(/Counter.*`fee` is new.*version 2/),
-  })
-  expect(group.restarts).toEqual([])
-  using upgrade = group.upgrade(counter({ mode, before: "// new" }))
-  expect(await upgrade.ended).toMatchObject({ code: 0, stderr: expect.stringContaining("There is no gate") })
-  await load.round()
-  expect(group.restarts.slice(2)).toEqual([primary])
-  expect(load.failures).toEqual([])
-})
+it(
+  "reports that primary-backup has no upgrade gate, and restarts the primary last",
+  { timeout: 180_000 },
+  async () => {
+    const mode = 'primaryBackup({ replication: "synchronous" })'
+    await using group = new Deployed(counter({ mode }))
+    await group.render()
+    group.supervisor.start()
+    await group.succeed("apply")
+    await using caller = await group.caller()
+    await using load = new Load(caller.add)
+    const primary = (await group.survey()).replicas[0]?.partitions[0]?.term?.primary
+    using misreading = group.upgrade(counter({ mode, fields: "value = 0; fee = 2" }), "--watch", "0")
+    expect(await misreading.ended).toMatchObject({
+      code: 3,
+      stderr: expect.stringMatching(/Counter.*`fee` is new.*version 2/),
+    })
+    expect(group.restarts).toEqual([])
+    using upgrade = group.upgrade(counter({ mode, before: "// new" }))
+    expect(await upgrade.ended).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining("There is no gate"),
+    })
+    await load.round()
+    expect(group.restarts.slice(2)).toEqual([primary])
+    expect(load.failures).toEqual([])
+  },
+)

@@ -22,13 +22,13 @@ export class Purse {
     return this.coins
   }
 
-  /** A decorator is missing. */
+  /** Deliberately undecorated. */
   isEmpty(): boolean {
     return this.coins === 0
   }
 }
 
-/** Hosted by nobody. */
+/** A class that no replica hosts. */
 @Replicated({ name: "test/Ghost", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
 export class Ghost {
   @Query()

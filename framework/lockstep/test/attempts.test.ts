@@ -4,10 +4,10 @@ import { describe, expect, it } from "vitest"
 import { CommandAttempts } from "../src/command-attempts.ts"
 
 const client = {} as Client
-/** Where nobody retries. */
+/** The metadata of a first attempt, outside any retry. */
 const PLAIN = { input: undefined }
 
-describe("a command of which nobody can know whether it was executed", () => {
+describe("a command whose session has expired", () => {
   let sent = 0
   const send = (): Promise<never> => {
     sent++
@@ -16,18 +16,18 @@ describe("a command of which nobody can know whether it was executed", () => {
   const attempts = (amount: number, idempotencyKey?: string): CommandAttempts =>
     new CommandAttempts({ client, callee: ["Purse", "p", "put"], idempotencyKey, args: [amount], send })
 
-  it("is not sent again by a retry", async () => {
+  it("is not resent by a retry", async () => {
     const first = attempts(1)
     const error: unknown = await first.run(PLAIN).catch((cause: unknown) => cause)
     await expect(first.run({ input: error })).rejects.toBe(error)
     await expect(attempts(1).run({ input: error })).rejects.toBe(error)
     expect(sent).toBe(1)
-    await expect(attempts(2).run({ input: error })).rejects.not.toBe(error) // another command
-    await expect(first.run(PLAIN)).rejects.not.toBe(error) // and so is one that is run for itself
+    await expect(attempts(2).run({ input: error })).rejects.not.toBe(error) // a different command
+    await expect(first.run(PLAIN)).rejects.not.toBe(error) // a run outside a retry is a new command too
     expect(sent).toBe(3)
   })
 
-  it("is sent again by a retry where it has an idempotency key, by which the actor knows", async () => {
+  it("is resent by a retry if it has an idempotency key", async () => {
     sent = 0
     const first = attempts(1, "order-17")
     const error: unknown = await first.run(PLAIN).catch((cause: unknown) => cause)
@@ -36,7 +36,7 @@ describe("a command of which nobody can know whether it was executed", () => {
     expect(sent).toBe(3)
   })
 
-  it("does not end later ones in a program that was run again for it, and goes on", async () => {
+  it("does not fail later equal commands of the retried program", async () => {
     const error: unknown = await attempts(1)
       .run(PLAIN)
       .catch((cause: unknown) => cause)
@@ -46,8 +46,8 @@ describe("a command of which nobody can know whether it was executed", () => {
   })
 })
 
-describe("a command that was interrupted", () => {
-  it("is gone on with by the attempts that follow, and by nothing that runs beside it", async () => {
+describe("an interrupted command", () => {
+  it("is resumed by the next attempt, and not by concurrent runs", async () => {
     let sent = 0
     const put = new CommandAttempts({ client, callee: [], args: [], send: () => Promise.resolve(++sent) })
     const interrupt = (): void => put.interrupted(put.run(PLAIN))
@@ -55,7 +55,7 @@ describe("a command that was interrupted", () => {
     interrupt()
     const retrying = { input: new Error("timeout") }
     expect(await Promise.all([put.run(retrying), put.run(retrying)])).toEqual([2, 1])
-    interrupt() // by another caller, who knows that it takes effect all the same
+    interrupt() // by another caller, which expects the command to take effect anyway
     expect(await put.run(retrying)).toBe(4)
     expect(await put.run({ input: new Error("timeout") })).toBe(3)
   })

@@ -13,12 +13,12 @@ import {
 import type { CallError, EffectActorClient, EffectClient } from "lockstep/effect"
 import { describe, expect, expectTypeOf, it } from "vitest"
 
-// Checked by the compiler (tsconfig.test.json): nothing here is called.
+// Type tests, checked by the compiler (tsconfig.test.json). The functions are never called.
 
 type Retry<Of extends { readonly retry: unknown }> = (client: Of, error: NoQuorum) => void
 
 describe("retry", () => {
-  it("returns what the caller says that the call returns, and otherwise nobody knows", () => {
+  it("returns the type that the caller specifies, otherwise `unknown`", () => {
     const promised: Retry<Client> = (client, error) => {
       expectTypeOf(client.retry<number>(error)).toEqualTypeOf<Promise<number>>()
       expectTypeOf(client.retry(error)).toEqualTypeOf<Promise<unknown>>()
@@ -32,15 +32,15 @@ describe("retry", () => {
     expect([promised, effects]).toHaveLength(2)
   })
 
-  it("may be a stand-in that knows of no types", () => {
+  it("can be implemented by a non-generic stub", () => {
     const promised: Pick<Client, "retry"> = { retry: async (error) => error.missing }
     const effects: Pick<EffectClient, "retry"> = { retry: (error) => Effect.succeed(error.missing) }
     expect([promised, effects]).toHaveLength(2)
   })
 })
 
-describe("the client whose calls are Effects", () => {
-  it("has all overloads of a method", () => {
+describe("the Effect client", () => {
+  it("keeps all overloads of a method", () => {
     class Settings {
       get(key: "limit"): number
       get(key: "owner"): string
@@ -56,7 +56,7 @@ describe("the client whose calls are Effects", () => {
     expect(calls).toBeTypeOf("function")
   })
 
-  it("has functions, though its class is not known yet", () => {
+  it("has function-typed members even if the class is a type parameter", () => {
     type Run<Of, Name extends keyof EffectActorClient<Of>> = ReturnType<EffectActorClient<Of>[Name]>
     interface Purse {
       put(coins: number): string
@@ -68,7 +68,7 @@ describe("the client whose calls are Effects", () => {
 const replication = "synchronous"
 const masked = { faults: 1, faultModel: "byzantine" } as const
 
-describe("a class that says its mode itself", () => {
+describe("a class with a static `mode`", () => {
   @Replicated({ name: "test/Stock", version: 1 })
   class Stock {
     static readonly mode = primaryBackup({ replication })
@@ -86,7 +86,7 @@ describe("a class that says its mode itself", () => {
     }
   }
 
-  it("has clients that can be asked for what the mode can promise, and nothing else", () => {
+  it("has clients that accept only the read options of that mode", () => {
     const asked = (client: Pick<Client, "actor"> | EffectClient) => {
       client.actor(Purse, "a", { reads: "linearizable" })
       // @ts-expect-error: every query has a place in the log's order
@@ -102,7 +102,7 @@ describe("a class that says its mode itself", () => {
     expect([asked, typed]).toHaveLength(2)
   })
 
-  it("can have asynchronous commands only where one replica executes", () => {
+  it("can have asynchronous commands only if a single replica executes", () => {
     // @ts-expect-error "a command or query of this mode must be synchronous: total"
     @Replicated({ name: "test/Late", version: 1 })
     class Late {
@@ -123,7 +123,7 @@ describe("a class that says its mode itself", () => {
     expect([Late, Lost]).toHaveLength(2)
   })
 
-  it("is one of many: of others the compiler knows no mode, and the call is checked", () => {
+  it("is optional: clients of other classes accept any read option at compile time", () => {
     @Replicated({ name: "test/Account", version: 1, mode: stateMachine(masked) })
     class Account {
       static readonly mode = "its own business"

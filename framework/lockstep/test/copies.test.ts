@@ -3,7 +3,7 @@ import * as ourEffects from "lockstep/effect"
 import * as ourTests from "lockstep/testing"
 import { beforeAll, describe, expect, it, vi } from "vitest"
 
-// Two copies in one process, as a service has them whose module of actors was bundled, or installed with a Lockstep of its own.
+// Loads a second copy of Lockstep, as in a service whose actor module bundles or installs its own copy.
 let theirs: Readonly<Record<string, unknown>>
 let host: typeof import("lockstep/develop")
 
@@ -12,7 +12,7 @@ beforeAll(async () => {
   host = await import("lockstep/develop")
   theirs = {
     ...(await import("lockstep/effect")),
-    ...(await import("lockstep")), // its `connect` is the one that is called below
+    ...(await import("lockstep")), // overrides the Effect `connect`
     ...(await import("lockstep/testing")),
   }
 })
@@ -23,17 +23,17 @@ const errors = Object.entries({ ...ours, ...ourEffects, ...ourTests }).flatMap(
   ([name, value]: [string, unknown]) =>
     typeof value === "function" && value.prototype instanceof Error
       ? [[name, value as ErrorClass] as const]
-      : [], // just seen
+      : [], // checked just above
 )
 
-/** An error of that class, whatever its constructor wants. */
+/** Creates an error of `errorClass` without calling its constructor. */
 function errorOf(errorClass: unknown): unknown {
   const { prototype } = errorClass as ErrorClass
   return Object.setPrototypeOf(new Error("of another copy"), prototype)
 }
 
-describe("an error of another copy of Lockstep", () => {
-  it.each(errors)("is an instance of %s if it is one of theirs, and of no other", (name, ourClass) => {
+describe("an error from another copy of Lockstep", () => {
+  it.each(errors)("is an instance of the matching class %s, and of no unrelated class", (name, ourClass) => {
     const error = errorOf(theirs[name])
     expect(theirs[name]).not.toBe(ourClass)
     const matching = errors.flatMap(([other, errorClass]) => (error instanceof errorClass ? [other] : []))
@@ -41,7 +41,7 @@ describe("an error of another copy of Lockstep", () => {
     expect(matching.toSorted()).toEqual((isOfCall ? ["LockstepError", name] : [name]).toSorted())
   })
 
-  it("is no instance of what a user has derived, which its own errors are", () => {
+  it("is not an instance of a user's subclass, unlike that subclass's own errors", () => {
     class SeatTaken extends ours.ActorError<"SeatTaken"> {}
     class Refused extends SeatTaken {}
     const error = new Refused("SeatTaken")
@@ -71,10 +71,10 @@ class Seats {
   }
 }
 
-describe("a class that one copy of Lockstep decorates", () => {
-  it("is hosted by the other, and its errors arrive as everybody's", async () => {
+describe("a class decorated by one copy of Lockstep", () => {
+  it("can be hosted by another copy, and its errors pass `instanceof`", async () => {
     await using group = await host.develop([Seats])
-    const connect = theirs["connect"] as typeof ours.connect // the same sources
+    const connect = theirs["connect"] as typeof ours.connect // same sources
     await using client = await connect({ servers: group.servers })
     const seats = client.actor(Seats, "matinee")
     expect(await seats.book()).toBe(0)

@@ -8,7 +8,7 @@ import * as testing from "lockstep/testing"
 import * as yjs from "lockstep/yjs"
 import { describe, expect, it } from "vitest"
 
-/** What users import, as values. Adding to it is easy; taking away breaks somebody. */
+/** The public runtime exports. Removing one is a breaking change. */
 const VALUES = {
   lockstep: [
     "ActorError",
@@ -129,8 +129,8 @@ const TYPES = {
 
 const root = new URL("../", import.meta.url)
 
-describe("the public door", () => {
-  it("exports these values and no others", () => {
+describe("the public API", () => {
+  it("exports exactly these values", () => {
     const names = (module: object) => Object.keys(module).toSorted()
     expect({
       lockstep: names(lockstep),
@@ -142,7 +142,7 @@ describe("the public door", () => {
     }).toEqual(VALUES)
   })
 
-  it.each(Object.entries(TYPES))("exports from %s.ts these types and no others", (file, types) => {
+  it.each(Object.entries(TYPES))("exports exactly these types from %s.ts", (file, types) => {
     const source = readFileSync(new URL(`src/${file}.ts`, root), "utf8")
     const exported = [...source.matchAll(/^export \{(.*?)\}/gms)].flatMap(([, names = ""]) =>
       names.split(","),
@@ -167,7 +167,7 @@ describe("the public door", () => {
     },
   )
 
-  it("has the sub paths that package.json says, and each can be imported as it is built", () => {
+  it("has the subpaths listed in package.json, each importable from the build", () => {
     const { exports }: { readonly exports: object } = JSON.parse(
       readFileSync(new URL("package.json", root), "utf8"),
     )

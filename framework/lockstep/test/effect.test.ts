@@ -7,7 +7,7 @@ import { Ghost, Purse } from "./actors.ts"
 
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 
-/** A group of three replicas, as a service. */
+/** A group of three replicas, as an Effect service. */
 class Group extends Context.Service<Group, Development>()("test/Group") {
   static readonly layer = Layer.effect(
     Group,
@@ -26,7 +26,7 @@ const connected = Layer.unwrap(
 ).pipe(Layer.provideMerge(Group.layer))
 
 layer(connected, { excludeTestServices: true })("a client that is a service", (it) => {
-  it.effect("answers calls, once for each time that they are run", () =>
+  it.effect("executes a call each time its Effect is run", () =>
     Effect.gen(function* () {
       const { actor } = yield* Lockstep
       const put = actor(Purse, "p").put(2)
@@ -36,7 +36,7 @@ layer(connected, { excludeTestServices: true })("a client that is a service", (i
     }),
   )
 
-  it.effect("fails with what an actor throws, by its code and data", () =>
+  it.effect("fails with the code and data of the error that an actor throws", () =>
     Effect.gen(function* () {
       const { actor } = yield* Lockstep
       const refused = yield* actor(Purse, "poor")
@@ -66,7 +66,7 @@ layer(connected, { excludeTestServices: true })("a client that is a service", (i
     }),
   )
 
-  it.effect("stops waiting when it is interrupted, and answers the next call", () =>
+  it.effect("stops waiting when interrupted, and serves the next call", () =>
     Effect.gen(function* () {
       const { actor } = yield* Lockstep
       const purse = actor(Purse, "interrupted")
@@ -75,11 +75,11 @@ layer(connected, { excludeTestServices: true })("a client that is a service", (i
       yield* Fiber.interrupt(fiber)
       const exit = yield* Fiber.await(fiber)
       expect(Exit.isFailure(exit) && Cause.hasInterruptsOnly(exit.cause)).toBe(true)
-      expect([1, 2]).toContain(yield* purse.put(1)) // what was sent takes effect all the same
+      expect([1, 2]).toContain(yield* purse.put(1)) // a command that was already sent still takes effect
     }),
   )
 
-  it.effect("is the same connection for code that uses promises", () =>
+  it.effect("shares its connection with the promise client", () =>
     Effect.gen(function* () {
       const { actor, promises } = yield* Lockstep
       yield* actor(Purse, "both").put(3)
@@ -88,17 +88,17 @@ layer(connected, { excludeTestServices: true })("a client that is a service", (i
   )
 })
 
-/** The configuration of a server whose peers are not there. */
+/** Configuration of a clustered server whose peers are unreachable. */
 const ALONE = `server_name: n0
 cluster { name: alone, host: "127.0.0.1", port: -1, routes: ["nats://127.0.0.1:1", "nats://127.0.0.1:2"] }`
 
-/** Connections that this process has. */
+/** Counts the open TCP sockets of this process. */
 function sockets(): number {
   return process.getActiveResourcesInfo().filter((name) => name === "TCPSocketWrap").length
 }
 
 describe("a connection", () => {
-  test.live("fails where there is no server, and says what the matter is", () =>
+  test.live("fails with a descriptive error if no server is reachable", () =>
     Effect.gen(function* () {
       const error = yield* Effect.flip(connect({ servers: "nats://127.0.0.1:1" }))
       expect(error).toBeInstanceOf(ConnectError)
@@ -107,7 +107,7 @@ describe("a connection", () => {
     }),
   )
 
-  test.live("is given up at once where nobody waits for it any more, and closed should it come", () =>
+  test.live("is abandoned at once when interrupted, and closed if it opens later", () =>
     Effect.gen(function* () {
       const { servers } = yield* Group
       const before = sockets()
@@ -115,7 +115,7 @@ describe("a connection", () => {
       yield* Effect.yieldNow
       yield* Fiber.interrupt(connecting)
       yield* Effect.promise(() => vi.waitFor(() => expect(sockets()).toBe(before), { timeout: 10_000 }))
-      // alone of its cluster, a server answers for ten seconds that it cannot say anything yet
+      // Without its peers, a clustered server replies "temporarily unavailable" for ten seconds.
       const alone = yield* Effect.acquireRelease(
         Effect.promise(() => startServer({ config: ALONE })),
         (server) => Effect.promise(() => server.stop()),
@@ -128,7 +128,7 @@ describe("a connection", () => {
     }).pipe(Effect.provide(Group.layer)),
   )
 
-  test.live("fails where there is no such group, as a layer too", () =>
+  test.live("fails if the group does not exist, also as a layer", () =>
     Effect.gen(function* () {
       const { servers } = yield* Group
       const found = yield* Lockstep.pipe(
@@ -152,7 +152,7 @@ describe("a connection", () => {
     }).pipe(Effect.provide(Group.layer)),
   )
 
-  test.live("waits again for a command without a quorum, as often as it is told to", () =>
+  test.live("can retry a command that has no quorum", () =>
     Effect.gen(function* () {
       const { servers, hosts } = yield* Group
       const { actor, retry } = yield* connect({ servers, limits: { deadlineMs: 1500 } })

@@ -11,7 +11,8 @@ import {
 import { describe, expect, expectTypeOf, it } from "vitest"
 import { z } from "zod"
 
-// Programs that handle decorators and clients as values, as the first release let them. Checked by the compiler (tsconfig.test.json).
+// Generic code that treats decorators and clients as values must keep compiling. Checked by the compiler
+// (tsconfig.test.json).
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 type Mode = Parameters<typeof Replicated>[0]["mode"]
@@ -21,7 +22,7 @@ describe("decorators", () => {
   const serviceOf = <Way extends Mode>(name: string, way: Way) =>
     Replicated<Way>({ name, version: 1, mode: way })
 
-  it("may be made once and used often, and be wrapped", () => {
+  it("can be reused and wrapped", () => {
     @serviceOf("Lines", mode)
     class Lines {
       lines: Array<string> = []
@@ -46,7 +47,7 @@ describe("decorators", () => {
     expect([Lines, Letters]).toHaveLength(2)
   })
 
-  it("may be applied by a function to classes that it does not know", () => {
+  it("can be applied to a generic class parameter", () => {
     function register<Class extends new () => object>(actorClass: Class, way: Mode): Class {
       Replicated({ name: "Any", version: 1, mode })(actorClass)
       Replicated({ name: "Any", version: 1, mode: way })(actorClass)
@@ -67,7 +68,7 @@ describe("a client", () => {
     put(coins: number): string
   }
 
-  it("may have a stand-in, and be one of many classes", () => {
+  it("can be stubbed, and created for any class of an interface", () => {
     const standIn: ActorClient<Purse> = { put: async (coins) => String(coins) }
     const all = (client: Client, classes: ReadonlyArray<ActorClass<Purse>>) =>
       classes.map((actorClass) => client.actor(actorClass, "p").put(1))
@@ -75,7 +76,7 @@ describe("a client", () => {
     expect(Object.keys(standIn)).toEqual(["put"])
   })
 
-  it("has functions, though its class is not known yet", () => {
+  it("has function-typed members even if the class is a type parameter", () => {
     type Given<Of, Name extends keyof ActorClient<Of>> = Parameters<ActorClient<Of>[Name]>
     type Told<Of, Name extends keyof ActorClient<Of>> = Awaited<ReturnType<ActorClient<Of>[Name]>>
     expectTypeOf<Given<Purse, "put">>().toEqualTypeOf<[coins: number]>()

@@ -17,7 +17,7 @@ import { type CallError, ConnectError, type EffectActorClient, Lockstep } from "
 
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 
-/** Does well, and wrong, in all ways in which an actor can. */
+/** Covers every way in which a call can succeed or fail. */
 class Behaviour {
   notes: Array<string> = []
   since = new Date(0)
@@ -82,7 +82,7 @@ class Once extends Behaviour {
   }
 }
 
-/** Everything that is called, and what comes of it. */
+/** Runs every kind of call and returns the outcomes by name. */
 function everything(actorClass: ActorClass<Behaviour & { ask(): unknown }>) {
   return Effect.gen(function* () {
     const service = yield* Lockstep
@@ -120,22 +120,22 @@ function everything(actorClass: ActorClass<Behaviour & { ask(): unknown }>) {
   })
 }
 
-/** Without positions of the log, and what was thrown, which only this process knows. */
+/** Reduces an error to comparable fields: drops log positions and the process-local cause. */
 function wordsOf({ _tag, tookEffect, message, ...others }: CallError): object {
   const data = "data" in others ? others.data : undefined
   return JSON.parse(JSON.stringify({ _tag, tookEffect, message, data }).replaceAll(/ at \d+/g, ""))
 }
 
-/** Where a program finds its group. */
+/** Provides `env` as the configuration source. */
 function environment(env: Record<string, string>): Layer.Layer<never> {
   return ConfigProvider.layer(ConfigProvider.fromEnv({ env }))
 }
 
-describe("a group in memory", () => {
+describe("an in-memory group", () => {
   it.live.each<readonly [string, ActorClass<Behaviour & { ask(): unknown }>]>([
     ["replicas vote", Voted],
     ["there is a primary", Once],
-  ])("answers as a real one does, where %s", ([, actorClass]) =>
+  ])("behaves like a real group if %s", ([, actorClass]) =>
     Effect.gen(function* () {
       const real = yield* Effect.acquireRelease(
         Effect.promise(() => develop([actorClass])),
@@ -153,20 +153,22 @@ describe("a group in memory", () => {
     }),
   )
 
-  it.effect("begins anew with each layer, refuses what it does not host, and says what an actor threw", () =>
-    Effect.gen(function* () {
-      const { actor } = yield* Lockstep
-      expect(yield* actor(Voted, "a").read()).toEqual([])
-      yield* actor(Voted, "a").note("one", 1n)
-      expect(yield* Effect.flip(actor(Timed, "t").now())).toMatchObject({ _tag: "InvalidArgument" })
-      expect((yield* Effect.flip(actor(Voted, "a").fail())).cause).toBeInstanceOf(TypeError)
-    }).pipe(Effect.provide(Lockstep.layerTest([Voted])), Effect.repeat({ times: 1 })),
+  it.effect(
+    "starts empty with each layer, rejects classes it does not host, and exposes an actor's exception",
+    () =>
+      Effect.gen(function* () {
+        const { actor } = yield* Lockstep
+        expect(yield* actor(Voted, "a").read()).toEqual([])
+        yield* actor(Voted, "a").note("one", 1n)
+        expect(yield* Effect.flip(actor(Timed, "t").now())).toMatchObject({ _tag: "InvalidArgument" })
+        expect((yield* Effect.flip(actor(Voted, "a").fail())).cause).toBeInstanceOf(TypeError)
+      }).pipe(Effect.provide(Lockstep.layerTest([Voted])), Effect.repeat({ times: 1 })),
   )
 
   it.effect.each<readonly [string, ActorClass<Behaviour>, string]>([
     ["replicas vote", Voted, "NoQuorum"],
     ["there is a primary", Once, "OutcomeUnknown"],
-  ])("leaves calls undecided as it is told to, and executes each once, where %s", ([, actorClass, tag]) =>
+  ])("leaves calls undecided as configured, and executes each once, if %s", ([, actorClass, tag]) =>
     Effect.gen(function* () {
       const { actor, retry } = yield* Lockstep
       const notes = actor(actorClass, "a")
@@ -186,7 +188,7 @@ describe("a group in memory", () => {
     ),
   )
 
-  it.effect("has the time of the test", () =>
+  it.effect("uses the test clock", () =>
     Effect.gen(function* () {
       const { actor } = yield* Lockstep
       yield* TestClock.adjust(Duration.hours(2))
@@ -195,11 +197,11 @@ describe("a group in memory", () => {
   )
 })
 
-describe("a client that the environment configures", () => {
+describe("a client configured from the environment", () => {
   const failure = (env: Record<string, string>) =>
     Effect.flip(Effect.provide(Lockstep, Lockstep.layerConfig().pipe(Layer.provide(environment(env)))))
 
-  it.live("says which setting is missing, and which group it looked for", () =>
+  it.live("names a missing setting, and fails if the configured server is unreachable", () =>
     Effect.gen(function* () {
       expect((yield* failure({})).message).toMatch(/LOCKSTEP_SERVERS/)
       const error = yield* failure({ LOCKSTEP_SERVERS: "nats://127.0.0.1:1" })

@@ -19,7 +19,7 @@ type Ways = ReadonlyArray<
   readonly [string, (purse: Client) => Effect.Effect<number, CallError | Error>, number]
 >
 
-/** As long as the replicas are away, and longer. */
+/** Retries for longer than the replicas are down. */
 const again = { schedule: Schedule.spaced("200 millis"), times: 200 }
 
 const WAYS: Ways = [
@@ -99,7 +99,7 @@ const WAYS: Ways = [
 
 let client: Effect.Success<ReturnType<typeof connect>>
 
-describe("a command that ends undecided, and is run again", () => {
+describe("an undecided command that is retried", () => {
   it.live("is executed once", () =>
     Effect.gen(function* () {
       client = yield* connect({ servers: group.servers, limits: { deadlineMs: 800 } })
@@ -110,7 +110,7 @@ describe("a command that ends undecided, and is run again", () => {
       yield* Effect.promise(() => Promise.all([second?.drain(), third?.drain()]))
       const paying = yield* Effect.forkChild(
         Effect.all(
-          WAYS.map(([, way], i) => way(purses[i] as Client)), // as many as ways
+          WAYS.map(([, way], i) => way(purses[i] as Client)), // one purse per strategy
           { concurrency: "unbounded" },
         ),
       )
@@ -129,7 +129,7 @@ describe("a command that ends undecided, and is run again", () => {
       expect(Object.fromEntries(WAYS.map(([way], i) => [way, counts[i]]))).toEqual(
         Object.fromEntries(WAYS.map(([way, , wanted]) => [way, wanted])),
       )
-      // a query is asked anew: it would say what was true when it was sent
+      // A query is reissued, because resuming it would return the state at the time of the first send.
       yield* client.actor(Purse, "counted").put(5).pipe(Effect.retry(again))
       expect(yield* counting.pipe(Effect.retry(again))).toBe(5)
     }),

@@ -78,7 +78,7 @@ function after(batches: ReadonlyArray<Batch>): ExecutionResult["outcomes"] | und
   return last?.outcomes
 }
 
-it("leaves converging values as if the failed commands of a batch had never run", () => {
+it("leaves CRDTs as if the failed commands of a batch had never run", () => {
   const command = fc.tuple(fc.array(fc.tuple(fc.nat(6), fc.nat(3))), fc.boolean())
   fc.assert(
     fc.property(fc.array(fc.array(command), { maxLength: 3 }), (batches) => {

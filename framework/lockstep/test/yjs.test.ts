@@ -40,7 +40,7 @@ class Page {
 const replica = (name: string, life?: string): Peer<Page> => new Peer(name, crdtFields, Page, life)
 
 describe("a Yjs document in an actor", () => {
-  it("keeps the runs whole of two people who type at one place (Weidner and Kleppmann: Fugue)", () => {
+  it("does not interleave concurrent typing at one position (Weidner and Kleppmann: Fugue)", () => {
     const [a, b] = [replica("a"), replica("b")]
     b.hear(a.run((page) => page.type(0, "[]")))
     const typed = (peer: Peer<Page>, word: string): ReadonlyArray<Made | undefined> =>
@@ -52,7 +52,7 @@ describe("a Yjs document in an actor", () => {
     expect(b.row).toEqual(a.row)
   })
 
-  it("stands beside fields of other types, and is changed by what editors send", () => {
+  it("coexists with fields of other types, and applies updates from editors", () => {
     const [a, b] = [replica("a"), replica("b")]
     const editor = new Doc()
     editor.getText("body").insert(0, "Hello")
@@ -65,7 +65,7 @@ describe("a Yjs document in an actor", () => {
     expect(a.run((page) => void page.text)).toBeUndefined()
   })
 
-  it("takes nothing of an update that is none", () => {
+  it("is unchanged by a malformed update", () => {
     const a = replica("a")
     a.run((page) => page.type(0, "Hello"))
     const made = a.run((page) => {
@@ -75,7 +75,7 @@ describe("a Yjs document in an actor", () => {
     expect(a.actor.text).toBe("Hello")
   })
 
-  it("loses nothing where a disk was an older copy of itself, and the replica has begun another life", () => {
+  it("loses nothing if a replica restarts from an older disk as a new incarnation", () => {
     const [a, b] = [replica("a"), replica("b")]
     const [kept, lost] = [a.run((page) => page.type(0, "1")), a.run((page) => page.type(1, "2"))]
     const again = replica("a", "b")
@@ -88,21 +88,21 @@ describe("a Yjs document in an actor", () => {
     expect(again.row).toEqual(b.row)
   })
 
-  it("weighs about what Yjs needs, however it was typed", () => {
+  it("stays within five times the size of the Yjs state when typed letter by letter", () => {
     const a = replica("a")
     for (let i = 0; i < 500; i++) a.run((page) => page.type(i, "x"))
     expect(a.actor.text).toBe("x".repeat(500))
     expect(a.row.length).toBeLessThan(5 * encodeStateAsUpdate(a.actor.content.doc).length)
   })
 
-  it("is no value of a map: what is typed while it is removed would have nothing to stand on", () => {
+  it("cannot be a map value, because edits concurrent with a removal would lose their base", () => {
     expect(() => new ORMap(() => new YDoc())).toThrow(
       "an ORMap cannot hold a YDoc: make it a field of an actor",
     )
   })
 })
 
-/** The updates of two editors who type and erase, and see each other's work now and then; and the final text. */
+/** Simulates two editors that type, erase and occasionally sync. Returns their updates and the final text. */
 function twoAuthors(edits: ReadonlyArray<number>): { updates: ReadonlyArray<Uint8Array>; text: string } {
   const [ann, bob] = [Object.assign(new Doc(), { clientID: 1 }), Object.assign(new Doc(), { clientID: 2 })]
   const updates: Array<Uint8Array> = []
@@ -160,7 +160,7 @@ describe("the Yjs document in memory", () => {
     expect(docs.size).toBe(1)
   })
 
-  it("keeps nothing that was not stored", () => {
+  it("discards changes that were not stored", () => {
     const a = replica("a")
     let body: Text | undefined
     a.run((page) => page.type(0, "kept"))
@@ -174,7 +174,7 @@ describe("the Yjs document in memory", () => {
     a.run((page) => expect(page.text).toBe("kept!"))
   })
 
-  it("refuses changes that Yjs does not report", () => {
+  it("rejects changes that Yjs does not report", () => {
     const a = replica("a")
     const edit = (change: (map: YMap<object>) => unknown): unknown =>
       a.run((page) => void change(page.content.doc.getMap("map")))
@@ -191,7 +191,7 @@ describe("the Yjs document in memory", () => {
 class Draft {
   readonly content = new YDoc()
 
-  /** Yields as whom Yjs has typed it. */
+  /** Returns the Yjs client id that made the edit. */
   @Command()
   type(text: string): number {
     this.content.doc.getText("body").insert(0, text)
@@ -204,7 +204,7 @@ class Draft {
   }
 }
 
-it("is typed by one client of Yjs at each replica", () => {
+it("uses one Yjs client id per replica", () => {
   const cluster = baskets({ actors: [Draft] })
   turnTo(cluster, ReplicaId("r0"))
   const client = ask(cluster, "type", "x", "b")
@@ -228,7 +228,7 @@ const act: fc.Arbitrary<Act> = fc.oneof(
   fc.record({ _tag: fc.constantFrom("Hear", "Hear", "Join"), at, other: at }),
 )
 
-it("has at all replicas the same bytes and every letter that nobody has erased, as operations or as states", () => {
+it("converges to the same bytes and keeps every unerased letter, whether operations or states are exchanged", () => {
   const law = fc.property(fc.array(act, { maxLength: 60, size: "max" }), (acts) => {
     const peers = [replica("a"), replica("b"), replica("c")] as const
     const records: Array<Made | undefined> = []
@@ -239,7 +239,7 @@ it("has at all replicas the same bytes and every letter that nobody has erased, 
     for (const [i, { at: index, ...does }] of acts.entries()) {
       const [me, letter] = [peers[index], String.fromCodePoint(0x4e00 + i)]
       if (does._tag === "Type") {
-        // so long that states take the place of updates now and then
+        // Long enough that updates are sometimes compacted into a state.
         records.push(me.run((page) => page.type(does.place, letter.repeat(150))))
         standing.add(letter)
       } else if (does._tag === "Erase")
@@ -254,7 +254,7 @@ it("has at all replicas the same bytes and every letter that nobody has erased, 
       else if (does._tag === "Join") me.join(peers[does.other])
       else hear(me, records)
     }
-    // whatever order causality allows
+    // Deliver in any order that causality allows.
     for (let round = 0; round < records.length; round++) for (const peer of peers) hear(peer, records)
     const [one, ...others] = peers
     for (const other of others) expect(other.row).toEqual(one.row)

@@ -11,7 +11,7 @@ import {
 } from "@lockstep/nats"
 import { jetstreamManager } from "@nats-io/jetstream"
 
-/** The log of a group of its own, and a connection to its server. */
+/** The log of a fresh group, and a connection to its server. */
 export interface Log extends AsyncDisposable {
   readonly connection: Connection
   readonly group: GroupName
@@ -45,7 +45,7 @@ export async function makeLog(
   }
 }
 
-/** Appends, and resolves with the log's answer. */
+/** Returns a function that appends an entry and resolves with the result. */
 export function appending({ connection, group, partition }: Log) {
   const waiting = new Map<number, (result: AppendResult) => void>()
   const appender = openLogAppender(
@@ -61,7 +61,7 @@ export function appending({ connection, group, partition }: Log) {
     })
 }
 
-/** A tail that remembers what it saw, and starts again where it was. */
+/** Opens a tail that records what it receives, and resumes after the last entry. */
 export function following({ connection, group, partition }: Log, from?: () => number) {
   const entries: Array<Entry> = []
   const attached: Array<LogInfo> = []

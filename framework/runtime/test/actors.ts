@@ -1,7 +1,7 @@
 import { ActorError, Command, primaryBackup, Query, Replicated, stateMachine } from "lockstep"
 import { z } from "zod"
 
-/** Three replicas, two equal votes. */
+/** Three replicas, with a quorum of two matching votes. */
 const masked = stateMachine({ faults: 1, faultModel: "byzantine" })
 
 @Replicated({ name: "test/Counter", version: 1, mode: masked })
@@ -20,7 +20,7 @@ export class Counter {
   }
 }
 
-/** Says no in every way that there is. */
+/** Fails in every way: invalid argument, `ActorError` and unexpected exception. */
 @Replicated({ name: "test/Purse", version: 1, mode: masked })
 export class Purse {
   coins = 0n
@@ -44,7 +44,7 @@ export class Purse {
   }
 }
 
-/** Takes and gives texts of any length. */
+/** Accepts and returns strings of any length. */
 @Replicated({ name: "test/Book", version: 1, mode: masked })
 export class Book {
   pages = 0
@@ -66,7 +66,7 @@ export class Book {
   }
 }
 
-/** Another mode, so another partitionClient: three replicas, of which one answer is believed. */
+/** Has a different mode, and so a separate partition client: three replicas, and one reply suffices. */
 @Replicated({ name: "test/Quick", version: 1, mode: stateMachine({ faults: 2, faultModel: "crash" }) })
 export class Quick {
   names: Array<string> = []
@@ -78,10 +78,10 @@ export class Quick {
   }
 }
 
-/** What a group of three hosts in these tests. */
+/** The classes that a three-replica group hosts in these tests. */
 export const actors = [Counter, Purse, Book, Quick]
 
-/** The same address as Counter, from a build that answers wrongly. */
+/** A build of Counter that returns wrong results. */
 @Replicated({ name: "test/Counter", version: 1, mode: masked })
 export class LyingCounter {
   value = 0
@@ -98,7 +98,7 @@ export class LyingCounter {
   }
 }
 
-/** The same address as Counter, from a build that has another method. */
+/** A build of Counter with a different method. */
 @Replicated({ name: "test/Counter", version: 1, mode: masked })
 export class NewerCounter {
   value = 0
@@ -110,7 +110,7 @@ export class NewerCounter {
   }
 }
 
-/** Hosted by nobody. */
+/** A class that no replica hosts. */
 @Replicated({ name: "test/Ghost", version: 1, mode: masked })
 export class Ghost {
   @Query()
@@ -119,7 +119,7 @@ export class Ghost {
   }
 }
 
-/** Five replicas. */
+/** Needs five replicas. */
 @Replicated({ name: "test/Wide", version: 1, mode: stateMachine({ faults: 2, faultModel: "byzantine" }) })
 export class Wide {
   @Query()
@@ -128,7 +128,7 @@ export class Wide {
   }
 }
 
-/** One replica executes, and answers by itself. */
+/** The primary replies without waiting for its backups. */
 @Replicated({ name: "test/Primary", version: 1, mode: primaryBackup({ replication: "asynchronous" }) })
 export class Primary {
   @Query()
@@ -137,7 +137,7 @@ export class Primary {
   }
 }
 
-/** One replica executes, and answers when all others have it. */
+/** The primary replies after all backups have acknowledged. */
 @Replicated({ name: "test/Synchronous", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
 export class Synchronous {
   @Query()
@@ -146,7 +146,7 @@ export class Synchronous {
   }
 }
 
-/** The same as Primary, with a lease half as long. */
+/** Like Primary, with half the lease. */
 @Replicated({
   name: "test/Hasty",
   version: 1,
@@ -161,7 +161,7 @@ export class Hasty {
 
 let tickets = 0
 
-/** Depends on the process that it runs in. */
+/** Nondeterministic: depends on process state. */
 @Replicated({ name: "test/Turnstile", version: 1, mode: masked })
 export class Turnstile {
   @Query()

@@ -9,7 +9,7 @@ import { expect, it } from "vitest"
 import { connect, host } from "../src/index.ts"
 import { caughtUp } from "../../../test/groups/hosts.ts"
 
-// What the release 8afef99 stored: 33 deposits in each of two groups, with a checkpoint every ten.
+// The fixture was written by release 8afef99: 33 deposits in each of two groups, with a checkpoint every ten.
 
 abstract class Deposits {
   cents = 0n
@@ -36,7 +36,7 @@ class Primary extends Deposits {}
 it.each([
   { group: "voted", actor: Voted },
   { group: "primary", actor: Primary },
-])("opens what format 1 has stored, $group", async ({ group, actor }) => {
+])("opens data stored in format 1: $group", async ({ group, actor }) => {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-format-"))
   try {
     execFileSync("tar", ["-xzf", join(import.meta.dirname, "formats/1.tar.gz"), "-C", folder])

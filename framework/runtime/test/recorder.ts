@@ -13,14 +13,14 @@ import {
   type TracerProvider,
 } from "@opentelemetry/api"
 
-/** A span that remembers what it was told. */
+/** A span that records the calls made on it. */
 export class RecordedSpan implements Span {
   readonly name: string
   readonly options: SpanOptions
   readonly parent: SpanContext | undefined
   readonly attributes: Attributes
   readonly links: Array<Link> = []
-  /** When it was said to have ended, each time. */
+  /** The time passed to each `end()` call. */
   readonly ends: Array<TimeInput | undefined> = []
   readonly #context: SpanContext
 
@@ -37,12 +37,12 @@ export class RecordedSpan implements Span {
     this.attributes = { ...options.attributes }
   }
 
-  /** The links' spans, and what is said of them. */
+  /** The span id and attributes of each link. */
   get linked(): ReadonlyArray<readonly [string, Attributes | undefined]> {
     return this.links.map(({ context, attributes }) => [context.spanId, attributes])
   }
 
-  /** When it began and ended, milliseconds since 1970. */
+  /** Start and end time, in milliseconds since the Unix epoch. */
   get times(): readonly [number, number] {
     return [Number(this.options.startTime), Number(this.ends.at(-1))]
   }
@@ -96,7 +96,9 @@ export class RecordedSpan implements Span {
   }
 }
 
-/** Makes spans as an SDK does that follows the parent, and samples no root; registered until it is disposed of. */
+/**
+ * A tracer provider with parent-based sampling that samples no root span. Registered globally until disposed.
+ */
 export class Recorder implements TracerProvider, Disposable {
   readonly spans: Array<RecordedSpan> = []
   #made = 0

@@ -1,4 +1,4 @@
-/** What a promise was rejected with: an error, in words for the one who called. */
+/** Returns the promise's rejection, which must be an error whose message exposes no internals. */
 export async function rejection(promise: Promise<unknown>): Promise<Error> {
   const cause: unknown = await promise.then(
     (value) => `nothing was thrown, and ${JSON.stringify(value)} returned`,
@@ -9,6 +9,6 @@ export async function rejection(promise: Promise<unknown>): Promise<Error> {
   return cause
 }
 
-/** Words of the libraries below, and traces of the stack. */
+/** Matches names from underlying libraries, and stack traces. */
 const JARGON =
   /\$JS|JetStream|nats-io|ClosedConnection|\bEffect\b|Schema(Error|Issue)|Cause|Fiber|node_modules|\n\s*at |\.[jt]s:\d/

@@ -10,7 +10,7 @@ import type {
   ReplicationMode,
 } from "@lockstep/replication"
 
-/** A protocol that does what its test says, and remembers what it was told: so the shell around it can be tested by itself. */
+/** A protocol that records its inputs and returns scripted outputs, for testing the shell in isolation. */
 export class ScriptedReplica implements ReplicaProtocol {
   readonly incarnation: string
   readonly journal: ReadonlyArray<string>
@@ -26,7 +26,7 @@ export class ScriptedReplica implements ReplicaProtocol {
     this.#roster = roster
   }
 
-  /** What it was told, but for the time and the log. */
+  /** The inputs, without ticks and log events. */
   get told(): ReadonlyArray<ReplicaInput> {
     return this.inputs.filter(({ _tag }) => !["Tick", "Attached", "Entries"].includes(_tag))
   }
@@ -40,7 +40,7 @@ export class ScriptedReplica implements ReplicaProtocol {
   get status(): ReplicaStatus {
     return {
       applied: 0,
-      chain: "" as Digest, // nobody compares it
+      chain: "" as Digest, // never compared
       from: 1,
       caughtUp: false,
       halted: undefined,
@@ -59,12 +59,12 @@ export class ScriptedReplica implements ReplicaProtocol {
       repeated: 0,
       malformed: 0,
       ...(this.term && { term: this.term }),
-      stateDigest: () => "" as Digest, // nobody compares it
+      stateDigest: () => "" as Digest, // never compared
     }
   }
 }
 
-/** A mode in which one replica executes. Its protocols are told to the test, by replica, the newest last. */
+/** Returns a mode with a primary. Each protocol instance is appended to its replica's list in `made`. */
 export function scripted(made: Map<ReplicaId, Array<ScriptedReplica>>): ReplicationMode {
   const unused = (): never => {
     throw new Error("no client calls a scripted replica")

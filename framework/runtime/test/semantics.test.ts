@@ -9,8 +9,8 @@ import { expect, it, onTestFinished } from "vitest"
 import { z } from "zod"
 import { HostGroup } from "../../../test/groups/hosts.ts"
 
-// A log of the release f919c28, without checkpoints. An older caller paid −500, a query created an actor, and
-// payAndLog(10) ran three times under one idempotency key. Its replicas had this state:
+// The fixture is a log of release f919c28, without checkpoints. An older caller paid −500, a query created an
+// actor, and payAndLog(10) ran three times under one idempotency key. The replicas had this state digest:
 const STATE = "b8098dca96a8fd3afe7233ecf938c8e0eb2e6ad627750b40cccaec48cbe980dd"
 
 @Replicated({ name: "second/Wallet", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
@@ -34,7 +34,7 @@ class Wallet {
   }
 }
 
-it("replays an earlier release's log by its rules, and uses the current ones once the build is stated", async () => {
+it("replays an earlier release's log with that release's semantics, and switches once the build is declared", async () => {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-semantics-"))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
   execFileSync("tar", ["-xzf", join(import.meta.dirname, "formats/semantics-2.tar.gz"), "-C", folder])

@@ -1,7 +1,7 @@
 import type { ReplicationMode } from "@lockstep/replication"
 import { type ActorClass, Command, Replicated } from "lockstep"
 
-/** An actor that counts, replicated in this way. */
+/** A counter. `tallyOf` returns its class for a given mode. */
 export interface Tally {
   add(amount: number): number
 }

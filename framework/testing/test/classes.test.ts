@@ -9,20 +9,20 @@ const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
 describe("a shop with one primary", () => {
   const Shop = shopOf("test/Shop", primaryBackup({ replication: "synchronous" }))
 
-  it("is right although it looks at its context", () => {
+  it("passes although it reads its context", () => {
     const commands: typeof trade = [...trade, (shop) => shop.left()]
     expect(simulate(Shop, { commands, seeds: 2 }).answered).toBeGreaterThan(50)
   })
 
-  it("has its invariant judged after commands that look at their context", () => {
-    // a small world, which is soon shrunk
+  it("has its invariant checked after commands that read their context", () => {
+    // This seed generates a small world, which shrinks quickly.
     const run = () => simulate(Shop, { commands: trade, firstSeed: 1050, seeds: 1, invariants: fewAreSold })
     expect(run).toThrow(/few are sold does not hold/)
   })
 })
 
-describe("a class of a user's", () => {
-  it("is not accused where one of its commands makes one of two calls", () => {
+describe("a user's class", () => {
+  it("passes if a command generator chooses between two calls", () => {
     const either: SimulateOptions<Shop>["commands"] = [
       (shop, random) => (random.chance(0.5) ? shop.add(1) : shop.sell()),
     ]
@@ -30,7 +30,7 @@ describe("a class of a user's", () => {
     expect(totals.answered).toBeGreaterThan(100)
   })
 
-  it("is not judged for ever, where one history is compatible with many orders", () => {
+  it("is checked in bounded time if a history allows many orders", () => {
     @Replicated({ name: "test/Room", version: 1, mode: voted })
     class Room {
       messages: Array<{ readonly who: string; readonly text: string }> = []
@@ -70,7 +70,7 @@ describe("a class of a user's", () => {
   it.each([
     ["voted", voted],
     ["synchronous", primaryBackup({ replication: "synchronous" })],
-  ])("is told which command gives what is no data (%s)", (name, mode) => {
+  ])("fails with the name of a command that returns an unsupported value (%s)", (name, mode) => {
     class Line {
       count = 1
     }
@@ -88,7 +88,7 @@ describe("a class of a user's", () => {
     expect(run).toThrow(/add: ResultUnsupported.*instance of Line/)
   })
 
-  it("is told in which world an invariant throws", () => {
+  it("fails with the seed if an invariant throws", () => {
     const invariants = {
       few({ items }: Shop) {
         expect(items).toBeLessThan(4)
@@ -100,7 +100,7 @@ describe("a class of a user's", () => {
     expect(run).toThrow(/few does not hold.*firstSeed: 0/s)
   })
 
-  it("is not accused where a default value stands before the context, and no types are emitted", () => {
+  it("passes if a default parameter precedes the context and no type metadata is emitted", () => {
     class Timer {
       sum = 0
 
@@ -110,11 +110,11 @@ describe("a class of a user's", () => {
       }
     }
     const standard = { version: 1, vendor: "test", validate: (value: unknown) => ({ value }) } as const
-    // called by hand, as esbuild compiles decorators: without design:paramtypes
+    // Apply the decorator by hand, without design:paramtypes, as esbuild does.
     const decorate = Command({ args: [{ "~standard": standard }] }) as (
       prototype: Timer,
       name: string,
-    ) => void // it records the name
+    ) => void // the decorator only records the name
     decorate(Timer.prototype, "add")
     Replicated({ name: "test/Timer", version: 1, mode: voted })(Timer)
     const totals = simulate(Timer, { commands: [(timer) => timer.add()], seeds: 3 })

@@ -34,7 +34,7 @@ class Courier {
   }
 }
 
-it("simulates commands whose schemas make instances of their arguments", () => {
+it("simulates commands whose schemas transform arguments into class instances", () => {
   const totals = simulate(Courier, {
     commands: [
       (courier, random) => courier.drive(new Point({ x: random.integer(0, 9) })),

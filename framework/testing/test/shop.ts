@@ -3,7 +3,7 @@ import { ActorError } from "@lockstep/core"
 import type { ReplicationMode } from "@lockstep/replication"
 import type { SimulateOptions } from "@lockstep/testing"
 
-/** A class that looks at its context, and so is judged by log position or replay alone. */
+/** A class that reads its context, and so can be checked only by log position or replay. */
 export interface Shop {
   items: number
   sold: Array<string>

@@ -39,7 +39,7 @@ class Stock {
   }
 }
 
-/** Looks at nothing but itself, so that the black-box checker can judge it. */
+/** Depends only on its own state, so the black-box checker applies. */
 @Replicated({ name: "test/Purse", version: 1, mode })
 class Purse {
   coins = 0n
@@ -58,7 +58,7 @@ const commands: SimulateOptions<Stock>["commands"] = [
 ]
 
 describe("simulate", () => {
-  it("tells what was done to a class that is right", () => {
+  it("returns totals for a correct class", () => {
     const totals = simulate(Stock, {
       commands,
       seeds: 2,
@@ -69,7 +69,7 @@ describe("simulate", () => {
     expect(totals.checked["linearizability"]).toBe(0)
   })
 
-  it("judges a class that does not look at its context by its histories as well", () => {
+  it("also checks linearizability if a class does not read its context", () => {
     const totals = simulate(Purse, {
       commands: [(purse, random) => purse.put(BigInt(random.integer(1, 9)))],
       seeds: 2,
@@ -78,7 +78,7 @@ describe("simulate", () => {
   })
 
   it.each([mode, primaryBackup({ replication: "synchronous" })])(
-    "executes a command once that callers repeat under its idempotency key, whatever fails: $kind",
+    "executes a command once per idempotency key, under any faults: $kind",
     (each) => {
       @Replicated({ name: "test/Till", version: 1, mode: each })
       class Till {
@@ -104,7 +104,7 @@ describe("simulate", () => {
     },
   )
 
-  it("finds an idempotency key that is used for two commands", () => {
+  it("detects an idempotency key that is reused for a different command", () => {
     const put: SimulateOptions<Purse>["commands"][number] = (_, random, withKey) =>
       withKey("one").put(random.pick([1n, 2n]))
     expect(String(failureOf(() => simulate(Purse, { commands: [put], seeds: 1 })))).toMatch(
@@ -112,9 +112,9 @@ describe("simulate", () => {
     )
   })
 
-  it("finds an invariant that the class breaks, and says how to see it again", () => {
+  it("detects a broken invariant, and prints how to reproduce it", () => {
     const invariants: SimulateOptions<Stock>["invariants"] = { "few are sold": ({ sold }) => sold.length < 5 }
-    // a small world, which is soon shrunk
+    // This seed generates a small world, which shrinks quickly.
     const failure = failureOf(() =>
       simulate(Stock, { commands, keys: ["one"], firstSeed: 936, seeds: 1, invariants }),
     )
@@ -124,7 +124,7 @@ describe("simulate", () => {
     )
   })
 
-  it("tells the calls that led there, and what the actor had come to", () => {
+  it("prints the calls that led to a failure, and the actor's final state", () => {
     const invariants: SimulateOptions<Purse>["invariants"] = { "few coins": ({ coins }) => coins < 9n }
     const failure = failureOf(() =>
       simulate(Purse, { commands: [(purse) => purse.put(3n)], keys: ["ann"], seeds: 1, invariants }),
@@ -136,7 +136,7 @@ describe("simulate", () => {
   })
 
   it.each([mode, primaryBackup({ replication: "synchronous" })])(
-    "lets as much time pass as the author says, and else so much in some worlds that what expires does so: $kind",
+    "simulates `spanMs` of time, and by default enough in some worlds for timeouts to expire: $kind",
     (each) => {
       @Replicated({ name: "test/Reservation", version: 1, mode: each })
       class Reservation {
@@ -166,7 +166,7 @@ describe("simulate", () => {
     },
   )
 
-  it("finds a class that depends on something outside of itself", () => {
+  it("detects a class that depends on external state", () => {
     let calls = 0
     @Replicated({ name: "test/Outside", version: 1, mode })
     class Outside {
@@ -201,7 +201,7 @@ describe("simulate", () => {
     expect(totals.primaries["answers lost within windows"] ?? 0).toBe(0)
   })
 
-  it("refuses a class that waits for the outside world, of which there is none", () => {
+  it("rejects a class with asynchronous commands", () => {
     @Replicated({ name: "test/Waiting", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
     class Waiting {
       @Command()
@@ -214,7 +214,7 @@ describe("simulate", () => {
     )
   })
 
-  it("refuses a command that makes no call, or more than one", () => {
+  it("rejects a command generator that does not make exactly one call", () => {
     const none: SimulateOptions<Stock> = { commands: [() => Promise.resolve()] }
     expect(() => simulate(Stock, none)).toThrow(/makes one valid call.*made 0/)
     const two: SimulateOptions<Stock> = { commands: [(stock) => Promise.all([stock.left(), stock.left()])] }
@@ -222,8 +222,8 @@ describe("simulate", () => {
   })
 })
 
-describe("what an asynchronous group may lose", () => {
-  it("are queries, too, that saw a command which nobody had been answered yet", () => {
+describe("the loss window of an asynchronous group", () => {
+  it("also covers queries that saw a command not yet acknowledged", () => {
     const run = runSeed(30_009_902, { mode: "primary-backup" })
     expect(run.failures).toEqual([])
     expect(run.judgement.primaries["answers lost within windows"]).toBeGreaterThan(0)
@@ -231,7 +231,7 @@ describe("what an asynchronous group may lose", () => {
 })
 
 describe.each(SIMULATED_MODES)("a run of the $kind mode", ({ kind }) => {
-  it("depends on nothing but its scenario, which can be written down, and is the same to the last event", () => {
+  it("is fully determined by its scenario, even after a JSON round trip", () => {
     const scenario = generateScenario(7, { mode: kind })
     const again: typeof scenario = JSON.parse(JSON.stringify(scenario))
     const { traceHash } = runScenario(scenario)

@@ -1,6 +1,6 @@
 import { Command, Replicated, stateMachine } from "lockstep"
 
-// As a JavaScript user writes it: decorators are functions. One replica is enough for it.
+// Plain JavaScript, with decorators applied as functions. The class needs only one replica.
 class Counter {
   value = 0
 

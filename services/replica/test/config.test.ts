@@ -15,7 +15,7 @@ const required = {
   LOCKSTEP_MODULE: "actors.js",
 }
 
-/** The environment that names a file with this content. */
+/** Writes a config file, and returns the environment that points to it. */
 function file(content: unknown): Record<string, string> {
   const path = join(folder, `${Math.random()}.json`)
   const isRaw = typeof content === "string" || Buffer.isBuffer(content)
@@ -23,7 +23,7 @@ function file(content: unknown): Record<string, string> {
   return { LOCKSTEP_CONFIG: path }
 }
 
-/** What is wrong with the settings. */
+/** Returns the message of the expected `WrongSetting` error. */
 function refusal(env: Record<string, string>): Effect.Effect<string, unknown> {
   return Effect.flip(readConfig(env)).pipe(
     Effect.map((error) => {
@@ -87,7 +87,7 @@ describe("the settings", () => {
     }),
   )
 
-  it.effect("come from the file in camel case, and the environment goes before it", () =>
+  it.effect("come from the file in camel case, and the environment takes precedence", () =>
     Effect.gen(function* () {
       const settings = {
         servers: ["nats://a:4222", "nats://b:4222"],
@@ -125,7 +125,7 @@ describe("the settings", () => {
     }),
   )
 
-  it.effect("that are empty are not set", () =>
+  it.effect("are treated as unset if empty", () =>
     Effect.gen(function* () {
       expect(yield* readConfig({ ...required, LOCKSTEP_GROUP: "", LOCKSTEP_CONFIG: "" })).toMatchObject({
         group: "main",
@@ -134,12 +134,12 @@ describe("the settings", () => {
   )
 })
 
-describe("a setting is refused by its name", () => {
+describe("a setting is rejected by name", () => {
   it.effect.each<readonly [name: string, meaning: string]>([
     ["LOCKSTEP_SERVERS", "the NATS servers, comma separated, such as nats://127.0.0.1:4222"],
     ["LOCKSTEP_REPLICA", "the name of this replica, which is one of the group's"],
     ["LOCKSTEP_MODULE", "the file of a JavaScript module that exports `actors`, a list of decorated classes"],
-  ])("where it is missing: %s", ([name, meaning]) =>
+  ])("if it is missing: %s", ([name, meaning]) =>
     Effect.gen(function* () {
       expect(yield* refusal({ ...required, [name]: "" })).toBe(`${name} is not set. It is ${meaning}`)
     }),
@@ -165,7 +165,7 @@ describe("a setting is refused by its name", () => {
       "single-copy-log,sync",
       /out of single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
     ],
-  ])("where it is wrong: LOCKSTEP_%s=%s", ([name, given, wanted]) =>
+  ])("if it is invalid: LOCKSTEP_%s=%s", ([name, given, wanted]) =>
     Effect.gen(function* () {
       const message = yield* refusal({ ...required, [`LOCKSTEP_${name}`]: given })
       expect(message).toContain(`LOCKSTEP_${name} is ${JSON.stringify(given)}, and must be `)
@@ -191,13 +191,13 @@ describe("a setting is refused by its name", () => {
       /: servers is neither a text nor a number nor a list/,
     ],
     ["a setting that is wrong", { healthPort: -1 }, /^LOCKSTEP_HEALTH_PORT is "-1", and must be/],
-  ])("where the file holds %s", ([, content, complaint]) =>
+  ])("if the file holds %s", ([, content, complaint]) =>
     Effect.gen(function* () {
       expect(yield* refusal({ ...required, ...file(content) })).toMatch(complaint)
     }),
   )
 
-  it.effect("where the file is in a code page, which nobody can tell from another", () =>
+  it.effect("if the file is in a legacy code page", () =>
     Effect.gen(function* () {
       const content = Buffer.from(JSON.stringify({ password: "grün" }), "latin1")
       const message = yield* refusal({ ...required, ...file(content) })
@@ -205,14 +205,14 @@ describe("a setting is refused by its name", () => {
     }),
   )
 
-  it.effect("where the environment had bytes that are no text", () =>
+  it.effect("if the variable is not valid UTF-8", () =>
     Effect.gen(function* () {
       const message = yield* refusal({ ...required, LOCKSTEP_PASSWORD: "gr\uFFFDn" })
       expect(message).toMatch(/^LOCKSTEP_PASSWORD has bytes that are not UTF-8/)
     }),
   )
 
-  it.effect("where the file is not there", () =>
+  it.effect("if the file does not exist", () =>
     Effect.gen(function* () {
       const message = yield* refusal({ ...required, LOCKSTEP_CONFIG: join(folder, "nowhere.json") })
       expect(message).toMatch(/nowhere\.json, which LOCKSTEP_CONFIG names, cannot be read: ENOENT/)

@@ -6,7 +6,7 @@ import type { Host } from "lockstep"
 import { describe } from "vitest"
 import { serveHealth } from "../src/health.ts"
 
-/** As much of a host as the health server looks at. */
+/** Returns a fake host with only the members that the health server reads. */
 function hosting(state: { readonly live: boolean; readonly caughtUp: boolean }, isFull = false): Host {
   const report = () => ({ replica: "r0", ...state, partitions: [{ log: { isFull } }] })
   return { status: [state], logs: [{ isFull }], report, ...state } as unknown as Host
@@ -34,7 +34,7 @@ describe("the health server", () => {
       { live: false, caughtUp: true },
       { "/live": 503, "/ready": 503, "/status": 503 },
     ],
-  ] as const)("answers for a replica that is %j", ([state, expected]) =>
+  ] as const)("returns the right status codes for a replica that is %j", ([state, expected]) =>
     Effect.gen(function* () {
       const url = yield* serveHealth(hosting(state), free)
       const paths = Object.keys(expected)
@@ -44,7 +44,7 @@ describe("the health server", () => {
     }),
   )
 
-  it.live("is not ready where the log takes nothing more", () =>
+  it.live("reports not ready if the log is full", () =>
     Effect.gen(function* () {
       const url = yield* serveHealth(hosting({ live: true, caughtUp: true }, true), free)
       expect((yield* get(`${url}/live`)).status).toBe(200)
@@ -55,7 +55,7 @@ describe("the health server", () => {
     }),
   )
 
-  it.live("answers 404 elsewhere, and says what there is", () =>
+  it.live("returns 404 for other paths, and lists the valid ones", () =>
     Effect.gen(function* () {
       const url = yield* serveHealth(hosting({ live: true, caughtUp: true }), free)
       const answer = yield* get(`${url}/metrics`)
@@ -63,7 +63,7 @@ describe("the health server", () => {
     }),
   )
 
-  it.live("names an address of IPv6 as a URL does", () =>
+  it.live("brackets an IPv6 address in its URL", () =>
     Effect.gen(function* () {
       const url = yield* serveHealth(hosting({ live: true, caughtUp: true }), { host: "::1", port: 0 })
       expect(url).toMatch(/^http:\/\/\[::1\]:\d+$/)
@@ -71,7 +71,7 @@ describe("the health server", () => {
     }),
   )
 
-  it.live("ends with its scope", () =>
+  it.live("stops when its scope closes", () =>
     Effect.gen(function* () {
       const url = yield* Effect.scoped(serveHealth(hosting({ live: true, caughtUp: true }), free))
       const error = yield* Effect.flip(Effect.tryPromise(() => fetch(url)))
@@ -79,7 +79,7 @@ describe("the health server", () => {
     }),
   )
 
-  it.live("says which port it cannot have", () =>
+  it.live("names the port that it cannot listen on", () =>
     Effect.gen(function* () {
       const other = yield* Effect.acquireRelease(
         Effect.promise(async () => {

@@ -2,7 +2,7 @@ import { Writable } from "node:stream"
 import { describe, expect, it } from "vitest"
 import { JsonLog } from "../src/json-log.ts"
 
-/** Takes what is written only while it reads. */
+/** A stream that applies backpressure until `read()` is called. */
 class Reader extends Writable {
   readonly lines: Array<Record<string, unknown>> = []
   #isReading = false
@@ -20,21 +20,21 @@ class Reader extends Writable {
   }
 }
 
-describe("the log", () => {
-  it("gathers a megabyte for one who stands still, and says later how many lines are lost", async () => {
+describe("JsonLog", () => {
+  it("buffers one megabyte for a stalled reader, and later reports the number of lost lines", async () => {
     const reader = new Reader()
     const log = new JsonLog(reader)
     for (let i = 0; i < 3000; i++) log.write({ event: "said", i, text: "x".repeat(1000) })
     expect(reader.writableLength).toBeLessThan(1.1 * 1024 ** 2)
     reader.read()
     await log.flush()
-    await log.flush() // the line that comes of it
+    await log.flush() // flushes the `lines-lost` line
     const told = reader.lines.filter(({ event }) => event === "said").length
     expect(told).toBeGreaterThan(900)
     expect(reader.lines.at(-1)).toMatchObject({ event: "lines-lost", lines: 3000 - told })
   })
 
-  it("does not wait at its end for one who stands still", async () => {
+  it("stops waiting for a stalled reader at the flush timeout", async () => {
     const reader = new Reader()
     const log = new JsonLog(reader)
     log.write({ event: "drained" })

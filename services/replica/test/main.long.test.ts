@@ -20,7 +20,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true })
 })
 
-/** A module with this text. */
+/** Writes a module and returns its path. */
 function module(name: string, text: string): string {
   const path = join(folder, name)
   writeFileSync(path, text)
@@ -39,7 +39,7 @@ function start(group: string, settings: Readonly<Record<string, string>> = {}): 
 }
 
 describe("the replica program", () => {
-  it("drains on SIGINT and ends with 0", async () => {
+  it("drains on SIGINT and exits with 0", async () => {
     await using replica = start("drained")
     await replica.saw("started")
     replica.kill("SIGINT")
@@ -48,7 +48,7 @@ describe("the replica program", () => {
     expect(replica.lines.slice(-2)).toMatchObject(said)
   })
 
-  it("drains and ends with 1 when nobody reads its log any more", async () => {
+  it("drains and exits with 1 if its stdout is closed", async () => {
     const actors = pathToFileURL(beside("actors.mjs")).href
     const says = `setInterval(() => process.stdout.write('{"event":"again"}\\n'), 20)`
     await using replica = start("unheard", {
@@ -59,7 +59,7 @@ describe("the replica program", () => {
     expect(await replica.ended).toBe(1)
   })
 
-  it("drains when the process that it has a channel with is gone", async () => {
+  it("drains if the IPC channel to its parent closes", async () => {
     await using replica = start("orphaned")
     await replica.saw("started")
     replica.disconnect()
@@ -67,14 +67,14 @@ describe("the replica program", () => {
     expect(replica.lines.slice(-2)).toMatchObject([{ event: "draining" }, { event: "drained" }])
   })
 
-  it("guards a clock that its actors' module has saved while it was loaded", async () => {
+  it("guards a clock that the actor module saved at load time", async () => {
     await using replica = start("saved", { MODULE: beside("saved-clock.mjs") })
     await replica.saw("started")
     await using client = await connect({ servers: server.url, group: "saved" })
     await expect(client.actor(Watch, "w").isRunning()).rejects.toThrow(/called Date\.now/)
   })
 
-  it("ends even where its actors' module has left something running", async () => {
+  it("exits even if the actor module left a timer running", async () => {
     const actors = pathToFileURL(beside("actors.mjs")).href
     const restless = module("restless.mjs", `setInterval(() => {}, 1000)\nexport { actors } from "${actors}"`)
     await using replica = start("restless", { MODULE: restless })
@@ -85,7 +85,7 @@ describe("the replica program", () => {
     expect(await refused.ended).toBe(1)
   })
 
-  it("halts, and is no longer live, when its log was deleted and made again", async () => {
+  it("halts, and fails its liveness check, if its log was deleted and recreated", async () => {
     await using first = await startServer()
     const settings = { SERVERS: first.url, CREATE_REPLICAS: "r0,r1" }
     await using r0 = start("forgotten", settings)
@@ -104,7 +104,7 @@ describe("the replica program", () => {
   })
 })
 
-describe("the replica program ends with 1 and one line that says why", () => {
+describe("the replica program exits with 1 and logs one line with the reason", () => {
   const nobody = "nats://127.0.0.1:1"
   it.each<readonly [why: string, settings: () => Record<string, string>, error: RegExp]>([
     [
@@ -153,7 +153,7 @@ describe("the replica program ends with 1 and one line that says why", () => {
       /^replica r9 is none of the replicas .* which are r0$/,
     ],
     ["its name is none", () => ({ REPLICA: "r 9" }), /^replica id "r 9" must be 1 to 64 letters/],
-  ])("where %s", async (_, settings, error) => {
+  ])("if %s", async (_, settings, error) => {
     await using replica = start("refused", settings())
     expect(await replica.ended).toBe(1)
     expect(replica.lines).toHaveLength(1)

@@ -10,7 +10,7 @@ import { beside, get, run } from "./program.ts"
 
 vi.setConfig({ testTimeout: 60_000 })
 
-/** The class of actors.mjs, as its callers have it. */
+/** The caller's declaration of the class in actors.mjs. */
 @Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 0, faultModel: "crash" }) })
 class Counter {
   value = 0
@@ -26,7 +26,7 @@ class Counter {
 }
 
 describe("the replica program", () => {
-  it("makes its group, answers calls, says how it is, and drains on SIGTERM", async () => {
+  it("creates its group, serves calls, reports its health, and drains on SIGTERM", async () => {
     await using server = await startServer()
     await using replica = run({
       SERVERS: server.url,
@@ -53,7 +53,7 @@ describe("the replica program", () => {
     for (const { time } of replica.lines) expect(new Date(time).toISOString()).toBe(time)
   })
 
-  it("counts what a class throws on every call, instead of filling its log", async () => {
+  it("counts repeated actor exceptions instead of logging each one", async () => {
     await using server = await startServer()
     await using replica = run({
       SERVERS: server.url,
@@ -74,7 +74,7 @@ describe("the replica program", () => {
     expect(told.at(-1)).toMatchObject({ target: "Counter/fail", repeated: 90 })
   })
 
-  it("ends with 0 on SIGTERM where whoever reads its log stands still", async () => {
+  it("exits with 0 on SIGTERM even if its log reader is stalled", async () => {
     const folder = mkdtempSync(join(tmpdir(), "lockstep-stalled-"))
     const module = join(folder, "talkative.mjs")
     const actors = JSON.stringify(pathToFileURL(beside("actors.mjs")).href)
@@ -98,7 +98,7 @@ describe("the replica program", () => {
     rmSync(folder, { recursive: true })
   })
 
-  it("ends with 1 and one line that says why where nothing is set", async () => {
+  it("exits with 1 and logs the reason if nothing is configured", async () => {
     await using replica = run({})
     expect(await replica.ended).toBe(1)
     expect(replica.lines).toEqual([

@@ -30,14 +30,14 @@ it("starts a replica whose module writes to the console", async () => {
   rmSync(folder, { recursive: true })
 })
 
-it("asks the replica itself how it is, whatever proxy the environment names", async () => {
+it("queries the replica's status directly, ignoring proxy variables", async () => {
   const asked: Array<string | undefined> = []
   const proxy = createServer((request, response) => {
     asked.push(request.url)
     response.writeHead(502).end()
   })
   await new Promise<void>((resolve) => proxy.listen(0, "127.0.0.1", resolve))
-  const { port } = proxy.address() as AddressInfo // it listens on TCP
+  const { port } = proxy.address() as AddressInfo // a TCP listener
   await using server = await startServer()
   const caller = `
     import { ReplicaProcess } from "lockstep/replica"

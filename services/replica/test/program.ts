@@ -4,22 +4,22 @@ import type { Readable } from "node:stream"
 import { fileURLToPath } from "node:url"
 import { expect } from "vitest"
 
-/** The replica program, as it is built, in a process of its own. */
+/** The built replica program, running as a child process. */
 export interface Program extends AsyncDisposable {
-  /** What it has logged. */
+  /** The lines logged so far. */
   readonly lines: ReadonlyArray<Line>
-  /** Its exit code, once it has ended, with nothing but JSON lines on stdout and nothing on stderr. */
+  /** Resolves with the exit code. Asserts that stdout held only JSON lines and stderr was empty. */
   readonly ended: Promise<number | null>
   /** Resolves with the first event of this name. */
   saw(event: string): Promise<Line>
   kill(signal: NodeJS.Signals): void
-  /** Its exit code, once it has ended, whether or not its log was read. */
+  /** Resolves with the exit code, whether or not the log was read. */
   readonly exited: Promise<number | null>
-  /** From now on nobody reads its log, and the pipe is gone. */
+  /** Closes the stdout pipe. */
   deafen(): void
-  /** From now on nobody reads its log, and the pipe is there. */
+  /** Stops reading stdout, and leaves the pipe open. */
   stall(): void
-  /** Ends the channel that Node makes between a process and its child. */
+  /** Closes the IPC channel. */
   disconnect(): void
 }
 
@@ -29,18 +29,18 @@ export interface Line {
   readonly [field: string]: unknown
 }
 
-/** The path of a file in this folder. */
+/** Returns the path of a file in this folder. */
 export function beside(file: string): string {
   return fileURLToPath(new URL(file, import.meta.url))
 }
 
-/** What the program answers there. */
+/** Fetches `url`, and returns the status and the JSON body. */
 export async function get(url: string): Promise<{ readonly status: number; readonly body: unknown }> {
   const response = await fetch(url)
   return { status: response.status, body: await response.json() }
 }
 
-/** `settings` are LOCKSTEP_… variables, without that prefix. */
+/** Starts the program. `settings` are `LOCKSTEP_…` variables without that prefix. */
 export function run(settings: Readonly<Record<string, string>>): Program {
   const variables = Object.entries(settings).map(([name, value]) => [`LOCKSTEP_${name}`, value])
   const child = spawn(process.execPath, [beside("../dist/main.js")], {
@@ -51,14 +51,14 @@ export function run(settings: Readonly<Record<string, string>>): Program {
   process.once("exit", endWithUs)
   child.once("exit", () => process.off("exit", endWithUs))
   const lines: Array<Line> = []
-  const stdout = child.stdout as Readable // it is a pipe, as above
-  const stderr = child.stderr as Readable // the same
+  const stdout = child.stdout as Readable // a pipe, see `stdio`
+  const stderr = child.stderr as Readable // a pipe, see `stdio`
   const log = createInterface({ input: stdout })
   log.on("line", (line) => lines.push(JSON.parse(line) as Line))
   let errors = ""
   stderr.on("data", (chunk: Buffer) => (errors += chunk.toString()))
   const exited = new Promise<number | null>((resolve) => child.once("exit", resolve))
-  // Node says "close" of a child only where that ends the channel
+  // Wait on the streams: Node emits "close" on a child only if the child closed the IPC channel.
   const read = [stdout, stderr].map((stream) => new Promise((resolve) => stream.once("close", resolve)))
   const ended = Promise.all(read).then(async () => {
     expect(errors).toBe("")
@@ -76,7 +76,7 @@ export function run(settings: Readonly<Record<string, string>>): Program {
     kill: (signal) => void child.kill(signal),
     deafen: () => void stdout.destroy(),
     stall() {
-      log.removeAllListeners("line") // the last one is cut off
+      log.removeAllListeners("line") // the last line is incomplete
       stdout.removeAllListeners("data").pause()
     },
     disconnect: () => child.disconnect(),

@@ -13,7 +13,7 @@ const threw = (seq: number, method = "add"): HostEvent => ({
 })
 
 describe("repeated failures", () => {
-  it("are told ten times, and then once a minute with a count", () => {
+  it("are logged ten times, and then once a minute with a count", () => {
     const told: Array<object> = []
     const repeats = new EventThrottle((event) => void told.push(event))
     for (let seq = 1; seq <= 20_000; seq++) repeats.handle(threw(seq))
@@ -25,7 +25,7 @@ describe("repeated failures", () => {
     expect(told.slice(11)).toEqual([{ ...threw(20_001), repeated: 1 }])
   })
 
-  it("are counted apart from others, and are news again after a quiet minute", () => {
+  it("are counted per target, and logged again after a quiet minute", () => {
     const told: Array<object> = []
     const repeats = new EventThrottle((event) => void told.push(event))
     for (let seq = 1; seq <= 10; seq++) repeats.handle(threw(seq))
@@ -37,7 +37,7 @@ describe("repeated failures", () => {
     repeats.close()
   })
 
-  it("are the only events that are held back", () => {
+  it("are the only events that are throttled", () => {
     const told: Array<object> = []
     const repeats = new EventThrottle((event) => void told.push(event))
     for (let i = 0; i < 100; i++) repeats.handle({ event: "trusted", partition: 0 })

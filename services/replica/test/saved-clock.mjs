@@ -3,7 +3,7 @@ import { Command, Replicated, stateMachine } from "lockstep"
 const { now } = Date
 
 export class Watch {
-  /** The same in a second run: only the guard can find it. */
+  /** Returns the same result on re-execution, so only the guard can detect the clock read. */
   isRunning() {
     return now() > 0
   }

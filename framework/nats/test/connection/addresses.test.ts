@@ -2,11 +2,11 @@ import type { ServerInfo } from "@nats-io/transport-node"
 import { describe, expect, it, onTestFinished, vi } from "vitest"
 import { ServerAddressList, parseServerAddresses } from "../../src/connection/addresses.ts"
 
-describe("addresses", () => {
-  const announcing = (...urls: ReadonlyArray<string>) => ({ connect_urls: urls }) as unknown as ServerInfo // the rest is not looked at
+describe("server addresses", () => {
+  const announcing = (...urls: ReadonlyArray<string>) => ({ connect_urls: urls }) as unknown as ServerInfo // no other field is read
   const known = (addresses: ServerAddressList) => addresses.dialOrder.map(({ listen }) => listen).toSorted()
 
-  it("that servers announced are known as long as they do, and given ones for ever", () => {
+  it("are kept while announced, and permanently if configured", () => {
     const addresses = new ServerAddressList(["given:1"])
     for (const round of [1, 2, 3]) {
       addresses.update(announcing(`10.0.${round}.1:1`, `10.0.${round}.2:1`))
@@ -14,7 +14,7 @@ describe("addresses", () => {
     }
   })
 
-  it("that a server which is cut off announces no longer are remembered for some minutes", () => {
+  it("are remembered for some minutes after a partitioned server stops announcing them", () => {
     onTestFinished(() => void vi.useRealTimers())
     vi.useFakeTimers()
     const addresses = new ServerAddressList(["given:1"])
@@ -28,7 +28,7 @@ describe("addresses", () => {
     expect(known(addresses)).toEqual(["10.0.0.1:1", "given:1"])
   })
 
-  it("are read from a list or a text, with commas, and without whom they are for", () => {
+  it("are parsed from a list or a comma-separated string, with credentials removed", () => {
     expect(parseServerAddresses(" nats://a:1/, b:2,,c")).toEqual(["nats://a:1", "b:2", "c"])
     expect(parseServerAddresses(["nats://user:4@ss@[::1]:1,a", ""])).toEqual(["nats://[::1]:1", "a"])
   })

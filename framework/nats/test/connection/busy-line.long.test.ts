@@ -12,8 +12,8 @@ afterAll(() => server.stop())
 
 const BYTES = 900_000
 
-describe("a line that is busy for seconds with one message", () => {
-  it.each(["to", "from"])("%s the server is not taken for dead", { timeout: 60_000 }, async (direction) => {
+describe("a link that needs seconds for one message", () => {
+  it.each(["to", "from"])("%s the server is not considered dead", { timeout: 60_000 }, async (direction) => {
     await using relay = await relayTo(server.url, 150_000)
     await using slow = await openConnection({ servers: relay.url, name: "slow" })
     await using quick = await openConnection({ servers: server.url, name: "quick" })
@@ -27,7 +27,7 @@ describe("a line that is busy for seconds with one message", () => {
     expect(relay.connections).toBe(1)
   })
 
-  it("is not taken for a log that says nothing", { timeout: 60_000 }, async () => {
+  it("is not mistaken for a silent log", { timeout: 60_000 }, async () => {
     await using log = await makeLog(server, { maxBytes: 8 * BYTES, maxEntryBytes: 2 * BYTES })
     await using relay = await relayTo(server.url, 150_000)
     await using connection = await openConnection({ servers: relay.url, name: "slow" })
@@ -41,24 +41,28 @@ describe("a line that is busy for seconds with one message", () => {
     tail.close()
   })
 
-  it.each(["to", "from"])("%s the server says what has come", { timeout: 60_000 }, async (direction) => {
-    await using relay = await relayTo(server.url, 150_000)
-    await using slow = await openConnection({ servers: relay.url, name: "slow" })
-    await using quick = await openConnection({ servers: server.url, name: "quick" })
-    const [sender, receiver] = direction === "to" ? [slow, quick] : [quick, slow]
-    const heard: Array<number> = []
-    receiver.subscribe("a", (_, { length }) => heard.push(length))
-    await receiver.flush()
-    sender.publish("a", Buffer.alloc(BYTES))
-    await sleep(1000)
-    const sinceMs = performance.now()
-    // a server that has the message may answer its sender before its receiver has all of it
-    const isUnderway = () => (direction === "to" ? relay.sentBytes < BYTES : heard.length === 0)
-    expect(isUnderway()).toBe(true)
-    while (isUnderway()) {
-      expect(slow.receivedUpToMs).toBeLessThan(sinceMs)
-      await sleep(20)
-    }
-    await expect.poll(() => slow.receivedUpToMs, { timeout: 5000 }).toBeGreaterThan(sinceMs)
-  })
+  it.each(["to", "from"])(
+    "%s the server advances `receivedUpToMs` only after the message has passed",
+    { timeout: 60_000 },
+    async (direction) => {
+      await using relay = await relayTo(server.url, 150_000)
+      await using slow = await openConnection({ servers: relay.url, name: "slow" })
+      await using quick = await openConnection({ servers: server.url, name: "quick" })
+      const [sender, receiver] = direction === "to" ? [slow, quick] : [quick, slow]
+      const heard: Array<number> = []
+      receiver.subscribe("a", (_, { length }) => heard.push(length))
+      await receiver.flush()
+      sender.publish("a", Buffer.alloc(BYTES))
+      await sleep(1000)
+      const sinceMs = performance.now()
+      // Once the server has the message, it may reply to the sender before the receiver has all of it.
+      const isUnderway = () => (direction === "to" ? relay.sentBytes < BYTES : heard.length === 0)
+      expect(isUnderway()).toBe(true)
+      while (isUnderway()) {
+        expect(slow.receivedUpToMs).toBeLessThan(sinceMs)
+        await sleep(20)
+      }
+      await expect.poll(() => slow.receivedUpToMs, { timeout: 5000 }).toBeGreaterThan(sinceMs)
+    },
+  )
 })

@@ -3,17 +3,18 @@ import { openConnection, CONSUMER_SILENCE_MS_MAX, startServer } from "@lockstep/
 import { describe, expect, it } from "vitest"
 import { appending, deleteConsumers, following, makeLog } from "../log.ts"
 
-// A process that is busy for seconds, as a replica is with a long log or a large checkpoint.
+// Tests with an event loop that is blocked for seconds, as in a replica with a long log or a large
+// checkpoint.
 
 describe("a partition's log", () => {
-  it("is not taken for silent by a process that was busy itself", async () => {
+  it("is not considered silent after a local stall", async () => {
     await using server = await startServer()
     await using log = await makeLog(server)
     const append = appending(log)
     const { attached, seqs, tail } = following(log)
     await append("one")
     await expect.poll(seqs).toEqual([1])
-    // such as one that writes a large checkpoint, when an entry has arrived
+    // Stall in a message handler, like a replica that writes a large checkpoint after an entry.
     log.connection.subscribe("busy", () => {
       const until = performance.now() + CONSUMER_SILENCE_MS_MAX + 500
       while (performance.now() < until);
@@ -26,13 +27,13 @@ describe("a partition's log", () => {
     tail.close()
   })
 
-  it("is found silent as soon as ever, however long the process was busy before", async () => {
+  it("is detected as silent within the usual timeout, even after a long local stall", async () => {
     await using server = await startServer()
     await using log = await makeLog(server)
     const { attached, tail } = following(log)
     await expect.poll(() => attached.length).toBe(1)
     await sleep(100)
-    // in the turn of a timer: what has arrived meanwhile is heard before the watchdog looks
+    // Stall in a timer callback, so that pending I/O is handled before the watchdog runs.
     const until = performance.now() + 4 * CONSUMER_SILENCE_MS_MAX
     while (performance.now() < until);
     await sleep(100)
@@ -42,10 +43,10 @@ describe("a partition's log", () => {
   })
 })
 
-it("a server whose answer this thread had no time to read is not taken for one that does not answer", async () => {
+it("a local stall during the handshake does not time out the connection", async () => {
   await using server = await startServer()
   const opening = openConnection({ servers: server.url, name: "busy" })
-  // busy as a replica is that executes a long log, while the process connects to another group
+  // Stall like a replica that replays a long log while the process connects to another group.
   for (let i = 0; i < 3; i++) {
     await turn()
     const untilMs = performance.now() + 2200

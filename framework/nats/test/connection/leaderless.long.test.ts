@@ -11,7 +11,7 @@ import {
 import { setTimeout as sleep } from "node:timers/promises"
 import { expect, it } from "vitest"
 
-it("a server that is well is not left because the log's leader died", async () => {
+it("a connection stays on a healthy server when the log's leader dies", async () => {
   await using cluster = await startCluster()
   const log = { group: GroupName("g"), partition: Partition(0), writer: { client: ClientId("c") } }
   await using connection = await openConnection({ servers: cluster.urls, name: "test" })
@@ -37,7 +37,7 @@ it("a server that is well is not left because the log's leader died", async () =
     log,
     (token, { _tag }) => void (_tag === "Appended" && appended.add(token)),
   )
-  // frozen, so that the others take as long as they may to notice
+  // Freeze the leader, so that the others need their full timeout to notice.
   await cluster.servers[leader]?.kill("SIGSTOP")
   for (let token = 0; appended.size === 0; token++) {
     appender.append(Buffer.from("b"), token)

@@ -21,8 +21,8 @@ afterAll(() => Promise.all([server.stop(), cluster.stop()]))
 const back = (connection: Connection): Promise<void> =>
   new Promise((resolve) => connection.onReconnect(resolve))
 
-describe("a line", () => {
-  it("that is dead is given up also while much waits to be sent on it", async () => {
+describe("a reconnecting connection", () => {
+  it("drops a dead link even while the send buffer is full", async () => {
     await using relay = await relayTo(server.url)
     await using connection = await openConnection({ servers: relay.url, name: "test" })
     relay.forget()
@@ -34,7 +34,7 @@ describe("a line", () => {
     expect(connection.isCongested).toBe(false)
   })
 
-  it("is made again although the clock went back an hour", async () => {
+  it("reconnects after the wall clock jumps back an hour", async () => {
     onTestFinished(() => void vi.restoreAllMocks())
     await using own = await startServer()
     await using connection = await openConnection({ servers: own.url, name: "test" })
@@ -45,8 +45,8 @@ describe("a line", () => {
     await expect(reconnected).resolves.toBeUndefined()
   })
 
-  it("leaves no socket open where nobody answers", async () => {
-    // the first says nothing, the second greets and lets nobody in
+  it("leaves no socket open if no server completes the handshake", async () => {
+    // The first listener sends nothing. The second sends INFO and then nothing.
     const sockets: Array<Socket> = []
     const listen = (greeting: string) => {
       const listener = createServer((socket) => {
@@ -68,8 +68,8 @@ describe("a line", () => {
   })
 })
 
-describe("several servers", () => {
-  it("say that the password is wrong as soon as one does", async () => {
+describe("a connection with several servers", () => {
+  it("fails on the first server that rejects the password", async () => {
     for (const servers of [cluster.urls, cluster.urls.slice(0, 1)]) {
       const since = performance.now()
       await expect(openConnection({ servers, name: "test", user: "u", password: "wrong" })).rejects.toThrow(
@@ -79,7 +79,7 @@ describe("several servers", () => {
     }
   })
 
-  it("may be one text with commas, of which one server is up", async () => {
+  it("accepts a comma-separated list in which only one server is up", async () => {
     const dead = "127.0.0.1:1"
     const up = new URL(server.url).host
     for (const servers of [
@@ -92,7 +92,7 @@ describe("several servers", () => {
     await expect(openConnection({ servers: " , ", name: "test" })).rejects.toThrow("no server was named")
   })
 
-  it("are left for another one, not for another name of the same", async () => {
+  it("switches to a different server, not to an alias of the same one", async () => {
     const [url = ""] = cluster.urls
     const names = [url, url.replace("127.0.0.1", "localhost"), url.replace("127.0.0.1", "127.0.0.2")]
     await using connection = await openConnection({ servers: names, name: "test" })

@@ -1,13 +1,13 @@
 import { describe, expect, it } from "vitest"
 import { FailoverTimer, FAILOVER_TIMEOUT_MS } from "../../src/connection/failover-timer.ts"
 
-describe("patience with a server", () => {
+describe("FailoverTimer", () => {
   function counted() {
     const left = { times: 0 }
     return { left, patience: new FailoverTimer(() => left.times++) }
   }
 
-  it("ends when what is asked again and again comes to nothing, and begins anew with the next server", () => {
+  it("fires when repeated requests get no reply, and restarts for the next server", () => {
     const { left, patience } = counted()
     for (let nowMs = 0; nowMs <= FAILOVER_TIMEOUT_MS; nowMs += 1000) patience.requestSent(nowMs)
     expect(left.times).toBe(0)
@@ -17,7 +17,7 @@ describe("patience with a server", () => {
     expect(left.times).toBe(1)
   })
 
-  it("has no end while the log answers", () => {
+  it("never fires while the log replies", () => {
     const { left, patience } = counted()
     for (let nowMs = 0; nowMs < 100_000; nowMs += 1000) {
       patience.requestSent(nowMs)
@@ -26,7 +26,7 @@ describe("patience with a server", () => {
     expect(left.times).toBe(0)
   })
 
-  it("is not used up by what was asked long ago, and not since", () => {
+  it("ignores an old unanswered request that was not repeated", () => {
     const { left, patience } = counted()
     patience.requestSent(0)
     patience.requestSent(10 * FAILOVER_TIMEOUT_MS)

@@ -1,7 +1,7 @@
 import { openConnection, startCluster } from "@lockstep/nats"
 import { expect, it } from "vitest"
 
-it("uses the preferred server, another one while that is down, and returns", async () => {
+it("uses the preferred server, fails over while it is down, and fails back", async () => {
   await using cluster = await startCluster()
   const { urls, servers } = cluster
   await using replica = await openConnection({ servers: urls, name: "replica", prefersFirstServer: true })

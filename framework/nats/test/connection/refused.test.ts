@@ -8,31 +8,27 @@ import { createGroup } from "../../src/group/group.ts"
 import { startServer } from "../../src/dev-server/server.ts"
 import { openLogTail } from "../../src/log/tail.ts"
 
-it(
-  "a connection that is refused again and again comes back once it is not",
-  { timeout: 60_000 },
-  async () => {
-    const storeDir = mkdtempSync(join(tmpdir(), "lockstep-refused-"))
-    const users = (password: string) => `authorization { users: [{ user: u, password: ${password} }] }`
-    const before = await startServer({ storeDir, config: users("right") })
-    const port = Number(new URL(before.url).port)
-    const connection = await openConnection({ servers: before.url, name: "x", user: "u", password: "right" })
-    await before.stop()
-    // who may connect is not known there yet
-    const refusing = await startServer({ storeDir, port, config: users("other") })
-    let times = 0
-    for await (const { type } of connection.nats.status()) if (type === "error" && ++times === 3) break
-    await refusing.stop()
-    await using _ = await startServer({ storeDir, port, config: users("right") })
-    await expect
-      .poll(() => connection.nats.isClosed() || connection.flush().then(() => "back"), { timeout: 10_000 })
-      .toBe("back")
-    await connection.close()
-    rmSync(storeDir, { recursive: true, force: true })
-  },
-)
+it("a connection recovers after its login was rejected repeatedly", { timeout: 60_000 }, async () => {
+  const storeDir = mkdtempSync(join(tmpdir(), "lockstep-refused-"))
+  const users = (password: string) => `authorization { users: [{ user: u, password: ${password} }] }`
+  const before = await startServer({ storeDir, config: users("right") })
+  const port = Number(new URL(before.url).port)
+  const connection = await openConnection({ servers: before.url, name: "x", user: "u", password: "right" })
+  await before.stop()
+  // This server does not have the right credentials yet.
+  const refusing = await startServer({ storeDir, port, config: users("other") })
+  let times = 0
+  for await (const { type } of connection.nats.status()) if (type === "error" && ++times === 3) break
+  await refusing.stop()
+  await using _ = await startServer({ storeDir, port, config: users("right") })
+  await expect
+    .poll(() => connection.nats.isClosed() || connection.flush().then(() => "back"), { timeout: 10_000 })
+    .toBe("back")
+  await connection.close()
+  rmSync(storeDir, { recursive: true, force: true })
+})
 
-it("a connection tells that the server's certificate has expired", { timeout: 60_000 }, async () => {
+it("a connection reports that the server's certificate has expired", { timeout: 60_000 }, async () => {
   await using before = await startServer()
   const port = Number(new URL(before.url).port)
   await using connection = await openConnection({ servers: before.url, name: "x" })
@@ -51,7 +47,7 @@ it("a connection tells that the server's certificate has expired", { timeout: 60
   rmSync(folder, { recursive: true, force: true })
 })
 
-/** Made for this test, of nobody: it was over before it began. */
+/** A throwaway key and certificate. The certificate's validity ends before it begins. */
 const EXPIRED = `-----BEGIN PRIVATE KEY-----
 MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgLr7h8BwdG4BrH/WS
 RUqwOii2oSWl8apJ+5ugJjuxVdOhRANCAASk0ZU18O65tOG9haTeWh9W2EEH14rx
@@ -68,13 +64,13 @@ VOJtelcZ
 -----END CERTIFICATE-----
 `
 
-it("whoever reads a log is told that its password is no longer right", { timeout: 60_000 }, async () => {
+it("a log reader is notified when its password is revoked", { timeout: 60_000 }, async () => {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-refused-"))
   const give = (password: string): void =>
     writeFileSync(join(folder, "users.conf"), `authorization { users: [{ user: u, password: ${password} }] }`)
   give("old")
   const configFile = join(folder, "nats.conf")
-  // the server reads a copy of this file, in a folder beside this one
+  // The server reads a copy of this file, in a sibling folder.
   writeFileSync(
     configFile,
     `jetstream { store_dir: $NATS_STORE }\ninclude "../${basename(folder)}/users.conf"`,

@@ -5,7 +5,7 @@ import { expect, it, onTestFinished } from "vitest"
 
 const NAMES = ["n0", "n1", "n2"]
 
-/** Where a machine was that is gone: nobody answers, and nobody says so. */
+/** Simulates a vanished machine at `url`: counts connection attempts and never replies. */
 async function silenceAt(url: string): Promise<{ readonly knocks: number }> {
   const open = new Set<Socket>()
   const heard = { knocks: 0 }
@@ -22,7 +22,7 @@ async function silenceAt(url: string): Promise<{ readonly knocks: number }> {
   return heard
 }
 
-/** One server of the cluster, in which the others have these ports. */
+/** Starts one server of the cluster. `others` are the route ports of its peers. */
 async function startNode(name: string, port: number, others: ReadonlyArray<number>): Promise<Server> {
   const routes = others.map((other) => `"nats://127.0.0.1:${other}"`).join(", ")
   const config = `server_name: ${name}\ncluster { name: lockstep, host: "127.0.0.1", port: ${port}, routes: [${routes}] }`
@@ -33,7 +33,7 @@ async function startNode(name: string, port: number, others: ReadonlyArray<numbe
 
 const announced = ({ nats }: Connection): ReadonlyArray<string> => (nats.info?.connect_urls ?? []).toSorted()
 
-it("whoever loses a server finds another one quickly after all were replaced three times, and looks for none that is gone", async () => {
+it("a connection fails over quickly after every server was replaced three times, and dials no removed address", async () => {
   const ports = [...(await findFreePorts(NAMES.length))]
   const servers = await Promise.all(NAMES.map((name, node) => startNode(name, ports[node] ?? 0, ports)))
   const hosts = () => servers.map(({ url }) => new URL(url).host).toSorted()
@@ -46,7 +46,7 @@ it("whoever loses a server finds another one quickly after all were replaced thr
       const old = servers[node]
       await old?.stop()
       const silence = await silenceAt(old?.url ?? "")
-      // those of the first round were given, and are tried for ever
+      // The addresses of the first round were configured, so they are never dropped.
       if (round > 1) gone.push(silence)
       const [port = 0] = await findFreePorts(1)
       ports[node] = port
@@ -66,7 +66,7 @@ it("whoever loses a server finds another one quickly after all were replaced thr
     await current?.kill()
     await expect.poll(() => reconnections, { interval: 10, timeout: 60_000 }).toBeGreaterThan(before)
     await connection.flush()
-    // one dead address after the other took two seconds each
+    // Dialling dead addresses in sequence would take two seconds each.
     expect(performance.now() - lostAtMs).toBeLessThan(4000)
     await current?.restart()
     await expect.poll(() => announced(connection), { timeout: 30_000 }).toEqual(hosts())

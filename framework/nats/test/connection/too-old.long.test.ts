@@ -5,7 +5,7 @@ import { openConnection, ServerTooOld } from "@lockstep/nats"
 import { expect, it } from "vitest"
 import { checkServerVersions } from "../../src/group/settings.ts"
 
-/** Greets as a nats-server does, and answers pings: more is not needed to refuse it. */
+/** Starts a fake nats-server that sends INFO and replies to pings, which is enough for the version check. */
 async function greeting(version: string): Promise<AsyncDisposable & { readonly url: string }> {
   const info = { server_id: "X", version, api_lvl: 2, jetstream: true, headers: true, max_payload: 1_048_576 }
   const server = createServer((socket) => {
@@ -17,7 +17,7 @@ async function greeting(version: string): Promise<AsyncDisposable & { readonly u
   })
   server.listen(0, "127.0.0.1")
   await once(server, "listening")
-  const { port } = server.address() as AddressInfo // it listens on a port
+  const { port } = server.address() as AddressInfo // a TCP listener
   return {
     url: `nats://127.0.0.1:${port}`,
     [Symbol.asyncDispose]: async () => void server.close(),
@@ -25,7 +25,7 @@ async function greeting(version: string): Promise<AsyncDisposable & { readonly u
 }
 
 it.each(["2.9.10", "2.12.0", "2.14.7", "2.15.0"])(
-  "a server of version %s is refused, by name",
+  "a server of version %s is rejected, and the error names the version",
   async (version) => {
     await using server = await greeting(version)
     const opened = openConnection({ servers: server.url, name: "test" })
@@ -34,13 +34,16 @@ it.each(["2.9.10", "2.12.0", "2.14.7", "2.15.0"])(
   },
 )
 
-it.each(["2.15.1", "2.15.10", "2.16.0-RC.1", "3.0.0"])("a server of version %s serves", async (version) => {
-  await using server = await greeting(version)
-  await using connection = await openConnection({ servers: server.url, name: "test" })
-  expect(connection.nats.info?.version).toBe(version)
-})
+it.each(["2.15.1", "2.15.10", "2.16.0-RC.1", "3.0.0"])(
+  "a server of version %s is accepted",
+  async (version) => {
+    await using server = await greeting(version)
+    await using connection = await openConnection({ servers: server.url, name: "test" })
+    expect(connection.nats.info?.version).toBe(version)
+  },
+)
 
-it("a server that is too old is refused where another one of its cluster is connected to, except in development", () => {
+it("an outdated server elsewhere in the cluster is rejected, except in development", () => {
   const settings = [
     { server: "n0", always: true, version: "2.15.1" },
     { server: "n1", always: true, version: "2.14.7" },

@@ -52,7 +52,7 @@ function wanted(name: string, changes: object = {}) {
 }
 
 describe("a group", () => {
-  it("is the same for three replicas that make it at once, and for a caller that reads it", async () => {
+  it("is the same for three replicas that create it concurrently, and for a caller that reads it", async () => {
     const made = await Promise.all([1, 2, 3].map(() => createGroup(connection, wanted("race"))))
     expect(made[1]).toEqual(made[0])
     expect(made[2]).toEqual(made[0])
@@ -61,7 +61,7 @@ describe("a group", () => {
     expect(made[0]).toMatchObject({ rosters: [{ epoch: 1 }, { epoch: 1 }], partitions: 2, replicas })
   })
 
-  it("states once how many bytes lie between two checkpoints: more room for the log changes nothing of it", async () => {
+  it("fixes its checkpoint interval in bytes at creation, even if the log grows later", async () => {
     const made = await createGroup(connection, wanted("sized"))
     expect(made.checkpointEveryBytes).toBe(log.maxBytes / 8)
     const { streams } = await jetstreamManager(connection.nats)
@@ -76,14 +76,14 @@ describe("a group", () => {
   })
 
   it.each([-1, 0, 100 * 1024 ** 3])(
-    "has no more bytes between checkpoints than replicas have memory for, however large its log is: maxBytes %d",
+    "caps the bytes between checkpoints, however large the log is: maxBytes %d",
     async (maxBytes) => {
       const made = await createGroup(connection, wanted(`endless${maxBytes}`, { log: { ...log, maxBytes } }))
       expect(made.checkpointEveryBytes).toBe(128 * 1024 ** 2)
     },
   )
 
-  it("is not changed by one who wants another: the error says what differs", async () => {
+  it("rejects a conflicting creation with an error that names the difference", async () => {
     await createGroup(connection, wanted("fixed"))
     const smaller = createGroup(connection, wanted("fixed", { replicas: replicas.slice(0, 2) }))
     await expect(smaller).rejects.toThrow(GroupMismatch)
@@ -91,7 +91,7 @@ describe("a group", () => {
     await expect(createGroup(connection, wanted("fixed", { partitions: 3 }))).rejects.toThrow(/partitions 2/)
   })
 
-  it("is refused where its settings are unsafe, also while no server leads the others", async () => {
+  it("is rejected with unsafe settings, even while the cluster has no leader", async () => {
     await using cluster = await startCluster()
     for (const other of cluster.servers.slice(1)) await other.stop()
     const [url = ""] = cluster.urls
@@ -100,7 +100,7 @@ describe("a group", () => {
     await expect(made).rejects.toThrow(UnsafeSetting)
   })
 
-  it("has the roster that was copied beside its log, and is the same group for those who made it", async () => {
+  it("reports the roster copied to its log's metadata, and still matches its original definition", async () => {
     const partition = { group: GroupName("moved"), partition: Partition(1) }
     await createGroup(connection, wanted("moved"))
     const roster = { epoch: Epoch(2), voters: ["r0", "r3"].map(ReplicaId), standbys: [ReplicaId("r1")] }
@@ -116,7 +116,7 @@ describe("a group", () => {
     expect(await readStreamState(connection, "LOG_moved_0")).toMatchObject({ rosterSince: undefined })
   })
 
-  it("has the roster that operators stated in its log, of which the first one for each epoch counts", async () => {
+  it("reads its roster from the log, in which the first valid roster of each epoch wins", async () => {
     const partition = { group: GroupName("stated"), partition: Partition(0) }
     await createGroup(connection, wanted("stated"))
     const genesis = await readRosterCopy(connection, partition)
@@ -130,7 +130,7 @@ describe("a group", () => {
     const refused = [next(2, "r0"), next(3, "r0", "r1")]
     for (const roster of [...refused, next(2, "r0", "r1"), next(2, "r1", "r2"), next(3, "r0", "r3")])
       expect(await appendRoster(connection, partition, roster)).toMatchObject({ _tag: "Appended" })
-    // two were refused before, and of those for the second epoch the second came too late
+    // The first two rosters are invalid, and the second valid roster for epoch 2 came too late.
     expect(await readLoggedRoster(connection, partition, genesis, 2)).toEqual({
       roster: next(3, "r0", "r3"),
       since: 5,
@@ -138,14 +138,14 @@ describe("a group", () => {
     })
   })
 
-  it("that does not exist is an error that names those that do", async () => {
+  it("that does not exist causes an error that lists the existing groups", async () => {
     await createGroup(connection, wanted("known"))
     const unknown = describeGroup(connection, GroupName("unknown"))
     await expect(unknown).rejects.toThrow(UnknownGroup)
     await expect(unknown).rejects.toThrow(/known/)
   })
 
-  it("is left as it is when another one of its name is asked for", async () => {
+  it("gains no partition from a conflicting creation", async () => {
     await createGroup(connection, wanted("kept"))
     const other = createGroup(connection, wanted("kept", { partitions: 3 }))
     await expect(other).rejects.toThrow(GroupMismatch)
@@ -153,7 +153,7 @@ describe("a group", () => {
     await expect(streams.info("LOG_kept_2")).rejects.toThrow(/not found/)
   })
 
-  it("refuses to run in production on a single copy, unless that is accepted", async () => {
+  it("is rejected in production with a single log copy, unless the risk is accepted", async () => {
     const production = { environment: "production" }
     await expect(createGroup(connection, wanted("prod", production))).rejects.toThrow(
       /num_replicas is 1 .*accept "single-copy-log"/,
@@ -182,7 +182,7 @@ describe("the settings of a log", () => {
     ["sealed", true],
   ]
 
-  it.each(unsafe)("are refused where %s is %j, by name", async (setting, value) => {
+  it.each(unsafe)("are rejected, naming the setting, if %s is %j", async (setting, value) => {
     const config = await configOf("safe")
     expect(() => checkLogConfig(config, development)).not.toThrow()
     const changed = { ...config, [setting]: value }
@@ -190,11 +190,11 @@ describe("the settings of a log", () => {
     expect(() => checkLogConfig(changed, development)).toThrow(setting)
   })
 
-  it("are refused where the log has no id", async () => {
+  it("are rejected if the log has no id", async () => {
     expect(() => checkLogConfig({ ...configWithoutId }, development)).toThrow(/log_id/)
   })
 
-  it("are refused when somebody changed a real stream behind our back", async () => {
+  it("are rejected after the stream was reconfigured externally", async () => {
     await createGroup(connection, wanted("tampered"))
     const { streams } = await jetstreamManager(connection.nats)
     const { config } = await streams.info("LOG_tampered_1")
@@ -218,16 +218,16 @@ describe("the settings of a log", () => {
   }
 })
 
-describe("how the servers write to disk", () => {
+describe("the servers' fsync setting", () => {
   const production = { environment: "production", accept: [] } as const
 
-  it("is read from the server itself", async () => {
+  it("is read from the server", async () => {
     const settings = await readSyncSettings(connection)
     expect(settings?.map(({ always }) => always)).toEqual([true])
     expect(() => checkSyncSettings(settings, production)).not.toThrow()
   })
 
-  it("is refused in production where it is an interval, and where it cannot be read", async () => {
+  it("is rejected in production if it is an interval or cannot be read", async () => {
     await using lax = await startServer({ syncInterval: "2m" })
     await using other = await openConnection({ servers: lax.url, name: "test" })
     const settings = await readSyncSettings(other)
@@ -237,7 +237,7 @@ describe("how the servers write to disk", () => {
     expect(() => checkSyncSettings(settings, development)).not.toThrow()
   })
 
-  it("is refused where one server does not say, which hides none that is lax", () => {
+  it("is rejected if one server does not report it, and accepting that hides no unsafe server", () => {
     const silent = { server: "n0", always: undefined }
     const accept = ["unverified-sync-interval"] as const
     expect(() => checkSyncSettings([silent], production)).toThrow(
@@ -250,14 +250,14 @@ describe("how the servers write to disk", () => {
     )
   })
 
-  it("is not asked of a server that is too old: production refuses it, whichever server is connected to", async () => {
+  it("is read with each server's version, and production rejects any outdated server", async () => {
     const folder = mkdtempSync(join(tmpdir(), "lockstep-aged-"))
     onTestFinished(() => rmSync(folder, { recursive: true }))
     const configFile = join(folder, "nats.conf")
     writeFileSync(configFile, "jetstream { store_dir: $NATS_STORE }")
     await using plain = await startServer({ configFile })
     await using other = await openConnection({ servers: plain.url, name: "test" })
-    // nobody else answers there for the servers of this cluster
+    // With this configuration nothing else replies on the subject, so the test can fake the servers' replies.
     const data = { config: { sync_always: true } }
     const servers = ["2.15.1", "2.14.7"].map((ver, i) =>
       JSON.stringify({ server: { name: `n${i}`, ver }, data }),
@@ -272,7 +272,7 @@ describe("how the servers write to disk", () => {
     expect(await createGroup(other, wanted("aged"))).toMatchObject({ partitions: 2 })
   })
 
-  it("is refused where the log itself is acknowledged before it is written", async () => {
+  it("is rejected if the stream acknowledges before it persists", async () => {
     await createGroup(connection, wanted("async"))
     const { config } = await (await jetstreamManager(connection.nats)).streams.info("LOG_async_0")
     const hasty = { ...config, persist_mode: "async" } as StreamConfig

@@ -22,7 +22,7 @@ import { appending, following, type Log } from "../log.ts"
 
 let cluster: Cluster
 let connection: Connection
-/** One more server of the same cluster, without JetStream. */
+/** An extra server of the same cluster, without JetStream. */
 let relay: Server
 const folder = mkdtempSync(join(tmpdir(), "lockstep-cluster-"))
 beforeAll(async () => {
@@ -72,7 +72,10 @@ async function makeLog(name: string): Promise<Log> {
   }
 }
 
-/** The server that leads the cluster. Any may answer first, and the one without JetStream does not know. */
+/**
+ * Returns the cluster's meta leader. Retries, because the server without JetStream may reply first and does
+ * not know the leader.
+ */
 async function metaLeader(): Promise<string> {
   for (;;) {
     const answer = await connection.nats.request("lockstep.settings", "{}")
@@ -83,7 +86,7 @@ async function metaLeader(): Promise<string> {
   }
 }
 
-/** The servers with a consumer of the log: the one that delivers, and the one in reserve. */
+/** Returns the servers that host the log's active consumer and its spare. */
 async function hostsOf({ stream }: Log): Promise<{ readonly reads?: string; readonly spare?: string }> {
   const { consumers } = await jetstreamManager(connection.nats)
   const all = await consumers.list(stream).next()
@@ -95,15 +98,15 @@ async function hostsOf({ stream }: Log): Promise<{ readonly reads?: string; read
 describe("a cluster in which one server has no JetStream", () => {
   const production = { environment: "production", accept: [] } as const
 
-  it("is safe where all others write at once, and each of them is asked", async () => {
+  it("passes the fsync check, which queries every other server", async () => {
     await makeLog("mixed")
     const asked = async () => (await readSyncSettings(connection))?.map(({ server }) => server).toSorted()
-    // a busy one may answer too late
+    // A busy server may reply too late.
     await expect.poll(asked, { timeout: 10_000 }).toEqual(["n0", "n1", "n2"])
     expect(await describeGroup(connection, GroupName("mixed"), production)).toMatchObject({ partitions: 1 })
   })
 
-  it("serves whoever is connected to that one", async () => {
+  it("serves clients connected to that server", async () => {
     const log = await makeLog("relayed")
     await using through = await openConnection({ servers: relay.url, name: "test" })
     expect(through.nats.info?.jetstream ?? false).toBe(false)
@@ -112,7 +115,7 @@ describe("a cluster in which one server has no JetStream", () => {
 })
 
 describe("a log on three servers", () => {
-  it("may have been on one before: it has more copies once they are asked for", async () => {
+  it("can be scaled up from a single copy", async () => {
     const given = { servers: cluster.urls, group: "copied", replicas: ["r0"] }
     const log = { copies: 1, maxBytes: 1024 ** 2, maxEntryBytes: 64 * 1024 } as const
     await create({ ...given, log, environment: "development" })
@@ -121,7 +124,7 @@ describe("a log on three servers", () => {
     expect((await streams.info("LOG_copied_0")).config.num_replicas).toBe(3)
   })
 
-  it("is read from another copy each time that the one before is suspect", async () => {
+  it("is read from another copy whenever the current one is suspect", async () => {
     const log = await makeLog("suspect")
     const reader = following(log)
     await appending(log)("one")
@@ -138,13 +141,13 @@ describe("a log on three servers", () => {
     reader.tail.close()
   })
 
-  it("is read on without waiting for an election when the server dies that delivers it, and does not lead it", async () => {
+  it("is read without waiting for an election if the delivering server dies and is not the log's leader", async () => {
     let log = await makeLog("led0")
     const leader = await metaLeader()
     const { streams } = await jetstreamManager(connection.nats)
     const isElsewhere = async ({ stream }: Log) => (await streams.info(stream)).cluster?.leader !== leader
     for (let n = 1; !(await isElsewhere(log)); n++) log = await makeLog(`led${n}`)
-    // whoever writes is not on the server that dies
+    // Keep the writer off the server that will die.
     const urls = cluster.urls.filter((_, node) => `n${node}` !== leader)
     await using other = await openConnection({ servers: urls, name: "other" })
     other.nats.setServers(urls)
@@ -162,7 +165,7 @@ describe("a log on three servers", () => {
     const diedAtMs = performance.now()
     expect(await append("more")).toMatchObject({ _tag: "Appended" })
     await expect.poll(() => reader.entries.length, { interval: 20, timeout: 10_000 }).toBeGreaterThan(1)
-    // one that is made anew waits for 5 s
+    // Creating a new consumer would take 5 s.
     expect(performance.now() - diedAtMs).toBeLessThan(3000)
     expect(reader.away).toEqual([])
     reader.tail.close()

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it, vi } from "vitest"
 import type { Connection } from "../../src/connection/connection.ts"
 import { LogConsumerPool } from "../../src/log/consumer.ts"
 
-/** A cluster that places consumers on these servers, one after the other, and says how many there are. */
+/** A fake cluster that places consumers on `places` in turn, and allows at most `limit` of them. */
 function clusterOf(places: ReadonlyArray<string>, limit = Number.POSITIVE_INFINITY) {
   const held = new Map<string, string>()
   let made = 0
@@ -19,7 +19,7 @@ function clusterOf(places: ReadonlyArray<string>, limit = Number.POSITIVE_INFINI
       return Promise.resolve({ json: () => ({ cluster: { leader } }) })
     },
   }
-  return { connection: { nats, inbox: String } as unknown as Connection, hosts: () => [...held.values()] } // what is used of it
+  return { connection: { nats, inbox: String } as unknown as Connection, hosts: () => [...held.values()] } // only these members are used
 }
 
 describe("the consumers of a log", () => {
@@ -28,7 +28,7 @@ describe("the consumers of a log", () => {
     return () => void vi.useRealTimers()
   })
 
-  it("are two, on two servers, and the one in reserve takes over", async () => {
+  it("are an active one and a spare on different servers, and the spare takes over", async () => {
     const cluster = clusterOf(["n0", "n0", "n0", "n1", "n2"])
     const consumers = new LogConsumerPool(cluster.connection, "LOG", [])
     consumers.setHosts(["n0", "n1", "n2"])
@@ -36,13 +36,13 @@ describe("the consumers of a log", () => {
     await consumers.ensureSpare(first.host, 10)
     expect(cluster.hosts()).toEqual(["n0", "n1"])
     expect(await consumers.take(12)).toMatchObject({ host: "n1", fromSeq: 10, isNew: false })
-    // it begins too late for whoever has to begin anew
+    // The spare starts too late for a reader that restarts from entry 1.
     vi.advanceTimersByTime(5000)
     await consumers.ensureSpare("n1", 20)
     expect(await consumers.take(1)).toMatchObject({ fromSeq: 1, isNew: true })
   })
 
-  it("are not on servers that are suspect, as long as there is another one", async () => {
+  it("avoid suspect servers while another server is available", async () => {
     const cluster = clusterOf(["n0", "n1", "n2"])
     const consumers = new LogConsumerPool(cluster.connection, "LOG", ["n0"])
     consumers.setHosts(["n0", "n1", "n2"])
@@ -52,14 +52,14 @@ describe("the consumers of a log", () => {
     expect((await consumers.take(1)).host).not.toBe("n2")
   })
 
-  it("are no more than one where the servers allow no more: another replica may need the place", async () => {
+  it("drop the spare at the consumer limit, because another replica may need the slot", async () => {
     const cluster = clusterOf(["n0", "n1"], 2)
     const consumers = new LogConsumerPool(cluster.connection, "LOG", [])
     consumers.setHosts(["n0", "n1"])
     const { host } = await consumers.take(1)
     await consumers.ensureSpare(host, 1)
     expect(cluster.hosts()).toEqual(["n0", "n1"])
-    // it is to be replaced after a minute
+    // The spare is due for replacement after a minute.
     for (let minutes = 0; minutes < 5; minutes++) {
       vi.advanceTimersByTime(61_000)
       await consumers.ensureSpare(host, 1)

@@ -7,7 +7,7 @@ const delivered = (reply: string): Partial<Msg> => ({
   subject: "cmd.main.0.client.c",
   data: new Uint8Array([7]),
 })
-const read = (reply: string) => parseDelivery(delivered(reply) as Msg) // it looks at nothing else
+const read = (reply: string) => parseDelivery(delivered(reply) as Msg) // no other field is read
 
 describe("a delivery", () => {
   it.each([
@@ -15,7 +15,7 @@ describe("a delivery", () => {
     ["eleven parts", "$JS.ACK._.hash.LOG_main_0.C.1.42.3.1700000000000000001.5"],
     ["a domain", "$JS.ACK.hub.hash.LOG_main_0.C.1.42.3.1700000000000000001.5"],
     ["more parts than are known", "$JS.ACK.hub.hash.LOG_main_0.C.1.42.3.1700000000000000001.5.more.yet"],
-  ])("is read where its subject has %s", (_, reply) => {
+  ])("is parsed if its reply subject has %s", (_, reply) => {
     const entry = { seq: 42, timeNs: 1700000000000000001n, source: "client.c", payload: new Uint8Array([7]) }
     expect(read(reply)).toEqual({ ordinal: 3, pending: 5, entry })
   })
@@ -27,7 +27,7 @@ describe("a delivery", () => {
     "$JS.ACK.x.LOG_main_0.C.1.42.3.1700000000000000001.5",
     "$JS.ACK.LOG_main_0.C.1.x.3.1700000000000000001.5",
     "$JS.ACK.LOG_main_0.C.1.42.3.x.5",
-  ])("is not read, and breaks nothing, where its subject is %j", (reply) => {
+  ])("is ignored without throwing if its reply subject is %j", (reply) => {
     expect(read(reply)).toBeUndefined()
   })
 })

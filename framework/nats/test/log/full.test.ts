@@ -5,7 +5,7 @@ import { startServer } from "@lockstep/nats"
 import { describe, expect, it } from "vitest"
 import { appending, makeLog } from "../log.ts"
 
-describe("a log for which its servers have no room", () => {
+describe("a log whose servers are out of storage", () => {
   it.each([
     ["the server is", "jetstream { store_dir: $NATS_STORE, max_file: 100KB }", /insufficient resources/],
     [
@@ -13,7 +13,7 @@ describe("a log for which its servers have no room", () => {
       "jetstream { store_dir: $NATS_STORE }\naccounts { A { jetstream { max_file: 100KB }, users: [{ user: a, password: a }] } }\nno_auth_user: a",
       /resource limits exceeded for account/,
     ],
-  ])("refuses an entry at once where %s full, with the server's own reason", async (_, config, reason) => {
+  ])("rejects an entry at once if %s full, with the server's reason", async (_, config, reason) => {
     const folder = mkdtempSync(join(tmpdir(), "lockstep-full-"))
     const configFile = join(folder, "nats.conf")
     writeFileSync(configFile, config)

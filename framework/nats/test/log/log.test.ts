@@ -15,12 +15,12 @@ import { appending, deleteConsumers, following, makeLog } from "../log.ts"
 
 let server: Server
 beforeAll(async () => {
-  // thousands of entries are not to wait for the disk each
+  // Avoid one fsync per entry: some tests append thousands.
   server = await startServer({ syncInterval: "1m" })
 })
 afterAll(() => server.stop())
 
-/** The connection, on which the deliveries of these positions are lost, once each. */
+/** Wraps a connection so that it drops the first delivery of each position in `lost`. */
 function losing(connection: Connection, lost: Set<number>): Connection {
   return hearing(connection, (message) => {
     const seq = Number(message.reply?.split(".")[5])
@@ -28,15 +28,15 @@ function losing(connection: Connection, lost: Set<number>): Connection {
   })
 }
 
-/** The connection to a server that names deliveries as none does yet. */
+/** Wraps a connection so that deliveries have a reply subject in an unknown format. */
 function renaming(connection: Connection): Connection {
   return hearing(connection, (message) => {
     const reply = message.reply?.startsWith("$JS.ACK.") === true ? "$JS.ACK.unheard.of" : message.reply
-    return { reply, subject: message.subject, data: message.data, headers: message.headers } as Msg // what a tail looks at
+    return { reply, subject: message.subject, data: message.data, headers: message.headers } as Msg // the fields that a tail reads
   })
 }
 
-/** The connection, on which messages arrive as this makes them. */
+/** Wraps a connection so that `change` rewrites or drops each incoming message. */
 function hearing(connection: Connection, change: (message: Msg) => Msg | undefined): Connection {
   const { nats } = connection
   const subscribe: NatsConnection["subscribe"] = (subject, options) =>
@@ -55,7 +55,7 @@ function hearing(connection: Connection, change: (message: Msg) => Msg | undefin
 }
 
 describe("a partition's log", () => {
-  it("says how many entries are still to come", async () => {
+  it("reports the number of pending entries", async () => {
     await using log = await makeLog(server)
     const append = appending(log)
     const count = 3000
@@ -82,22 +82,22 @@ describe("a partition's log", () => {
     reader.tail.close()
   })
 
-  it("is read from servers that name deliveries in the new way", async () => {
+  it("is read from servers that use v2 ack subjects", async () => {
     await using newer = await startServer({ config: "feature_flags { js_ack_fc_v2: true }" })
     await using log = await makeLog(newer)
     const reader = following(log)
     const append = appending(log)
-    // enough for the server to ask whether it is kept up with
+    // Enough data to trigger flow control.
     await Promise.all(Array.from({ length: 2000 }, () => append(Buffer.alloc(200))))
     await expect.poll(() => reader.entries.length).toBe(2000)
     expect([reader.tail.isReading, reader.entries[0]?.source]).toEqual([true, "client.c"])
     reader.tail.close()
   })
 
-  it("is not read, and said to be away, where deliveries are in a form that nobody knows", async () => {
+  it("is reported unavailable if deliveries have an unknown format", async () => {
     await using log = await makeLog(server)
     const reader = following({ ...log, connection: renaming(log.connection) })
-    // there is nothing to read yet
+    // The log is still empty.
     await expect.poll(() => reader.tail.isReading).toBe(true)
     await appending(log)("one")
     await expect.poll(() => reader.away).toEqual([expect.stringContaining("$JS.ACK.unheard.of")])
@@ -109,7 +109,7 @@ describe("a partition's log", () => {
     reader.tail.close()
   })
 
-  it("says that it is full, and that an entry is too large: neither is in the log", async () => {
+  it("rejects an append if it is full or the entry is too large", async () => {
     await using log = await makeLog(server, { maxBytes: 20_000, maxEntryBytes: 10_000 })
     const append = appending(log)
     expect(await append(Buffer.alloc(11_000))).toMatchObject({ _tag: "Refused", reason: "too-large" })
@@ -119,7 +119,7 @@ describe("a partition's log", () => {
     expect(await append(Buffer.alloc(2_000_000))).toMatchObject({ _tag: "Refused", reason: "too-large" })
   })
 
-  it("says that it does not know when nobody answers for the log", async () => {
+  it("reports an unknown outcome if an append has no responders", async () => {
     await using log = await makeLog(server)
     const appender: Array<AppendResult> = []
     const other = openLogAppender(
@@ -131,7 +131,7 @@ describe("a partition's log", () => {
     await expect.poll(() => appender[0]?._tag).toBe("Unknown")
   })
 
-  it("is followed on after its server was killed and started again", async () => {
+  it("resumes delivery after its server is killed and restarted", async () => {
     await using log = await makeLog(server)
     const reader = following(log)
     await appending(log)("one")
@@ -139,12 +139,12 @@ describe("a partition's log", () => {
     await server.kill("SIGKILL")
     await server.restart()
     expect(await retried(() => appending(log)("two"))).toMatchObject({ _tag: "Appended" })
-    // what was sent again may be there twice
+    // A resent entry may be in the log twice.
     await expect.poll(() => reader.seqs().slice(0, 2), { timeout: 10_000 }).toEqual([1, 2])
     reader.tail.close()
   }, 20_000)
 
-  it("is followed on after its server was paused", async () => {
+  it("resumes delivery after its server was paused", async () => {
     await using log = await makeLog(server)
     const reader = following(log)
     await appending(log)("one")
@@ -153,12 +153,12 @@ describe("a partition's log", () => {
     await givenUp
     await server.kill("SIGCONT")
     expect(await retried(() => appending(log)("two"))).toMatchObject({ _tag: "Appended" })
-    // what was sent again may be there twice
+    // A resent entry may be in the log twice.
     await expect.poll(() => reader.seqs().slice(0, 2), { timeout: 10_000 }).toEqual([1, 2])
     reader.tail.close()
   }, 20_000)
 
-  it("is followed without a gap although deliveries are lost between servers, the last one too", async () => {
+  it("is read without gaps if deliveries are lost between servers, including the last one", async () => {
     await using log = await makeLog(server)
     const lost = new Set([3, 4, 9])
     const reader = following({ ...log, connection: losing(log.connection, lost) })
@@ -169,7 +169,7 @@ describe("a partition's log", () => {
     reader.tail.close()
   })
 
-  it("is followed on after somebody deleted the consumer", async () => {
+  it("resumes delivery after its consumer is deleted", async () => {
     await using log = await makeLog(server)
     const reader = following(log)
     await appending(log)("one")
@@ -181,7 +181,7 @@ describe("a partition's log", () => {
     reader.tail.close()
   }, 20_000)
 
-  it("shows on attachment that it was deleted and made again", async () => {
+  it("reports a new log id on attachment after it was deleted and recreated", async () => {
     await using log = await makeLog(server)
     const reader = following(log, () => 1)
     await expect.poll(() => reader.attached.length).toBe(1)
@@ -194,7 +194,7 @@ describe("a partition's log", () => {
     reader.tail.close()
   })
 
-  it("is said to be away, once, when it was deleted", async () => {
+  it("is reported unavailable once after it was deleted", async () => {
     await using log = await makeLog(server)
     const reader = following(log)
     await expect.poll(() => reader.attached.length).toBe(1)
@@ -207,7 +207,7 @@ describe("a partition's log", () => {
     reader.tail.close()
   })
 
-  it("starts where it is told to, the last executed entry included", async () => {
+  it("starts delivery at the requested position, inclusive", async () => {
     await using log = await makeLog(server)
     const append = appending(log)
     for (const text of ["one", "two", "three"]) await append(text)
@@ -227,7 +227,7 @@ describe("a partition's log", () => {
     expect(reader.seqs()).toEqual([1])
   })
 
-  it("delivers apart what was in the log when it was attached, and what came then", async () => {
+  it("delivers the backlog and later entries in separate batches", async () => {
     await using log = await makeLog(server)
     const append = appending(log)
     for (let i = 0; i < 20; i++) await append("before")
@@ -247,7 +247,7 @@ describe("a partition's log", () => {
     tail.close()
   })
 
-  it("delivers many thousands in order, in batches", async () => {
+  it("delivers thousands of entries in order", async () => {
     await using log = await makeLog(server, { maxBytes: 64 * 1024 ** 2 })
     const append = appending(log)
     await Promise.all(Array.from({ length: 5000 }, (_, i) => append(`entry ${i}`)))
@@ -262,7 +262,7 @@ async function disconnected({ nats }: Connection): Promise<void> {
   for await (const { type } of nats.status()) if (type === "disconnect") return
 }
 
-/** Appends until the log answers: what is sent while the connection is down is lost. */
+/** Retries until the append is acknowledged: messages sent while disconnected are lost. */
 async function retried(append: () => Promise<AppendResult>): Promise<AppendResult> {
   for (;;) {
     const result = await Promise.race([append(), sleep(500)])

@@ -40,7 +40,7 @@ function create(group: string, options: Partial<CreateGroupOptions> = {}) {
 }
 
 describe("a group", () => {
-  it("is made once, is found when it is wanted again, and can be connected to", async () => {
+  it("is created idempotently, and accepts connections", async () => {
     const [one, two] = await Promise.all([create("made"), create("made")])
     expect(one).toMatchObject({ group: "made", replicas: ["r0", "r1", "r2"], partitions: 2 })
     expect(two).toEqual(one)
@@ -48,7 +48,7 @@ describe("a group", () => {
     expect(client.group).toEqual(one)
   })
 
-  it("is given more room and longer entries when it is wanted again with them, and nothing is taken from it", async () => {
+  it("raises its log limits when created again with larger ones, and never lowers them", async () => {
     const small = { ...log, maxBytes: 1024 ** 2, maxEntryBytes: 16 * 1024 }
     const before = await create("grown", { log: small })
     const after = await create("grown", { log })
@@ -72,7 +72,7 @@ describe("a group", () => {
     expect(await sizes()).toEqual([grown, grown])
   })
 
-  it("keeps the checkpoints that it was made with, and says so to operators and replicas that want others", async () => {
+  it("keeps its checkpoint interval, and reports the difference to operators and replicas", async () => {
     await create("steady", { partitions: 1 })
     const { differences } = await create("steady", { partitions: 1, checkpointEveryBatches: 500 })
     expect(differences).toEqual([
@@ -94,7 +94,7 @@ describe("a group", () => {
     ])
   })
 
-  it("is one of those that two operators make at once, and has nothing of the other", async () => {
+  it("matches exactly one of two conflicting concurrent creations", async () => {
     const replicas = ["r0", "r1", "r2", "r3", "r4"]
     for (const group of ["raced-1", "raced-2", "raced-3"]) {
       const made = await Promise.allSettled([create(group), create(group, { replicas, partitions: 4 })])
@@ -110,7 +110,7 @@ describe("a group", () => {
     }
   })
 
-  it("that exists is not changed into another one", async () => {
+  it("that exists is not changed by a conflicting creation", async () => {
     const made = await create("kept")
     const other = await rejection(create("kept", { replicas: ["r0", "r1"] }))
     expect(other).toBeInstanceOf(GroupMismatch)
@@ -118,7 +118,7 @@ describe("a group", () => {
     expect(await create("kept")).toEqual(made)
   })
 
-  it("is one of production, unless it is said otherwise: one copy of the log is refused", async () => {
+  it("defaults to production, which rejects a single log copy", async () => {
     const error = await rejection(create("safe", { environment: undefined as never }))
     expect(error).toBeInstanceOf(UnsafeSetting)
     expect(error.message).toMatch(/num_replicas is 1 and must be 3 or 5/)
@@ -146,13 +146,13 @@ describe("a group", () => {
       /num_replicas is 1 and must be 3/,
     ],
     ["of half a partition", { partitions: 0.5 }, /partitions must be a whole number from 1 to 256/],
-  ])("is refused %s, and not made", async (_, options, complaint) => {
+  ])("is rejected and not created %s", async (_, options, complaint) => {
     const error = await rejection(create("wrong", options))
     expect(error.message).toMatch(complaint)
     await expect(connect({ servers: server.url, group: "wrong" })).rejects.toThrow(/no group "wrong"/)
   })
 
-  it("whose creation was cut off says what to do, and is completed by saying it again", async () => {
+  it("whose creation was interrupted reports the remedy, and is completed by a retry", async () => {
     await create("cut")
     await using connection = await openConnection({ servers: server.url, name: "an operator" })
     const { streams } = await jetstreamManager(connection.nats)
@@ -164,7 +164,7 @@ describe("a group", () => {
     expect(await create("cut")).toMatchObject({ partitions: 2 })
   })
 
-  it("takes calls when an operator has lifted the bound of its entries", async () => {
+  it("serves calls after an operator removes the entry size limit", async () => {
     const group = "lifted"
     const replicas = ["r0"]
     const options = { servers: server.url, group, actors: [Single] }
@@ -176,7 +176,7 @@ describe("a group", () => {
     expect(await client.actor(Single, "a").add(1)).toBe(1)
   })
 
-  it("takes many calls at once where its server takes less in a message than its log in an entry", async () => {
+  it("serves many concurrent calls if the server's max_payload is below the entry size limit", async () => {
     await using small = await startServer({ config: "max_payload: 64KB" })
     const options = { servers: small.url, actors: [Single] }
     await using _ = await host({ ...options, replica: "r0", create: { replicas: ["r0"] } })
@@ -186,7 +186,7 @@ describe("a group", () => {
     expect(new Set(sums)).toEqual(new Set([1]))
   })
 
-  it("is refused where no server runs, quickly", async () => {
+  it("cannot be created if no server is running", async () => {
     await expect(create("g", { servers: "nats://127.0.0.1:1" })).rejects.toBeInstanceOf(LogUnavailable)
   })
 })

@@ -10,7 +10,7 @@ vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 const Tally = tallyOf(mode)
 
-it("a change of voters takes place after one that was not finished, and that the log has forgotten", async () => {
+it("a membership change succeeds after an unfinished one was truncated from the log", async () => {
   await using group = await HostGroup.start([Tally], {
     create: { checkpointEveryBatches: 5 },
     hosting: { truncateMarginEntries: 0 },
@@ -19,13 +19,13 @@ it("a change of voters takes place after one that was not finished, and that the
   await group.startAll(["r3", "r4"])
   await using client = await group.connect({ limits: { deadlineMs: 300 } })
   await client.actor(Tally, "t").add(1)
-  // an operator's process ends between the entry and its copy
+  // Simulate an operator that dies after appending the roster, before copying it to the log's metadata.
   await using connection = await openConnection({ servers, name: "an operator who dies" })
   const log = { group: GroupName("main"), partition: Partition(0) }
   const voters = ["r0", "r1", "r3"].map(ReplicaId)
   const stated = await appendRoster(connection, log, { epoch: Epoch(2), voters, standbys: [] })
   const seq = stated._tag === "Appended" ? stated.seq : 0
-  // calls are executed, and nobody can count the votes
+  // The calls are executed, but the client cannot count their votes.
   while ((group.host("r0").status[0]?.durable ?? 0) <= seq)
     await client
       .actor(Tally, "t")

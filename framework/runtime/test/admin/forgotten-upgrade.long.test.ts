@@ -29,7 +29,7 @@ class WalletOfCents {
   }
 }
 
-it("a new build that is started without a word to the log executes nothing of the past anew, though there was no checkpoint yet", async () => {
+it("a new build started without upgradeSchema does not re-execute past calls, even before the first checkpoint", async () => {
   await using group = await HostGroup.start([Wallet])
   await using client = await group.connect()
   expect(await client.actor(Wallet, "ada").deposit(20)).toBe(20)

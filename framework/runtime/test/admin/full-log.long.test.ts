@@ -11,7 +11,7 @@ const MIB = 1024 ** 2
 it.each([
   stateMachine({ faults: 1, faultModel: "byzantine" }),
   primaryBackup({ replication: "synchronous" }),
-])("garbage in the log is truncated like anything else, and does not fill it up: $kind", async (mode) => {
+])("malformed entries are truncated too, and do not fill the log: $kind", async (mode) => {
   const Tally = tallyOf(mode)
   const log = { copies: 1, maxBytes: 8 * MIB, maxEntryBytes: MIB } as const
   await using group = await HostGroup.start([Tally], {

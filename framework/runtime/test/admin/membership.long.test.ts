@@ -44,8 +44,8 @@ function change(voters: ReadonlyArray<string>, standbys: ReadonlyArray<string> =
   return changeMembership({ servers: server.url, mode, voters, standbys })
 }
 
-describe("a change of membership", () => {
-  it("takes place in every partition, is told, and is followed by a client that was there before", async () => {
+describe("a membership change", () => {
+  it("applies to every partition, emits an event, and is followed by a connected client", async () => {
     await using client = await connect({ servers: server.url })
     for (let i = 0; i < 8; i++) await client.actor(Counter, `c${i}`).add(1)
     const { rosters } = await change(["r0", "r1", "r3"], ["r2"])
@@ -63,7 +63,7 @@ describe("a change of membership", () => {
     ])
   })
 
-  it("that was begun and not finished is finished by saying it again", async () => {
+  it("that was interrupted is completed by a retry", async () => {
     await using connection = await openConnection({ servers: server.url, name: "an operator who dies" })
     const log = { group: GroupName("main"), partition: Partition(0) }
     const { epoch } = await readRosterCopy(connection, log)
@@ -76,7 +76,7 @@ describe("a change of membership", () => {
     expect(rosters.map((roster) => roster.voters)).toEqual([voters, voters])
   })
 
-  it("of two operators at once succeeds for one, or for one after the other, and the loser is told", async () => {
+  it("by two concurrent operators is serialized, or fails for one with MembershipConflict", async () => {
     const wishes = [
       ["r0", "r1", "r2"],
       ["r1", "r2", "r3"],
@@ -90,7 +90,7 @@ describe("a change of membership", () => {
     for (let i = 0; i < 8; i++) expect(await client.actor(Counter, `d${i}`).add(1)).toBe(1)
   })
 
-  it("gives no vote to a replica that has been wrong, and is not believed again yet", async () => {
+  it("does not make a replica on probation a voter", async () => {
     await using connection = await openConnection({ servers: server.url, name: "a replica on probation" })
     const group = GroupName("main")
     const setting = { setting: "state-machine", votersMin: 2 }
@@ -115,7 +115,7 @@ describe("a change of membership", () => {
     }
   })
 
-  it("is refused where the mode is not that of the group, and its replicas would not follow", async () => {
+  it("is rejected if the group's real mode needs more voters than the mode passed in", async () => {
     const crashes = stateMachine({ faults: 0, faultModel: "crash" })
     const wrong = changeMembership({ servers: server.url, mode: crashes, voters: ["r0"] })
     await expect(wrong).rejects.toThrow(/1 voters cannot decide anything where 2 equal votes/)
@@ -123,7 +123,7 @@ describe("a change of membership", () => {
     expect(await client.actor(Counter, "e").add(1)).toBe(1)
   })
 
-  it("with too few voters to decide anything is refused before anything is sent", async () => {
+  it("with too few voters for a quorum is rejected before anything is sent", async () => {
     await expect(change(["r0"])).rejects.toThrow(/1 voters cannot decide anything where 2 equal votes/)
     await expect(change(["r0", "r1"], ["r1"])).rejects.toThrow(/a name of their own/)
   })

@@ -15,7 +15,7 @@ const replacements = [
 ] as const
 
 it.each([0, 2, 3])(
-  "a partition without traffic outlives the replacement of %i of its machines, and a restart of all",
+  "an idle partition survives the replacement of %i machines and a full restart",
   async (count) => {
     await using group = await HostGroup.start([Tally], {
       create: { checkpointEveryBatches: 5 },
@@ -32,7 +32,7 @@ it.each([0, 2, 3])(
       const voters = group.hosts.map(({ replica }) => replica).filter((replica) => replica !== gone)
       const before = group.host(next).status[0]?.applied ?? 0
       await changeMembership({ servers: group.server.url, mode, voters })
-      // without traffic, the checkpoint that each of them has a shard of comes by ticks
+      // Without traffic, ticks trigger the checkpoint that gives every voter a shard.
       await expect.poll(held, { timeout: 60_000 }).toBeGreaterThan(before)
       await group.stop(gone)
     }

@@ -10,7 +10,7 @@ const Tally = tallyOf(mode)
 @Replicated({ name: "test/Tally", version: 2, mode, migrations: { 1: (state) => state } })
 class NextTally extends Tally {}
 
-it("a group whose machines were replaced since its last upgrade can be upgraded again", async () => {
+it("a group can be upgraded again after its machines were replaced", async () => {
   await using group = await HostGroup.start([Tally], { create: { checkpointEveryBatches: 5 } })
   const servers = group.server.url
   await using client = await group.connect()

@@ -8,7 +8,7 @@ vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 const { servers, start, stop, upgrade, add } = upgrades()
 
 describe("an upgrade", () => {
-  it("is refused before anything waits: of what goes back or leaves out a class, or where no disk holds a checkpoint", async () => {
+  it("is rejected without blocking calls if it omits a class or no replica is running", async () => {
     await start([Tally, Clerk])
     await expect(upgrade([TallyOfTenths])).rejects.toThrow(/leaves out test\/Clerk/)
     await stop()
@@ -18,13 +18,13 @@ describe("an upgrade", () => {
     expect(await add(Tally)).toEqual(["1"])
   })
 
-  it("is refused where replicas keep nothing on disk: the new build would have nothing to begin with", async () => {
+  it("is rejected if replicas persist nothing, because the new build would have no checkpoint", async () => {
     await start([Tally], { keep: "nothing" })
     await expect(upgrade([TallyOfTenths], 500)).rejects.toThrow(/on the disks of nobody, where 2 replicas/)
     expect(await add(Tally)).toEqual(["1"])
   })
 
-  it("that another operator has stated otherwise is a conflict, and says what it is now", async () => {
+  it("fails if another operator concurrently declares a different schema", async () => {
     await start([Tally])
     await upgrade([Tally])
     await using connection = await openConnection({ servers: servers(), name: "a quicker operator" })
@@ -36,11 +36,11 @@ describe("an upgrade", () => {
         { number: 2, versions: new Map([["test/Tally", 7]]) },
       )
     const error = await slow.catch((cause: unknown) => cause)
-    expect([SchemaConflict, UpgradeRefused]).toContain((error as Error).constructor) // it was caught before or after
+    expect([SchemaConflict, UpgradeRefused]).toContain((error as Error).constructor) // depends on when the conflict is detected
     expect(String(error)).toMatch(/test\/Tally/)
   })
 
-  it("says who holds the checkpoint where too few do, and waits again when it is said again", async () => {
+  it("fails while too few replicas hold the checkpoint, and succeeds on retry", async () => {
     await start([Tally])
     await upgrade([Tally])
     await using connection = await openConnection({ servers: servers(), name: "an operator who dies" })

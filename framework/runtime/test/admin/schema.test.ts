@@ -7,7 +7,7 @@ vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 const { servers, hosts, events, start, stop, upgrade, add } = upgrades()
 
 describe("an upgrade", () => {
-  it("stops the old build at one entry of each partition, and the new one goes on from there", async () => {
+  it("stops the old build at one entry per partition, and the new build continues from there", async () => {
     await start([Tally])
     expect(await add(Tally)).toEqual(["1"])
     const seqs = await upgrade([TallyOfTenths])
@@ -23,7 +23,7 @@ describe("an upgrade", () => {
     expect(await add(TallyOfTenths)).toEqual(["12 tenths"])
   })
 
-  it("keeps calls waiting: one fails as undecided, and its retry has the answer of the new build, once", async () => {
+  it("leaves a call undecided, and its retry returns the new build's result, executed once", async () => {
     await start([Tally])
     await using client = await connect({ servers: servers(), limits: { deadlineMs: 1000 } })
     const tally = client.actor(Tally, "t0")
@@ -39,7 +39,7 @@ describe("an upgrade", () => {
     expect(await tally.add(1)).toBe("12 tenths")
   })
 
-  it("of a group that executes these versions already states that, and nothing waits", async () => {
+  it("to the running versions records the schema and blocks no call", async () => {
     await start([Tally])
     await upgrade([Tally])
     expect(await add(Tally)).toEqual(["1"])

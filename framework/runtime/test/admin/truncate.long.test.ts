@@ -9,7 +9,7 @@ import { Book } from "../actors.ts"
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 const REPLICAS = ["r0", "r1", "r2"]
 
-/** What the page of truncateLogs says that it needs, and the same without a part of it. */
+/** The permissions that `truncateLogs` is documented to need. The user `reader` has only the first two. */
 const NEEDED = [
   "$JS.API.STREAM.PURGE.*",
   "$JS.API.STREAM.INFO.*",
@@ -40,7 +40,7 @@ describe("truncateLogs", () => {
       REPLICAS.map((replica) => host({ ...options, replica, create: { replicas: REPLICAS } })),
     )
     await using client = await connect(options)
-    // more than a server sends to somebody who says nothing
+    // More data than a server delivers without flow-control replies.
     for (let i = 0; i < 200; i++) await client.actor(Book, "a").write("x".repeat(20_000))
   })
   afterAll(async () => {
@@ -51,15 +51,15 @@ describe("truncateLogs", () => {
   const truncate = (name: string, marginEntries = 10) =>
     truncateLogs({ servers: server.url, user: name, password: "secret", mode, marginEntries })
 
-  it("needs no more permissions than it says", async () => {
+  it("needs only the documented permissions", async () => {
     expect(await truncate("operator")).toMatchObject([{ partition: 0 }])
   })
 
-  it("rejects where it may not read the log", async () => {
+  it("rejects if it may not read the log", async () => {
     await expect(truncate("reader")).rejects.toThrow(LogUnavailable)
   })
 
-  it("leaves what replicas have not executed, whatever the margin", async () => {
+  it("rejects a negative margin, which would remove unexecuted entries", async () => {
     await expect(truncate("operator", -1)).rejects.toThrow(
       "the margin of a truncation is a whole number of entries from 0, not -1",
     )

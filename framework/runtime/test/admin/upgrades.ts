@@ -53,7 +53,9 @@ export class Clerk {
   }
 }
 
-/** A nats-server for each test of the file, and the replicas that it starts with one build or another. */
+/**
+ * Provides a fresh nats-server for each test of a file, and helpers that run replicas with a chosen build.
+ */
 export function upgrades() {
   let server: Server
   let dataDir: string
@@ -96,7 +98,7 @@ export function upgrades() {
     return upgradeSchema({ servers: server.url, actors, deadlineMs })
   }
 
-  /** Adds one to actors of both partitions. */
+  /** Adds 1 to actors in both partitions, and returns the distinct results. */
   async function add(build: ActorClass<{ add(amount: number): string }>): Promise<ReadonlyArray<string>> {
     await using client = await connect({ servers: server.url })
     const answers: Array<string> = []

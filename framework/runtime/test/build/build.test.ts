@@ -18,7 +18,7 @@ Replicated({ name: "bank/Account", version: 1, mode: stateMachine({ faults: 1, f
   "rules/fees.json": `{ "rate": 1 }`,
 }
 
-/** The build of a service with these files in place of some of the others, in a folder and a process of its own. */
+/** Describes the build of a service in its own folder and process. `files` overrides the default files. */
 function built(name: string, files: Partial<typeof FILES> = {}) {
   for (const [file, text] of Object.entries({ ...FILES, ...files })) {
     mkdirSync(join(folder, name, file, ".."), { recursive: true })
@@ -45,14 +45,14 @@ function built(name: string, files: Partial<typeof FILES> = {}) {
   return JSON.parse(stdout) as { digest: string; parts: Record<string, string>; classes: object }
 }
 
-describe("what a replica executes with", () => {
+describe("a replica's build", () => {
   const first = built("first")
 
-  it("is the same in another folder", () => {
+  it("has the same digest in another folder", () => {
     expect(built("second").digest).toBe(first.digest)
   })
 
-  it("is another thing where a method, a module that it imports, or data has changed, and says which", () => {
+  it("changes with a method, an imported module or imported data, and names the changed part", () => {
     const changed = [
       built("method", { "actors.mjs": FILES["actors.mjs"].replace("cents * rate", "rate * cents") }),
       built("module", { "rules/rate.mjs": `${FILES["rules/rate.mjs"]} * 2` }),
@@ -69,7 +69,7 @@ describe("what a replica executes with", () => {
     ])
   })
 
-  it("names the engine, and the fields of each class", () => {
+  it("names the engine and the fields of each class", () => {
     expect(first.parts).toMatchObject({ Node: process.versions.node, determinism: "guarded" })
     expect(first.classes).toEqual({ "bank/Account": { version: 1, fields: ["cents"] } })
   })

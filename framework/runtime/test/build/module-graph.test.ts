@@ -9,7 +9,10 @@ afterAll(() => rmSync(root, { recursive: true }))
 
 type Files = Readonly<Record<string, string>>
 
-/** Walks a project in a new folder, from its main.ts. A text that begins with "->" is a symbolic link. */
+/**
+ * Writes a project to a new folder and walks it from main.ts. File content that starts with "->" creates a
+ * symbolic link.
+ */
 function walk(...files: ReadonlyArray<Files>): ModuleDependencies {
   const folder = mkdtempSync(join(root, "project-"))
   for (const [name, text] of files.flatMap((some) => Object.entries(some))) {
@@ -75,7 +78,7 @@ describe("the modules of a build", () => {
     expect(linked).toEqual(flat)
   })
 
-  it("follow each form of import, and no type, comment or string", () => {
+  it("follow every form of import, and ignore types, comments and strings", () => {
     const found = walk(Object.fromEntries(["a", "b", "c", "d", "e"].map((name) => [`${name}.ts`, ""])), {
       "package.json": JSON.stringify({ imports: { "#c": { import: "./a.ts", require: "./c.ts" } } }),
       "tsconfig.json": JSON.stringify({ compilerOptions: { paths: { "@/*": ["./*"] } } }),

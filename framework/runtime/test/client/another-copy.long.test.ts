@@ -8,10 +8,10 @@ import { scripted, type ScriptedReplica } from "../scripted-mode.ts"
 
 const replicas = ["r0", "r1", "r2"]
 const soon = { timeout: 60_000 }
-/** Without a reason to choose, a cluster chooses the same server once in three times. */
+/** Repetitions that rule out luck: random placement picks the same server one time in three. */
 const MOVES = 8
 
-/** A counter, in a replica whose memory is wrong once, or never. */
+/** Returns a counter class that corrupts its state in the first `faults` calls. */
 function counting(faults: number) {
   let left = faults
 
@@ -49,7 +49,7 @@ afterAll(async () => {
   await cluster.stop()
 })
 
-/** The servers whose copies of the log are read, by consumer. */
+/** Maps each active consumer to the server whose log copy it reads. */
 async function readers(group: string): Promise<ReadonlyMap<string, string>> {
   const all = await (await jetstreamManager(connection.nats)).consumers.list(`LOG_${group}_0`).next()
   const read = all.filter((each) => each.push_bound)
@@ -57,7 +57,7 @@ async function readers(group: string): Promise<ReadonlyMap<string, string>> {
 }
 
 describe("another server's copy of the log is read", () => {
-  it("by a replica that suspects the one before, each time", async () => {
+  it("by a replica each time it suspects the current copy", async () => {
     const [servers, group] = [cluster.urls, "suspicious"]
     const events: Array<HostEvent["event"]> = []
     const onEvent = ({ event }: HostEvent) => void events.push(event)
@@ -65,7 +65,7 @@ describe("another server's copy of the log is read", () => {
     await using _ = await host({ servers, group, replica: "r0", actors: [Scripted], create, onEvent })
     const protocol = made.get(ReplicaId("r0"))?.[0]
     if (protocol === undefined) throw new Error("no replica was made")
-    const complaint = { reason: "log-gap", detail: "", applied: 0, chain: "" as Digest } as const // nobody compares it
+    const complaint = { reason: "log-gap", detail: "", applied: 0, chain: "" as Digest } as const // never compared
     await expect.poll(() => events, soon).toContain("attached")
     const read = async () => [...(await readers(group)).values()].join()
     for (let moves = 0; moves < MOVES; moves++) {
@@ -81,7 +81,7 @@ describe("another server's copy of the log is read", () => {
     }
   })
 
-  it("by a replica that was wrong, and begins anew", async () => {
+  it("by a replica that rejoins after diverging", async () => {
     const moves: Array<readonly [from: string | undefined, to: string | undefined]> = []
     for (let round = 0; moves.length < MOVES; round++) {
       const [servers, group] = [cluster.urls, `g${round}`]
@@ -105,7 +105,7 @@ describe("another server's copy of the log is read", () => {
       const after = await readers(group)
       const left = [...before].filter(([name]) => !after.has(name))
       const taken = [...after].filter(([name]) => !before.has(name))
-      // on a busy machine others may have attached once more meanwhile, or the same replica before
+      // Skip ambiguous rounds: on a busy machine, any replica may have reattached for another reason.
       const isClear = left.length === 1 && taken.length === 1
       if (isClear && events.indexOf("attached") > events.indexOf("rejoining"))
         moves.push([left[0]?.[1], taken[0]?.[1]])

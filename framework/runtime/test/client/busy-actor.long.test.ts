@@ -3,7 +3,7 @@ import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 import { rejection } from "../rejection.ts"
 
-/** Ends the commands that take long. */
+/** Resolvers that finish the long-running commands. */
 const ends: Array<() => void> = []
 
 @Replicated({ name: "Stock", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
@@ -26,7 +26,7 @@ class Stock {
   }
 }
 
-it("calls behind a command that takes long are refused at their deadline, and never executed", async () => {
+it("calls queued behind a slow command are rejected at their deadline, and never executed", async () => {
   await using group = await develop([Stock])
   await using client = await connect({ servers: group.servers, limits: { deadlineMs: 60_000 } })
   await using hasty = await connect({ servers: group.servers, limits: { deadlineMs: 5000 } })

@@ -13,7 +13,7 @@ beforeEach(async () => {
 })
 afterEach(() => group.close())
 
-/** The error that a promise ends with, if it does so long before the deadline of a call. */
+/** Returns the promise's rejection. Fails unless it comes well before a call's deadline. */
 function atOnce(promise: Promise<unknown>): Promise<Error> {
   return rejection(Promise.race([promise, sleep(4000, "too late", { ref: false })]))
 }
@@ -23,13 +23,13 @@ async function stop(...indexes: ReadonlyArray<number>): Promise<void> {
 }
 
 describe("closing a client", () => {
-  it("is over for everybody who does it, where two do at once", async () => {
+  it("resolves for both of two concurrent callers", async () => {
     const client = await connect({ servers: group.servers })
     await client.actor(Counter, "c").add(1)
     expect(await Promise.all([client.close(), client.close()])).toHaveLength(2)
   })
 
-  it("is over in a few seconds where its server has stopped answering", async () => {
+  it("completes within seconds if the server is unresponsive", async () => {
     const client = await connect({ servers: group.servers })
     await client.actor(Counter, "c").add(1)
     await group.server.kill("SIGSTOP")
@@ -39,7 +39,7 @@ describe("closing a client", () => {
     expect(end).toBe("closed")
   })
 
-  it("ends what is in the log with NoQuorum, at once", async () => {
+  it("rejects logged commands with NoQuorum at once", async () => {
     const client = await connect({ servers: group.servers })
     const counter = client.actor(Counter, "c")
     await counter.add(1)
@@ -51,7 +51,7 @@ describe("closing a client", () => {
     expect(await ended).toBeInstanceOf(NoQuorum)
   })
 
-  it("ends what the log has not confirmed with OutcomeUnknown, at once", async () => {
+  it("rejects unacknowledged commands with OutcomeUnknown at once", async () => {
     const client = await connect({ servers: group.servers })
     const counter = client.actor(Counter, "c")
     await counter.add(1)
@@ -62,7 +62,7 @@ describe("closing a client", () => {
     expect(await ended).toBeInstanceOf(OutcomeUnknown)
   })
 
-  it("ends what was not sent yet with the promise that it was not executed", async () => {
+  it("rejects unsent commands as not executed", async () => {
     const client = await connect({ servers: group.servers })
     const ended = atOnce(client.actor(Counter, "c").add(1))
     await client.close()
@@ -75,7 +75,7 @@ describe("closing a client", () => {
     })
   })
 
-  it("ends calls that are made afterwards at once, and nothing is sent", async () => {
+  it("rejects later calls at once, without sending them", async () => {
     const client = await connect({ servers: group.servers })
     const used = client.actor(Counter, "c")
     const unused = client.actor(Purse, "p")

@@ -60,13 +60,13 @@ describe("a client", () => {
     expect(group.hosts[0]?.status.every((partition) => partition.executed > 0)).toBe(true)
   })
 
-  it("sends what was called in one turn together, and counts the votes", async () => {
+  it("batches the calls of one event-loop turn, and counts the votes", async () => {
     await using caller = await client()
     const counter = caller.actor(Counter, "together")
     const sums = await Promise.all(Array.from({ length: 500 }, () => counter.add(1)))
     expect(sums).toEqual(Array.from({ length: 500 }, (_, i) => i + 1))
     expect(caller.counts).toMatchObject({ batches: 1, commands: 500, strangers: 0 })
-    // three votes for the session, three for the batch
+    // Three votes for the session, three for the batch.
     await expect.poll(() => caller.counts.matched, soon).toBeGreaterThanOrEqual(6)
     expect(caller.counts.dissents.size).toBe(0)
   })
@@ -105,7 +105,7 @@ describe("large values", () => {
       await listener.flush()
       const text = await caller.actor(Book, "large").print(size)
       expect([text.length, new Set(text).size]).toEqual([size, 1])
-      // three votes for the session, and two of the three for the text, are small
+      // Small votes: three for the session, and two of the three for the result.
       const small = () => votes.filter((bytes) => bytes < 1000)
       await expect.poll(() => small().length, soon).toBeGreaterThanOrEqual(5)
       await expect.poll(() => votes.length - small().length, soon).toBeGreaterThan(0)
@@ -113,7 +113,7 @@ describe("large values", () => {
     },
   )
 
-  it("are taken as arguments up to a limit, which the error tells", async () => {
+  it("are accepted as arguments up to a limit, which the error states", async () => {
     await using caller = await client()
     const book = caller.actor(Book, "large arguments")
     expect(await book.write("x".repeat(500_000))).toBe(500_000)
@@ -123,7 +123,7 @@ describe("large values", () => {
     expect(await book.write("x".repeat(Number(limit) - 16))).toBe(500_000 + Number(limit) - 16)
   })
 
-  it("are refused as results beyond a limit, which the error tells", async () => {
+  it("are rejected as results above a limit, which the error states", async () => {
     await using caller = await client()
     await expect(caller.actor(Book, "b").print(2_000_000)).rejects.toMatchObject({
       _tag: "ActorError",
@@ -133,7 +133,7 @@ describe("large values", () => {
   })
 })
 
-describe("what an actor throws", () => {
+describe("an error thrown by an actor", () => {
   it("arrives as an ActorError with its code and its data", async () => {
     await using caller = await client()
     const purse = caller.actor(Purse, "thrifty")
@@ -150,7 +150,7 @@ describe("what an actor throws", () => {
     expect(await purse.take(1n)).toBe(2n)
   })
 
-  it("and is no ActorError arrives by its name, without its message: the operator has that", async () => {
+  it("that is not an ActorError arrives with its name only, without its message", async () => {
     await using caller = await client()
     const error = await rejection(caller.actor(Purse, "clumsy").stumble())
     expect(error).toMatchObject({ _tag: "ActorError", code: "RangeError", data: null })
@@ -158,7 +158,7 @@ describe("what an actor throws", () => {
   })
 })
 
-describe("a wrong call", () => {
+describe("an invalid call", () => {
   it("of an actor or a method that the replicas do not host is an InvalidArgument", async () => {
     await using caller = await client()
     await expect(caller.actor(Ghost, "g").boo()).rejects.toMatchObject({
@@ -206,7 +206,7 @@ describe("a wrong call", () => {
 
   type Callable = Record<"add" | "put" | "bind", (...args: ReadonlyArray<unknown>) => Promise<unknown>>
 
-  /** Methods of some actors, as JavaScript would call them. */
+  /** Returns actor methods without types, as a JavaScript caller sees them. */
   function callable(caller: Client): Callable {
     const methods = { ...caller.actor(Counter, "c"), ...caller.actor(Purse, "p"), ...caller.actor(Book, "b") }
     return methods as unknown as Callable
@@ -218,7 +218,7 @@ describe("a wrong call", () => {
     return snake
   }
 
-  it("to a class that needs more replicas than there are is told before anything is sent", async () => {
+  it("to a class that needs more replicas than the group has fails before anything is sent", async () => {
     await using caller = await client()
     expect(() => caller.actor(Wide, "w")).toThrow(
       /Wide: its mode needs 5 replicas, and the group main has 3\. Use a larger group/,
@@ -228,7 +228,7 @@ describe("a wrong call", () => {
 })
 
 describe("reads", () => {
-  it("that may be stale are refused where every query is ordered, when the client is made", async () => {
+  it("with bounded staleness are rejected by `actor()` if the mode orders every query", async () => {
     await using caller = await client()
     const make = (reads: Reads) => () => caller.actor(Counter, "read", { reads })
     expect(make({ maxStalenessMs: 100 })).toThrow(TypeError)
@@ -242,17 +242,17 @@ describe("reads", () => {
 })
 
 describe("classes of two modes", () => {
-  it("are not of one group where the modes are of different kinds", async () => {
+  it("cannot share a group if the modes are of different kinds", async () => {
     await using caller = await client()
     caller.actor(Counter, "c")
-    caller.actor(Quick, "q") // of the same kind
+    caller.actor(Quick, "q") // same kind of mode
     expect(() => caller.actor(Primary, "p")).toThrow(DefinitionError)
     expect(() => caller.actor(Primary, "p")).toThrow(
       /Primary: its mode is primary-backup, and the group main hosts only state-machine classes/,
     )
   })
 
-  it("are not either where one replica executes, and acknowledges by two rules", async () => {
+  it("cannot share a group if their primary-backup settings differ", async () => {
     const options = { servers: group.servers, replica: "r0" }
     await expect(host({ ...options, actors: [Primary, Synchronous] })).rejects.toThrow(
       /^Synchronous: its mode is primary-backup with .*replication synchronous.*, and that of Primary, .* is .*replication asynchronous/,
@@ -262,7 +262,7 @@ describe("classes of two modes", () => {
     )
   })
 
-  it("are refused by a host before anything is made", async () => {
+  it("are rejected by a host before it creates the group", async () => {
     const options = {
       servers: group.servers,
       group: "mixed",
@@ -276,8 +276,8 @@ describe("classes of two modes", () => {
   })
 })
 
-describe("too many calls at once", () => {
-  it("are refused at the limit of commands, and the others are answered", async () => {
+describe("too many concurrent calls", () => {
+  it("are rejected above the command limit, and the others succeed", async () => {
     await using caller = await client({ limits: { commandsMax: 10 } })
     const counter = caller.actor(Counter, "crowd")
     const results = await Promise.allSettled(Array.from({ length: 15 }, () => counter.add(1)))
@@ -290,7 +290,7 @@ describe("too many calls at once", () => {
     expect(await counter.read()).toBe(10)
   })
 
-  it("are refused at the limit of bytes", async () => {
+  it("are rejected above the byte limit", async () => {
     await using caller = await client({ limits: { bytesMax: 100_000 } })
     const book = caller.actor(Book, "heavy")
     const first = book.write("x".repeat(90_000))
@@ -300,7 +300,7 @@ describe("too many calls at once", () => {
 })
 
 describe("a connection", () => {
-  it("to nobody fails quickly, and says where nobody was", async () => {
+  it("to a closed port fails quickly, and names the address", async () => {
     const start = performance.now()
     const error = await rejection(connect({ servers: "nats://127.0.0.1:1" }))
     expect(error).toBeInstanceOf(LogUnavailable)
@@ -308,21 +308,21 @@ describe("a connection", () => {
     expect(performance.now() - start).toBeLessThan(1000)
   })
 
-  it("to somebody who does not answer fails within a few seconds", async () => {
+  it("to an unresponsive server times out", async () => {
     const mute = createServer()
     await new Promise<void>((resolve) => mute.listen(0, "127.0.0.1", resolve))
-    const { port } = mute.address() as AddressInfo // it listens on TCP
+    const { port } = mute.address() as AddressInfo // a TCP listener
     await expect(connect({ servers: `nats://127.0.0.1:${port}` })).rejects.toBeInstanceOf(LogUnavailable)
     mute.close()
   })
 
-  it("to a group that there is not names the ones that there are", async () => {
+  it("to an unknown group fails, and lists the existing groups", async () => {
     const error = await rejection(client({ group: "mian" }))
     expect(error).toBeInstanceOf(UnknownGroup)
     expect(error.message).toMatch(/no group "mian" on these servers \(there are main\)/)
   })
 
-  it("to a group whose name is none is refused", async () => {
+  it("to a group with an invalid name is rejected", async () => {
     await expect(client({ group: "a.b" })).rejects.toThrow(/group name "a\.b" must be 1 to 64 letters/)
   })
 })

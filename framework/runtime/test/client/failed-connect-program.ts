@@ -1,8 +1,8 @@
 import { connect } from "lockstep"
 
-// A program that connects to nobody, and has nothing else to do: a test waits for its end.
+// A program whose only action is a `connect()` that fails. The test checks that the process exits.
 try {
   await connect({ servers: process.argv[2] ?? "" })
 } catch (cause) {
-  process.stdout.write(`${(cause as Error).name}\n`) // connect() rejects with nothing else
+  process.stdout.write(`${(cause as Error).name}\n`) // connect() rejects only with errors
 }

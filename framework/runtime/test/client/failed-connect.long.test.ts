@@ -9,7 +9,7 @@ const HOOKS = new URL("../../../../infra/scripts/ts-hooks.mjs", import.meta.url)
 const PROGRAM = new URL("failed-connect-program.ts", import.meta.url).pathname
 const INFO = JSON.stringify({ server_id: "X", version: "2.15.1", max_payload: 1024, headers: true })
 
-/** Says this to whoever connects, and nothing more. */
+/** Starts a listener that sends `greeting` to each client and then nothing. Returns its URL. */
 async function listen(greeting: string): Promise<string> {
   const sockets: Array<Socket> = []
   const listener = createServer((socket) => {
@@ -22,7 +22,7 @@ async function listen(greeting: string): Promise<string> {
   })
   listener.listen(0, "127.0.0.1")
   await once(listener, "listening")
-  return `nats://127.0.0.1:${(listener.address() as AddressInfo).port}` // it listens on a port
+  return `nats://127.0.0.1:${(listener.address() as AddressInfo).port}` // a TCP listener
 }
 
 async function withoutGroups(): Promise<string> {
@@ -31,12 +31,12 @@ async function withoutGroups(): Promise<string> {
   return server.url
 }
 
-describe("a program ends by itself after it could not connect", () => {
+describe("a program exits by itself after a failed connect", () => {
   it.each<readonly [what: string, where: () => Promise<string>, error: string]>([
     ["nobody says anything", () => listen(""), "LogUnavailable"],
     ["somebody greets, and lets nobody in", () => listen(`INFO ${INFO}\r\n`), "LogUnavailable"],
     ["there is no such group", withoutGroups, "UnknownGroup"],
-  ])("where %s", async (_, where, error) => {
+  ])("if %s", async (_, where, error) => {
     const sources = ["--conditions=@lockstep/source", "--import", HOOKS]
     const child = spawn(process.execPath, [...sources, PROGRAM, await where()], {
       stdio: ["ignore", "pipe", "inherit"],

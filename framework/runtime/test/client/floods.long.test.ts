@@ -11,7 +11,7 @@ import { command, type Intruder, intrude } from "../host/intruder.ts"
 vi.setConfig({ testTimeout: 60_000, hookTimeout: 60_000 })
 const MIB = 1024 ** 2
 setFlagsFromString("--expose-gc")
-const collect = runInNewContext("gc") as () => void // what that flag adds
+const collect = runInNewContext("gc") as () => void // exposed by that flag
 
 let group: Development
 let intruder: Intruder
@@ -32,11 +32,11 @@ afterAll(async () => {
   await group.close()
 })
 
-it("who asks for an answer of megabytes a hundred times at once is told a few times", async () => {
+it("a hundred simultaneous requests for a result of megabytes get only a few replies", async () => {
   const { client, session, connection } = intruder
   const commands = Array.from({ length: 8 }, () => command({ args: encode([MIB - 100]) }))
   const methods = [{ type: "test/Book", member: "print" }]
-  /** By the number of the batch. */
+  /** Keyed by batch number. */
   const bytesOfVotes = new Map<number, number>()
   connection.subscribe("vote.main.r0.intruder", (_, bytes) => {
     const { number } = decodeStatement(decodeVote(bytes).statement)
@@ -50,12 +50,12 @@ it("who asks for an answer of megabytes a hundred times at once is told a few ti
     connection.publish("ask.main.0.r0", encodeVoteRequest({ client, session, number: 1, wants: "bytes" }))
   await connection.flush()
   await intruder.append(intruder.batch({ number: 9 }))
-  await heard(9) // and so all that was sent before
+  await heard(9) // so all earlier replies have arrived
   expect(bytesOfVotes.get(1)).toBeGreaterThan(8 * MIB)
   expect(bytesOfVotes.get(1)).toBeLessThan(200 * MIB)
 })
 
-it("who sends a batch with an answer of megabytes again and again does not fill the replicas' memory", async () => {
+it("resending a batch with a result of megabytes does not exhaust the replicas' memory", async () => {
   const { client, session, connection } = intruder
   const commands = Array.from({ length: 8 }, () => command({ args: encode([MIB - 100]) }))
   const batch = intruder.batch({ number: 20, methods: [{ type: "test/Book", member: "print" }], commands })
@@ -74,7 +74,7 @@ it("who sends a batch with an answer of megabytes again and again does not fill 
   expect(process.resourceUsage().maxRSS - beforeKb).toBeLessThan(1024 ** 2)
 })
 
-it("a replica that tells its peers something without end does not fill their memory", async () => {
+it("an endless fragmented message from a replica does not exhaust its peers' memory", async () => {
   collect()
   const before = process.memoryUsage().arrayBuffers
   const part = Buffer.alloc(MIB / 2 + 9)

@@ -3,7 +3,7 @@ import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 import { Counter } from "../actors.ts"
 
-it("a limit that is undefined is as it is by default, and one that is no number is refused", async () => {
+it("an undefined limit takes its default, and an invalid limit is rejected", async () => {
   await using group = await develop([Counter])
   const connected = (limits: object) => connect({ servers: group.servers, limits })
   await using client = await connected({ deadlineMs: undefined, windowMax: undefined })

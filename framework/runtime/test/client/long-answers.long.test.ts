@@ -3,9 +3,11 @@ import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 import { caughtUp } from "../../../../test/groups/hosts.ts"
 
-/** A bound on hanging, not on slowness: one thread is the caller and all replicas, and moves 75 MB. */
+/** Detects hangs, not slowness: one thread runs the caller and all replicas, and moves 75 MB. */
 const limits = { deadlineMs: 60_000 }
-/** On a busy machine that thread renews no lease for a second, and another primary would be elected. */
+/**
+ * A long lease: on a busy machine the thread can miss renewals for a second, which would cause an election.
+ */
 const timing = { leaseMs: 20_000 }
 
 @Replicated({ name: "test/Voted", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
@@ -28,7 +30,7 @@ class Voted {
 
 @Replicated({ name: "test/Copied", version: 1, mode: primaryBackup({ replication: "synchronous", timing }) })
 class Copied extends Voted {
-  /** Takes until the test ends it. */
+  /** Runs until the test releases it. */
   @Command()
   async bind(): Promise<number> {
     await new Promise<void>((resolve) => void (bound = resolve))
@@ -42,7 +44,7 @@ it.each([
   ["voted on", Voted],
   ["of a primary", Copied],
 ])(
-  "answers of a hundred times half a megabyte, %s, all come, and each command is executed once",
+  "a hundred results of half a megabyte, %s, all arrive, and each command is executed once",
   async (_name, actor) => {
     await using group = await develop([actor])
     await caughtUp(group.hosts)
@@ -50,7 +52,7 @@ it.each([
     const books = Array.from({ length: 50 }, (_, i) => client.actor(actor, `${i}`))
     const answers = await Promise.all(books.flatMap((book) => [book.lend(500_000), book.read(500_000)]))
     expect(answers.every(({ length }) => length === 500_000)).toBe(true)
-    // also those that are sent while others are on their way
+    // The same for calls that are sent while others are in flight.
     const later: Array<Promise<string>> = []
     for (const book of books) {
       later.push(book.lend(500_000))
@@ -61,14 +63,15 @@ it.each([
   },
 )
 
-it("answers come while another command takes long, however many bytes they have", async () => {
+it("large results arrive while another command is still running", async () => {
   await using group = await develop([Copied])
   await caughtUp(group.hosts)
   await using client = await connect({ servers: group.servers, limits })
   const book = client.actor(Copied, "a")
   const binding = client.actor(Copied, "slow").bind()
   for (let i = 0; i < 20; i++) expect(await book.lend(1_000_000)).toHaveLength(1_000_000)
-  expect(client.counts.batches).toBeLessThan(40) // each is sent again once or twice at most, not until the other ends
+  // Each call is resent at most once or twice, not until the slow command ends.
+  expect(client.counts.batches).toBeLessThan(40)
   bound()
   expect(await binding).toBe(0)
 })

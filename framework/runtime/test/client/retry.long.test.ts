@@ -51,7 +51,7 @@ async function start(actor: typeof Counter | typeof Till): Promise<void> {
 describe.each([
   ["replicas vote", Counter],
   ["there is a primary", Till],
-])("a command that was never sent, where %s", (_, actor) => {
+])("a command that was never sent, when %s,", (_, actor) => {
   it("is executed once, however often its error is retried", async () => {
     await using client = await connect({ servers: server.url, limits: { deadlineMs: 3000 } })
     const counter = client.actor(actor, "c")
@@ -60,12 +60,12 @@ describe.each([
     expect(error.tookEffect).toBe("no")
     await start(actor)
     expect(await client.retry(error)).toBe(1)
-    expect(await client.retry(error)).toBe(1) // such as a caller that lost the first answer
+    expect(await client.retry(error)).toBe(1) // like a caller that lost the first result
     expect(await counter.add(0)).toBe(1)
   })
 })
 
-describe("a command that was sent while the log went away", () => {
+describe("a command that was sent while the log was unavailable", () => {
   it("is executed once, however often its error is retried", async () => {
     await start(Counter)
     await using client = await connect({ servers: server.url, limits: { deadlineMs: 1000 } })

@@ -10,8 +10,8 @@ const told = new Map([
   [Partition(7), Buffer.from([0, 255])],
 ])
 
-describe("a session", () => {
-  it("travels in a cookie", () => {
+describe("a session token", () => {
+  it("round-trips as a cookie-safe string", () => {
     const text = encodeSession(told, { logIds })
     expect(text).toMatch(/^[\w-]+$/)
     expect(decodeSession(text, { logIds })).toEqual(told)
@@ -19,14 +19,14 @@ describe("a session", () => {
     expect(decodeSession("", { logIds }).size).toBe(0)
   })
 
-  it("counts for nothing in a group that was made anew, and is refused where nobody can have told it", () => {
+  it("is ignored by a recreated group, and rejected if malformed", () => {
     const text = encodeSession(told, { logIds })
     expect(decodeSession(text, { logIds: ["another"] }).size).toBe(0)
     for (const damaged of ["hello", text.slice(0, -4), `${text}AAAA`])
       expect(() => decodeSession(damaged, { logIds })).toThrow(TypeError)
   })
 
-  it("is passed on from client to client, and has converged where one replica decides", async () => {
+  it("can be passed between clients, and `converged()` resolves with a primary", async () => {
     @Replicated({ name: "test/Slip", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
     class Slip {
       @Command()

@@ -14,9 +14,9 @@ class Page {
 
 const BYTES = 900_000
 const BYTES_PER_SECOND = 200_000
-/** After so much of an answer, its caller knows that it is on its way. */
+/** Bytes of a reply after which the caller knows that the reply is in transit. */
 const BEGUN_BYTES = 16_384
-/** So many of these answers share a batch. */
+/** Number of these results that share one batch. */
 const BATCH_ANSWERS = 2
 
 let group: Development
@@ -26,14 +26,15 @@ beforeAll(async () => {
 })
 afterAll(() => group.close())
 
-describe("a caller behind a slow line", () => {
-  it.each([1, 3, 8])("gets each of %i large answers once", { timeout: 150_000 }, async (count) => {
+describe("a caller on a slow link", () => {
+  it.each([1, 3, 8])("receives each of %i large results once", { timeout: 150_000 }, async (count) => {
     await using relay = await relayTo(group.servers, BYTES_PER_SECOND)
     await using client = await connect({ servers: relay.url, limits: { deadlineMs: 120_000 } })
     const page = client.actor(Page, "a")
     await page.read(1)
     const before = relay.receivedBytes
-    // Where a replica is slow to begin its answer, the caller rightly asks another: that is no matter of the line.
+    // If a replica is slow to start its reply, the caller correctly hedges to another. Those requests are not
+    // caused by the link, so allow for them.
     let [asked, hedged, idleAtBytes] = [client.counts.asked, 0, relay.deliveredBytes]
     using _ = setInterval(() => {
       if (relay.deliveredBytes === relay.receivedBytes) idleAtBytes = relay.deliveredBytes

@@ -2,7 +2,7 @@ import { ActorError, Command, connect, primaryBackup, Replicated, stateMachine }
 import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 
-it("what a command throws does not stop the group, whatever it is", { timeout: 60_000 }, async () => {
+it("no value that a command throws stops the group", { timeout: 60_000 }, async () => {
   @Replicated({ name: "Import", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
   class Import {
     lines = 0
@@ -28,13 +28,13 @@ it("what a command throws does not stop the group, whatever it is", { timeout: 6
   }
 })
 
-it("operators are told why a call of the outside world failed, and not only that it did", async () => {
+it("the `actor-threw` event includes the error's cause", async () => {
   @Replicated({ name: "Payment", version: 1, mode: primaryBackup({ replication: "synchronous" }) })
   class Payment {
     @Command()
     async charge(): Promise<void> {
       await Promise.resolve()
-      // as fetch does
+      // The error that `fetch` throws.
       throw new TypeError("fetch failed", { cause: new Error("connect ECONNREFUSED 10.0.0.7:443") })
     }
   }
@@ -47,7 +47,7 @@ it("operators are told why a call of the outside world failed, and not only that
   expect(errors).toEqual([expect.stringMatching(/^TypeError: fetch failed[^]*ECONNREFUSED 10\.0\.0\.7:443/)])
 })
 
-it("what a command did that is undone has not taken effect", async () => {
+it("a command that is rolled back reports that it had no effect", async () => {
   @Replicated({ name: "Memo", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
   class Memo {
     lines: Array<unknown> = []

@@ -43,7 +43,7 @@ async function stop(...indexes: ReadonlyArray<number>): Promise<void> {
   for (const index of indexes) await hosts[index]?.drain()
 }
 
-/** The error that a call ends with, as the class that it must be. */
+/** Returns the call's rejection, which must be an instance of `kind`. */
 async function undecided<Kind extends Error>(
   kind: new (...args: Array<never>) => Kind,
   call: Promise<unknown>,
@@ -53,8 +53,8 @@ async function undecided<Kind extends Error>(
   throw new TypeError(`a ${kind.name} was expected, not ${error.name}: ${error.message}`)
 }
 
-describe("a call that too few replicas answer", () => {
-  it("ends in NoQuorum, which says who answered and who was not heard", async () => {
+describe("a call with too few replies", () => {
+  it("fails with NoQuorum, which lists the replies and the missing replicas", async () => {
     const counter = client.actor(Counter, "c")
     expect(await counter.add(1)).toBe(1)
     await stop(1, 2)
@@ -67,7 +67,7 @@ describe("a call that too few replicas answer", () => {
     expect(error.message).toMatch(/retry\(error\) waits for its answer again/)
   })
 
-  it("cannot be asked for again once the client that made it is closed, and says so at once", async () => {
+  it("fails a retry at once after its client is closed", async () => {
     const counter = client.actor(Counter, "closed")
     await stop(1, 2)
     const error = await undecided(NoQuorum, counter.add(1))
@@ -76,25 +76,25 @@ describe("a call that too few replicas answer", () => {
     expect(await rejection(other.retry(error))).toBe(error)
   })
 
-  it("is answered on retry, once the replicas are back, and was executed once", async () => {
+  it("succeeds on retry once the replicas are back, and is executed once", async () => {
     const counter = client.actor(Counter, "c")
     await counter.add(1)
     await stop(1, 2)
     const error = await undecided(NoQuorum, counter.add(2))
     hosts.push(await start("r1"))
-    // such as a request that is still waiting, and whatever looks after those that were left open
+    // Concurrent retries, for example from a waiting request and from a background job.
     expect(await Promise.all([client.retry(error), client.retry(error)])).toEqual([3, 3])
     expect(await client.retry(error)).toBe(3)
     expect(await counter.read()).toBe(3)
   })
 
-  it("can be retried as long as the client remembers it, and is a SessionExpired afterwards", async () => {
+  it("can be retried while the client remembers it, and fails with SessionExpired afterwards", async () => {
     const counter = client.actor(Counter, "c")
     await counter.add(1)
     await stop(1, 2)
     const [first, , third] = await Promise.all(
       [0, 1, 2].map(async (turn) => {
-        for (let i = 0; i < turn; i++) await Promise.resolve() // a turn of its own is a batch of its own
+        for (let i = 0; i < turn; i++) await Promise.resolve() // each turn forms its own batch
         return undecided(NoQuorum, counter.add(2))
       }),
     )
@@ -102,14 +102,14 @@ describe("a call that too few replicas answer", () => {
     hosts.push(await start("r1"))
     const expired = await undecided(SessionExpired, client.retry(first))
     expect(expired.tookEffect).toBe("unknown")
-    // a handler that is given any error may do this: nothing is issued anew
+    // A generic error handler may retry any error. No command is reissued.
     expect(await rejection(client.retry(expired as unknown as NoQuorum))).toBe(expired)
     expect(await client.retry(third)).toBe(7)
   })
 })
 
-describe("a call while the log is away", () => {
-  it("ends in OutcomeUnknown, and retry settles it once the log is back", async () => {
+describe("a call while the log is unavailable", () => {
+  it("fails with OutcomeUnknown, and a retry settles it once the log is back", async () => {
     const counter = client.actor(Counter, "c")
     await counter.add(1)
     await server.kill()
@@ -123,7 +123,7 @@ describe("a call while the log is away", () => {
     expect(await counter.read()).toBe(3)
   })
 
-  it("ends in Overloaded where nothing was sent yet", async () => {
+  it("fails with Overloaded if nothing was sent yet", async () => {
     await server.kill()
     const error = await undecided(Overloaded, client.actor(Counter, "c").add(2))
     expect(error.tookEffect).toBe("no")
@@ -141,8 +141,8 @@ describe("a call while the log is away", () => {
   })
 })
 
-describe("a log that is full", () => {
-  it("takes no command, and the caller is told that it was not executed", async () => {
+describe("a full log", () => {
+  it("rejects a command, and the caller learns that it was not executed", async () => {
     const create = { replicas: ["r0", "r1", "r2"], log: { maxBytes: 100_000 } }
     const small = { servers: server.url, group: "small", actors: [Book] }
     hosts.push(...(await Promise.all(replicas.map((replica) => host({ ...small, replica, create })))))
@@ -162,7 +162,7 @@ describe("a log that is full", () => {
 })
 
 describe("replicas that disagree", () => {
-  it("all with each other end the call in Diverged, which says who answered what", async () => {
+  it("without a majority fail the call with Diverged, which lists each result", async () => {
     const error = await undecided(Diverged, client.actor(Turnstile, "t").ticket())
     expect(error).toMatchObject({ tookEffect: "unknown", missing: [] })
     expect(error.testimonies.map(({ replica }) => replica).toSorted()).toEqual(replicas)
@@ -170,7 +170,7 @@ describe("replicas that disagree", () => {
     expect(await client.actor(Counter, "c").add(1)).toBe(1)
   })
 
-  it("are outvoted where one is alone, and the caller is told of it", async () => {
+  it("with a majority are outvoted, and the caller is notified", async () => {
     await stop(2)
     hosts.push(await start("r2", [LyingCounter, Turnstile]))
     await caughtUp(hosts)

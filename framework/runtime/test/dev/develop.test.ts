@@ -32,7 +32,7 @@ afterAll(async () => {
 })
 afterEach(() => void vi.restoreAllMocks())
 
-it("time passes when a test says so, on all replicas", async () => {
+it("`advance()` moves the clock of all replicas", async () => {
   const ticket = client.actor(Ticket, "12a")
   expect([await ticket.reserve(), await ticket.reserve()]).toEqual([true, false])
   group.advance(599_000)
@@ -43,7 +43,7 @@ it("time passes when a test says so, on all replicas", async () => {
   expect(() => group.advance(-1)).toThrow(TypeError)
 })
 
-it("what a class throws by mistake is told once, with its text", async () => {
+it("an unexpected exception in an actor is printed once, with its message", async () => {
   const told = vi.spyOn(process.stderr, "write").mockReturnValue(true)
   await expect(client.actor(Ticket, "12b").sell()).rejects.toThrow(/failed: Error/)
   await vi.waitFor(() => expect(told).toHaveBeenCalled())

@@ -8,7 +8,7 @@ import { walletIn } from "../../../../test/conformance/wallet.ts"
 import { solitary } from "../../../../test/solitary.ts"
 import { Counter } from "../actors.ts"
 
-/** Its replicas need no log for their data. */
+/** A class whose mode does not store its data in the log. */
 @Replicated({ name: "test/Tally", version: 1, mode: solitary() })
 class Tally {
   value = 0
@@ -20,7 +20,7 @@ class Tally {
   }
 }
 
-/** Where a replica has been, and a server that reaches no log. */
+/** The data folder of a replica that has run before, and a server without access to the log. */
 let site: { readonly servers: string; readonly dataDir: string }
 const stack = new AsyncDisposableStack()
 beforeAll(async () => {
@@ -34,8 +34,8 @@ beforeAll(async () => {
 })
 afterAll(() => stack.disposeAsync())
 
-describe("where the log is away", () => {
-  it("a replica that does without it starts again, and callers learn from it what the group is", async () => {
+describe("while the log is unavailable", () => {
+  it("a replica that needs no log restarts, and describes the group to callers", async () => {
     await using replica = await host({ ...site, replica: "r0", actors: [Tally] })
     await using client = await connect(site)
     expect(client.group).toEqual(replica.group)
@@ -44,7 +44,7 @@ describe("where the log is away", () => {
     expect(await client.actor(Tally, "a").add(2)).toBe(2)
   })
 
-  it("a replica that needs it does not start", async () => {
+  it("a replica that needs the log does not start", async () => {
     await expect(host({ ...site, replica: "r0", actors: [Counter] })).rejects.toThrow(LogUnavailable)
   })
 })

@@ -25,7 +25,7 @@ function broken(): never {
 }
 
 describe("a listener that throws", () => {
-  it("does not stop the replica whose events it is told", async () => {
+  it("in `onEvent` does not stop the replica", async () => {
     using uncaught = catchUncaught()
     await using group = await develop([Counter], { onEvent: broken })
     await using client = await connect({ servers: group.servers })
@@ -34,7 +34,7 @@ describe("a listener that throws", () => {
     expect(uncaught.errors[0]).toMatchObject({ message: "the logger is broken" })
   })
 
-  it("does not lose the answers of the client whose dissents it is told", async () => {
+  it("in `onDissent` does not lose the client's results", async () => {
     using uncaught = catchUncaught()
     await using group = await develop([Counter])
     await group.hosts[2]?.drain()

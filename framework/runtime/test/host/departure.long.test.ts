@@ -6,7 +6,7 @@ import { rejection } from "../rejection.ts"
 
 vi.setConfig({ testTimeout: 60_000 })
 
-/** Somebody who goes somewhere else. */
+/** An actor whose command `go` takes a chosen time. */
 @Replicated({ name: "test/Courier", version: 1, mode: primaryBackup({ replication: "asynchronous" }) })
 class Courier {
   ways = 0
@@ -25,7 +25,7 @@ class Courier {
 
 const isPrimary = ({ status }: Host) => status.some(({ term }) => term?.isPrimary === true)
 
-it("ends what it executes before another one is the primary, while others go on", async () => {
+it("a draining primary finishes running commands before it hands over, and serves other calls meanwhile", async () => {
   await using group = await develop([Courier])
   await using client = await connect({ servers: group.servers })
   expect(await client.actor(Courier, "near").count()).toBe(1)
@@ -45,7 +45,7 @@ it("ends what it executes before another one is the primary, while others go on"
   expect(await client.actor(Courier, "near").count()).toBe(12)
 })
 
-it("ends what it executes where there is nobody to hand over to", async () => {
+it("a draining primary finishes running commands if no backup can take over", async () => {
   await using group = await develop([Courier])
   await using client = await connect({ servers: group.servers })
   expect(await client.actor(Courier, "near").count()).toBe(1)
@@ -56,7 +56,7 @@ it("ends what it executes where there is nobody to hand over to", async () => {
   expect(await long).toBe(1)
 })
 
-it("cuts off what takes longer than it may", async () => {
+it("a draining primary abandons commands that outlast the drain deadline", async () => {
   await using group = await develop([Courier])
   await using client = await connect({ servers: group.servers })
   expect(await client.actor(Courier, "near").count()).toBe(1)

@@ -2,7 +2,7 @@ import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import type { CheckpointChanges } from "@lockstep/replication"
 import { CheckpointStore } from "../../src/storage/store.ts"
 
-// A replica's store of 40 MB, which is copied until a test ends this process.
+// Writes a checkpoint store of 40 MB and copies it. The test kills this process during the copy.
 const of = { group: GroupName("g"), replica: ReplicaId("r0"), partition: Partition(0), logId: "log" }
 const store = new CheckpointStore(process.argv[2] ?? "", of)
 const row = Buffer.alloc(100_000, "x")

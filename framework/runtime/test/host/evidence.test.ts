@@ -16,7 +16,7 @@ const HOOKS = new URL("../../../../infra/scripts/ts-hooks.mjs", import.meta.url)
 const PROGRAM = new URL("evidence-program.ts", import.meta.url).pathname
 
 it(
-  "is whole, or has another name, whenever the process that copies it ends",
+  "a copy of a diverged store is complete or absent, whenever the process is killed",
   { timeout: 60_000 },
   async () => {
     const folder = mkdtempSync(join(tmpdir(), "lockstep-evidence-"))
@@ -45,7 +45,7 @@ it(
   },
 )
 
-it("is on the disk before it has its name, and then its name is: a power failure leaves no half of it", () => {
+it("a copy of a diverged store is synced before the rename, and its folder after it", () => {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-evidence-"))
   onTestFinished(() => rmSync(folder, { recursive: true }))
   const of = { group: GroupName("g"), replica: ReplicaId("r0"), partition: Partition(0), logId: "log" }

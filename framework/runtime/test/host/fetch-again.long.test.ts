@@ -15,13 +15,13 @@ class Shelf {
   }
 }
 
-it("fetches of a checkpoint what has changed since its own: else a replica with much state is never as quick as the log is truncated", async () => {
+it("a lagging replica fetches only the changes since its own checkpoint, so that it can outpace truncation", async () => {
   await using group = await HostGroup.start([Shelf], {
     create: { checkpointEveryBatches: 5 },
     hosting: { truncateMarginEntries: 0 },
   })
   await using client = await group.connect()
-  // two are needed to hold a checkpoint: while only two run, what is held is held by the one that will be away
+  // A checkpoint is durable on two replicas. With r1 stopped, every durable checkpoint is also on r2.
   await group.stop("r1")
   for (let shelf = 0; shelf < 20; shelf++) await client.actor(Shelf, `${shelf}`).fill(SHELF_BYTES)
   const filled = group.host("r0").status[0]?.applied ?? 0

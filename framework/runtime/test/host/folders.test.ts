@@ -31,20 +31,20 @@ function start(servers: string, replica: string): Promise<Host> {
   return host({ servers, actors: [Tally], replica, dataDir, create: { replicas: REPLICAS } })
 }
 
-/** Its files that this process has open. */
+/** Lists the files in the test folder that this process has open. */
 function openFiles(): ReadonlyArray<string> {
   const links = readdirSync("/proc/self/fd").map((descriptor) => {
     try {
       return readlinkSync(`/proc/self/fd/${descriptor}`)
     } catch {
-      return "" // closed since then
+      return "" // closed in the meantime
     }
   })
   return links.filter((file) => file.startsWith(folder))
 }
 
-describe("the folder of a replica", () => {
-  it("is that of one process at a time", async () => {
+describe("a replica's data folder", () => {
+  it("is locked by one process at a time", async () => {
     await using server = await startServer()
     const first = await start(server.url, "r0")
     await expect(start(server.url, "r0")).rejects.toThrow(/another process runs this replica on .*r0/)
@@ -53,7 +53,7 @@ describe("the folder of a replica", () => {
     await (await start(server.url, "r0")).drain()
   })
 
-  it("is nobody's where a replica could not start, so that it can once what hindered it is gone", async () => {
+  it("is released after a failed start, so that a later start succeeds", async () => {
     await using server = await startServer()
     await (await start(server.url, "r0")).drain()
     const backup = new DatabaseSync(join(folder, "r0", "main-0-r0.sqlite"))
@@ -76,7 +76,7 @@ describe("the folder of a replica", () => {
     await (await start(server.url, "r0")).drain()
   })
 
-  it("still has what was acknowledged after one start with the address of other servers", async () => {
+  it("keeps acknowledged writes after an accidental start against other servers", async () => {
     await using right = await startServer()
     await using wrong = await startServer()
     const startAll = (servers: string) => Promise.all(REPLICAS.map((replica) => start(servers, replica)))

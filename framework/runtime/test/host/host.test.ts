@@ -31,18 +31,18 @@ beforeEach(() => {
 })
 afterAll(() => server.stop())
 
-/** One replica of this test's group, which must be there. */
+/** Starts a replica of this test's group, which must exist. */
 function join(replica: string, options: Partial<HostOptions> = {}): Promise<Host> {
   return host({ servers: server.url, group, actors, replica, determinism: "guarded", ...options })
 }
 
-/** One replica of this test's group, which it makes if it is the first. */
+/** Starts a replica of this test's group, and creates the group if needed. */
 function start(replica: string, options: Partial<HostOptions> = {}): Promise<Host> {
   return join(replica, { create: { replicas, partitions: 2 }, ...options })
 }
 
 describe("a host", () => {
-  it("makes the group together with the others, all at once, and finds it made", async () => {
+  it("creates the group concurrently with its peers, or finds the existing group", async () => {
     await using stack = new AsyncDisposableStack()
     const hosts = await Promise.all(replicas.map((replica) => start(replica)))
     for (const running of hosts) stack.use(running)
@@ -53,7 +53,7 @@ describe("a host", () => {
     expect(found.group).toEqual(first)
   })
 
-  it("tells where it attached, that it caught up, and what an actor threw", async () => {
+  it("emits events when it attaches, when it catches up and when an actor throws", async () => {
     const events: Array<HostEvent> = []
     await using r0 = await start("r0", { onEvent: (event) => events.push(event) })
     await using r1 = await start("r1")
@@ -71,7 +71,7 @@ describe("a host", () => {
       })
   })
 
-  it("that comes late executes everything, is equal to the others, and then votes", async () => {
+  it("that starts late replays the log, matches its peers, and then votes", async () => {
     await using r0 = await start("r0")
     await using r1 = await start("r1")
     await using client = await connect({ servers: server.url, group })
@@ -85,7 +85,7 @@ describe("a host", () => {
     expect(client.counts.strangers).toBe(0)
   })
 
-  it("that is drained leaves the others at work, and can be drained again", async () => {
+  it("drains idempotently, and its peers keep serving", async () => {
     await using stack = new AsyncDisposableStack()
     const hosts = await Promise.all(replicas.map((replica) => start(replica)))
     for (const running of hosts) stack.use(running)
@@ -96,7 +96,7 @@ describe("a host", () => {
     expect(hosts[1]?.status.map(({ executed }) => executed)).toEqual([0, 0])
   })
 
-  it("halts when its log was deleted and made again, and says why", async () => {
+  it("halts with a reason if its log was deleted and recreated", async () => {
     const events: Array<HostEvent> = []
     await using r0 = await start("r0", { onEvent: (event) => events.push(event) })
     await using connection = await openConnection({ servers: server.url, name: "vandal" })
@@ -111,7 +111,7 @@ describe("a host", () => {
   })
 })
 
-describe("a host is refused", () => {
+describe("a host is rejected", () => {
   it.each<readonly [why: string, options: Partial<HostOptions>, kind: unknown, complaint: RegExp]>([
     ["without actors", { actors: [] }, TypeError, /a host needs at least one actor class in `actors`/],
     ["as none of the replicas that it makes", { replica: "r9" }, TypeError, /r9 is none of .* r0, r1, r2/],
@@ -119,7 +119,7 @@ describe("a host is refused", () => {
     ["under a name that is none", { replica: "r 0" }, TypeError, /replica id "r 0" must be 1 to 64 letters/],
     ["with two classes of one name", { actors: [Counter, LyingCounter] }, DefinitionError, /already that of/],
     ["with an undecorated class", { actors: [Map] }, DefinitionError, /Map: it has no @Replicated decorator/],
-  ])("%s, and nothing is made", async (_, options, kind, complaint) => {
+  ])("%s, and creates nothing", async (_, options, kind, complaint) => {
     const error = await rejection(start("r0", options))
     expect(error).toBeInstanceOf(kind)
     expect(error.message).toMatch(complaint)
@@ -132,7 +132,7 @@ describe("a host is refused", () => {
     expect(error.message).toMatch(/^Wide: its mode needs 5 replicas, and the group g\d+ has 3\./)
   })
 
-  it("where the group is another one, or is not there", async () => {
+  it("if the group differs or does not exist", async () => {
     await expect(join("r0")).rejects.toBeInstanceOf(UnknownGroup)
     await using r0 = await start("r0")
     expect(r0.group).toMatchObject({ replicas, partitions: 2 })
@@ -151,13 +151,13 @@ describe("a host is refused", () => {
     }
   })
 
-  it("where no server runs, quickly", async () => {
+  it("quickly if no server is running", async () => {
     const begun = performance.now()
     await expect(start("r0", { servers: "nats://127.0.0.1:1" })).rejects.toBeInstanceOf(LogUnavailable)
     expect(performance.now() - begun).toBeLessThan(1000)
   })
 
-  it("in production on a log with one copy, unless that is accepted by name", async () => {
+  it("in production with a single log copy, unless the risk is accepted by name", async () => {
     const error = await rejection(start("r0", { environment: "production" }))
     expect(error).toBeInstanceOf(UnsafeSetting)
     expect(error.message).toMatch(/num_replicas is 1 and must be 3 or 5.*accept "single-copy-log"/)
@@ -167,7 +167,7 @@ describe("a host is refused", () => {
 })
 
 describe("replicas", () => {
-  it("follow the log on after its server was killed", async () => {
+  it("resume reading the log after its server is killed and restarted", async () => {
     await using stack = new AsyncDisposableStack()
     const hosts = await Promise.all(replicas.map((replica) => start(replica)))
     for (const running of hosts) stack.use(running)
@@ -178,7 +178,7 @@ describe("replicas", () => {
     expect(ready()).toEqual([true, true, true])
     await server.kill()
     const waiting = counter.add(1)
-    // one that reads nothing is not ready
+    // A replica that cannot read the log is not ready.
     await expect.poll(ready, { timeout: 5000 }).toEqual([false, false, false])
     await server.restart()
     expect(await waiting).toBe(2)

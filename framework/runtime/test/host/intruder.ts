@@ -13,7 +13,7 @@ import {
 } from "@lockstep/core"
 import { type Connection, openConnection } from "@lockstep/nats"
 
-/** A batch, as an intruder writes one. */
+/** The fields of a hand-built batch. */
 export type Sent = Omit<Batch, "_tag" | "traces" | "commands"> & {
   readonly commands: ReadonlyArray<SentCommand>
 }
@@ -24,20 +24,20 @@ export interface SentCommand {
   readonly args: Uint8Array
 }
 
-/** Somebody who may publish on every subject of the group `"main"`, and does not use our client for it. */
+/** A client that may publish on every subject of the group `"main"`, and builds its messages by hand. */
 export interface Intruder extends AsyncDisposable {
   readonly connection: Connection
   readonly client: ClientId
   readonly session: SessionId
-  /** The bytes of a batch of this intruder's, as far as it is not given otherwise. */
+  /** Encodes a valid batch, with `given` overriding the defaults. */
   batch(given: Partial<Sent>): Buffer
-  /** Puts an entry into the log, and resolves with its position. */
+  /** Appends an entry, and resolves with its position. */
   append(payload: Uint8Array): Promise<number>
-  /** Puts a batch into the log, and resolves with the outcomes that the first replica votes for. */
+  /** Appends a batch, and resolves with the outcomes of the first vote. */
   ask(given: Partial<Sent>): Promise<ReadonlyArray<Outcome>>
 }
 
-/** Opens a session of its own, by the rules. */
+/** Connects an intruder and opens a valid session for it. */
 export async function intrude(servers: string): Promise<Intruder> {
   const connection = await openConnection({ servers, name: "intruder" })
   const client = ClientId("intruder")
@@ -75,7 +75,7 @@ export async function intrude(servers: string): Promise<Intruder> {
   return { connection, client, session, batch, append, ask, [Symbol.asyncDispose]: close }
 }
 
-/** One call of a counter that nobody else uses, as far as it is not given otherwise. */
+/** Returns a call to an otherwise unused counter, with `given` overriding the defaults. */
 export function command(given: Partial<SentCommand> = {}): SentCommand {
   return { method: 0, key: "intruded", args: encode([1]), ...given }
 }

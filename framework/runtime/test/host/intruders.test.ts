@@ -32,7 +32,7 @@ const soon = { timeout: 60_000 }
 let group: Development
 let client: Client
 let intruder: Intruder
-/** How often the real client has called. */
+/** Number of calls that the legitimate client has made. */
 let calls = 0
 
 beforeAll(async () => {
@@ -43,7 +43,7 @@ beforeAll(async () => {
   await answersRightly(1)
 })
 
-/** Whatever was sent: real calls are answered rightly, and the replicas are live and equal. */
+/** After every test, legitimate calls return correct results, and the replicas are live and equal. */
 afterEach(async () => {
   await answersRightly(5)
   await equal(group.hosts)
@@ -64,14 +64,14 @@ function dissenters(): ReadonlyArray<string> {
   return [...client.counts.dissents.keys()]
 }
 
-/** How many messages each replica did not understand, since this was called. */
+/** Returns a function that counts each replica's malformed messages since this call. */
 function malformedSince(): () => ReadonlyArray<number> {
   const count = () => group.hosts.map(({ status }) => status[0]?.malformed ?? 0)
   const before = count()
   return () => count().map((now, replica) => now - (before[replica] ?? 0))
 }
 
-describe("entries that no client wrote", () => {
+describe("invalid log entries", () => {
   const batch = () => intruder.batch({})
   const changed = (bytes: Buffer, at: number, value: number) => {
     bytes[at] = value
@@ -100,7 +100,7 @@ describe("entries that no client wrote", () => {
     await expect.poll(malformed, soon).toEqual([1, 1, 1])
   })
 
-  it("are counted and ignored: a batch that ends after any of its bytes", async () => {
+  it("are counted and ignored: a batch truncated at any byte", async () => {
     const malformed = malformedSince()
     const whole = batch()
     for (let length = 0; length < whole.length; length++)
@@ -122,7 +122,7 @@ describe("entries that no client wrote", () => {
     ["arguments of great depth", args(Buffer.concat([...nest, encode(null)])), "InvalidArgument"],
   ]
 
-  it.each(forgeries)("are refused by all replicas alike: those that name %s", async (_, given, reason) => {
+  it.each(forgeries)("are rejected identically by all replicas if they name %s", async (_, given, reason) => {
     const malformed = malformedSince()
     expect(await intruder.ask(given)).toMatchObject([{ _tag: "Refused", reason }])
     await answersRightly(1)
@@ -130,8 +130,8 @@ describe("entries that no client wrote", () => {
   })
 })
 
-describe("votes that no replica cast", () => {
-  /** A vote of each replica on a call of the real client, by subject. */
+describe("forged votes", () => {
+  /** Captures each replica's vote on a legitimate call, keyed by subject. */
   async function overheard(): Promise<ReadonlyMap<string, Uint8Array>> {
     const votes = new Map<string, Uint8Array>()
     const stop = intruder.connection.subscribe("vote.main.>", (subject, bytes) => {
@@ -166,7 +166,7 @@ describe("votes that no replica cast", () => {
     ["of another version", "r0", (vote) => Buffer.concat([Buffer.from([0x57]), vote.subarray(1)])],
   ]
 
-  it.each(forgeries)("are counted as a stranger's and ignored: votes %s", async (_, from, bytes) => {
+  it.each(forgeries)("are counted as invalid and ignored: votes %s", async (_, from, bytes) => {
     const [[subject, vote] = NO_VOTE] = await overheard()
     const before = client.counts
     intruder.connection.publish(subject.replace(/r\d/, from), bytes(vote))
@@ -175,7 +175,7 @@ describe("votes that no replica cast", () => {
     expect(client.counts.dissents).toEqual(new Map())
   })
 
-  it("and that are old change nothing, however often they come", async () => {
+  it("that replay old votes change nothing", async () => {
     const old = [...(await overheard()), ...(await overheard())]
     for (let round = 0; round < 20; round++) {
       for (const [subject, bytes] of old) intruder.connection.publish(subject, bytes)
@@ -184,7 +184,7 @@ describe("votes that no replica cast", () => {
     expect(client.counts.dissents).toEqual(new Map())
   })
 
-  it("and that come before the call, in one replica's name, are outvoted by the others", async () => {
+  it("that precede the call, in one replica's name, are outvoted", async () => {
     const [[subject, vote] = NO_VOTE] = await overheard()
     const { number } = statementOf(vote)
     for (let ahead = 1; ahead <= 30; ahead++) {
@@ -199,8 +199,8 @@ describe("votes that no replica cast", () => {
   })
 })
 
-describe("questions that no client asked", () => {
-  it("are counted by the replica that they reach, and ignored", async () => {
+describe("invalid vote requests", () => {
+  it("are counted and ignored by the receiving replica", async () => {
     const malformed = malformedSince()
     const ask = encodeVoteRequest({
       client: intruder.client,
@@ -213,12 +213,12 @@ describe("questions that no client asked", () => {
     await expect.poll(malformed, soon).toEqual([0, garbage.length, 0])
   })
 
-  it("are answered where the client issued such a command, and nowhere else", async () => {
+  it("get no reply unless the client issued the command", async () => {
     const heard: Array<string> = []
     const stop = intruder.connection.subscribe("vote.main.r0.>", (subject) => heard.push(subject))
     const { client: asking, session } = intruder
     await intruder.ask({ number: 1_000_000 })
-    // whoever is asked before it has executed the command has no answer
+    // Wait for the vote: a replica cannot reply before it has executed the command.
     await expect.poll(() => heard, soon).toEqual(["vote.main.r0.intruder"])
     for (const ask of [
       { client: ClientId("nobody"), session, number: 1_000_000 },
@@ -232,7 +232,7 @@ describe("questions that no client asked", () => {
   })
 })
 
-describe("reports that no peer made", () => {
+describe("forged peer reports", () => {
   it.each<readonly [what: string, from: string, bytes: () => Uint8Array, heardBy: ReadonlyArray<number>]>([
     ["of nothing", "r0", () => Buffer.alloc(0), [0, 1, 1]],
     ["that are a text", "r1", () => Buffer.from("all is well"), [1, 0, 1]],
@@ -246,7 +246,7 @@ describe("reports that no peer made", () => {
     await expect.poll(malformed, soon).toEqual(heardBy)
   })
 
-  it("and are of replicas without a vote, are heard by operators alone: they may be new ones", async () => {
+  it("from non-voters are not counted as malformed, because the senders may be new replicas", async () => {
     const malformed = malformedSince()
     for (const name of ["r7", "r8", "r9"])
       intruder.connection.publish(
@@ -257,7 +257,7 @@ describe("reports that no peer made", () => {
     expect(malformed()).toEqual([0, 0, 0])
   })
 
-  it("and tell in one replica's name of another log, are not believed: it takes two", async () => {
+  it("of a different log are not believed from a single replica", async () => {
     const malformed = malformedSince()
     for (const seq of [1, 2, Number.MAX_SAFE_INTEGER])
       intruder.connection.publish("peer.main.0.r0", report({ seq }))
@@ -267,7 +267,7 @@ describe("reports that no peer made", () => {
   })
 })
 
-describe("bytes at random", () => {
+describe("random bytes", () => {
   const edit = fc.record({
     at: fc.double({ min: 0, max: 1, noNaN: true }),
     remove: fc.nat({ max: 3 }),
@@ -279,9 +279,9 @@ describe("bytes at random", () => {
     noise: fc.option(fc.uint8Array({ maxLength: 200 }), { freq: 4 }),
   })
 
-  it("in place of entries, votes, questions and reports harm nobody", async () => {
+  it("in place of entries, votes, requests and reports do no harm", async () => {
     let vote = NO_VOTE
-    // votes and reports in the name of one replica only: more than one are more faults than the group masks
+    // Forge votes and reports for one replica only: the group masks only one fault.
     intruder.connection.subscribe("vote.main.r0.>", (subject, bytes) => (vote = [subject, bytes]))
     const sound = (kind: string): readonly [subject: string, bytes: Uint8Array] => {
       const { client: asking, session } = intruder
@@ -315,7 +315,7 @@ describe("bytes at random", () => {
 
 const NO_VOTE: readonly [subject: string, bytes: Uint8Array] = ["vote.main.r0.nobody", Buffer.alloc(0)]
 
-/** What r0 would tell its peers if it had read another log, as far as it is not given otherwise. */
+/** Encodes the report that r0 would send after reading a different log, with `change` applied. */
 function report(change: Partial<PeerReport> = {}): Buffer {
   return encodePeerReport({
     group: GroupName("main"),

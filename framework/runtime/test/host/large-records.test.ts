@@ -23,7 +23,7 @@ class Notes {
   }
 }
 
-it("a primary tells its backups of more than fits a message", async () => {
+it("a primary replicates more data than fits in one message", async () => {
   const failed: Array<string> = []
   await using group = await develop([Notes], {
     onEvent: (event) => event.event === "failed" && failed.push(event.error),
@@ -36,7 +36,7 @@ it("a primary tells its backups of more than fits a message", async () => {
   expect(failed).toEqual([])
 })
 
-it("a backup that comes back is given a large actor, and the primary survives that", async () => {
+it("a primary transfers a large actor to a late backup without failing", async () => {
   const root = mkdtempSync(join(tmpdir(), "lockstep-large-"))
   await using server = await startServer()
   const failed: Array<string> = []
@@ -62,7 +62,7 @@ it("a backup that comes back is given a large actor, and the primary survives th
   rmSync(root, { recursive: true, force: true })
 })
 
-it("answers of one turn that are too many are refused, and not waited for", async () => {
+it("results that exceed the limit of one batch fail with ResultTooLarge instead of timing out", async () => {
   await using group = await develop([Notes], { replicas: 3 })
   await using client = await connect({ servers: group.servers, limits: { deadlineMs: 20_000 } })
   const notes = client.actor(Notes, "a")

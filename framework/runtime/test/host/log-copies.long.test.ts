@@ -7,7 +7,7 @@ import { expect, it, onTestFinished, vi } from "vitest"
 import type { HostEvent } from "../../src/host/events.ts"
 import { LogWatch } from "../../src/host/log-watch.ts"
 
-it("whoever watches a log names a server that only follows, and has lost entries since the first look", async () => {
+it("LogWatch reports a follower that loses entries after the first poll", async () => {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-copies-"))
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }))
   vi.stubEnv("TMPDIR", folder)
@@ -17,7 +17,7 @@ it("whoever watches a log names a server that only follows, and has lost entries
   const options = { servers: cluster.urls, replicas: ["r0"], environment: "development", log } as const
   const group = await createGroup(options)
   await using connection = await openConnection({ servers: cluster.urls, name: "watch" })
-  // several files of entries: what is lost is to lie between others
+  // Fill several block files, so that the lost entries lie between intact ones.
   const entry = Buffer.alloc(200_000, "x")
   for (let i = 0; i < 60; i++)
     await connection.nats.request("cmd.main.0.client.c", entry, { timeout: 10_000 })

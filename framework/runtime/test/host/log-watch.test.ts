@@ -10,8 +10,8 @@ import { LogWatch, logStatusOf } from "../../src/host/log-watch.ts"
 
 const log = { copies: 1, maxBytes: 1024 ** 2, maxEntryBytes: 64 * 1024 } as const
 
-describe("whoever watches a log", () => {
-  it("says when it fills up, and when its server's copy has lost entries", { timeout: 30_000 }, async () => {
+describe("LogWatch", () => {
+  it("reports a log that is filling up, and a copy that has lost entries", { timeout: 30_000 }, async () => {
     const storeDir = mkdtempSync(join(tmpdir(), "lockstep-watch-"))
     await using server = await startServer({ storeDir })
     const options = { servers: server.url, replicas: ["r0"], environment: "development", log } as const
@@ -37,7 +37,7 @@ describe("whoever watches a log", () => {
     rmSync(storeDir, { recursive: true })
   })
 
-  it("goes by the copy that leads, and names every one that lacks entries", () => {
+  it("takes the size from the leader's copy, and lists every copy with missing entries", () => {
     const whole = { bytes: 96, bytesMax: 100, missing: 0 }
     const copies = [
       { ...whole, server: "n0", isLeader: false, missing: 3, bytes: 10 },

@@ -9,7 +9,7 @@ import { rejection } from "../rejection.ts"
 
 vi.setConfig({ testTimeout: 60_000 })
 
-it("servers without room for the log are named at once, to callers and to operators", async () => {
+it("servers that are out of storage are reported at once to callers and operators", async () => {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-no-room-"))
   const configFile = join(folder, "nats.conf")
   writeFileSync(configFile, "jetstream { store_dir: $NATS_STORE, max_file: 200KB }")
@@ -35,7 +35,7 @@ it("servers without room for the log are named at once, to callers and to operat
   expect(error).toBeInstanceOf(Overloaded)
   expect(error).toMatchObject({ tookEffect: "no", message: expect.stringContaining("(10023)") })
   expect(performance.now() - startedAtMs).toBeLessThan(5000)
-  // a replica attests a checkpoint, or what it runs
+  // Make a replica append too: it attests a checkpoint or its build.
   await hosts[0]?.drain()
   await using _ = await start("r0")
   const refusal = { event: "log-refuses", partition: 0, detail: expect.stringContaining("(10023)") }

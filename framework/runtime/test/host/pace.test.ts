@@ -1,7 +1,7 @@
 import { describe, expect, it, vi } from "vitest"
 import { TimeSlicer } from "../../src/host/time-slicer.ts"
 
-/** So long a part takes, in a clock of its own. */
+/** Duration of one unit of work on the fake clock. */
 const PART_MS = 0.5
 
 function parts(count: number) {
@@ -15,8 +15,8 @@ function parts(count: number) {
   return { part, done: () => done, rest: (ms: number) => void (nowMs += ms) }
 }
 
-describe("what takes long", () => {
-  it("has one part of a turn where it was gone on with at once, and as long as others had before", () => {
+describe("TimeSlicer", () => {
+  it("runs for as long as other work ran since the last slice, but at least one unit", () => {
     const work = parts(100)
     const pace = new TimeSlicer()
     pace.runSlice(work.part)
@@ -27,7 +27,7 @@ describe("what takes long", () => {
     vi.restoreAllMocks()
   })
 
-  it("lets others have their turn after five milliseconds, however long they had", () => {
+  it("yields after five milliseconds, however long other work ran", () => {
     const work = parts(100)
     const pace = new TimeSlicer()
     work.rest(10_000)
@@ -36,7 +36,7 @@ describe("what takes long", () => {
     vi.restoreAllMocks()
   })
 
-  it("ends with its last part", () => {
+  it("stops after the last unit", () => {
     const work = parts(3)
     const pace = new TimeSlicer()
     work.rest(10_000)

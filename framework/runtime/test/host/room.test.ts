@@ -4,7 +4,7 @@ import { defaultActorBytesMax } from "../../src/host/memory-limits.ts"
 const MiB = 1024 ** 2
 const GiB = 1024 ** 3
 
-describe("actors that stay in memory", () => {
+describe("resident actors", () => {
   it.each<readonly [what: string, partitions: number, heap: number, container: number, expected: number]>([
     ["a large heap", 1, 4 * GiB, 0, 256 * MiB],
     ["a large heap and no limit, as Linux says it", 1, 4 * GiB, 2 ** 64, 256 * MiB],
@@ -12,13 +12,13 @@ describe("actors that stay in memory", () => {
     ["a container that is smaller than the heap", 1, 4 * GiB, 512 * MiB, 64 * MiB],
     ["many partitions", 16, 4 * GiB, 0, 32 * MiB],
   ])(
-    "have an eighth of what there is, and no more than 256 MiB: %s",
+    "get an eighth of the available memory, at most 256 MiB: %s",
     (_, partitions, heap, container, expected) => {
       expect(defaultActorBytesMax(partitions, { heapBytes: heap, containerBytes: container })).toBe(expected)
     },
   )
 
-  it("have some room here", () => {
+  it("get more than 1 MiB on this machine", () => {
     expect(defaultActorBytesMax(1)).toBeGreaterThan(MiB)
   })
 })

@@ -12,7 +12,7 @@ beforeAll(async () => {
 })
 afterAll(() => server.stop())
 
-/** The same address as Counter, from a build that damages what it keeps. */
+/** A build of Counter that returns correct results from a corrupt state. */
 @Replicated({ name: "test/Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
 class DamagedCounter {
   value = 1000
@@ -25,9 +25,9 @@ class DamagedCounter {
 }
 
 describe("a group whose classes have several modes", () => {
-  // whoever says first what it has would be believed
+  // Damage each replica in turn: with a quorum of one, the first attestation would win.
   it.each(replicas)(
-    "does not believe one replica about the state, although one of the classes would: %s",
+    "needs a quorum for the state, even if one class trusts a single replica: %s",
     async (damaged) => {
       const told: Array<string> = []
       await using stack = new AsyncDisposableStack()
@@ -47,7 +47,7 @@ describe("a group whose classes have several modes", () => {
     },
   )
 
-  it("keeps one kind of checkpoints", async () => {
+  it("rejects classes with different checkpoint storage", async () => {
     const checkpoints = { data: 2, parity: 1 }
     @Replicated({
       name: "test/Sharded",

@@ -74,7 +74,7 @@ async function replica() {
   return { place, start, wipe, file }
 }
 
-it("tells a first start from a restart and from a lost disk, which stays lost until it has recovered", async () => {
+it("distinguishes a first start, a restart and a lost disk, which stays lost until it has recovered", async () => {
   const { start, wipe } = await replica()
   expect([(await start()).disk, (await start()).disk]).toEqual(["first-start", "intact"])
   wipe()
@@ -90,7 +90,7 @@ it("counts every restart without a folder as a loss", async () => {
   expect((await start({ dataDir: undefined })).disk).toBe("lost")
 })
 
-it("applies an override to the loss that it names, and to no later one", async () => {
+it("applies an override only to the loss that it names", async () => {
   const { start, wipe } = await replica()
   await start()
   wipe()
@@ -100,7 +100,7 @@ it("applies an override to the loss that it names, and to no later one", async (
   expect(await start({ acceptedLosses: ["d2"] })).toMatchObject({ disk: "lost", acceptsDataLoss: false })
 })
 
-it("takes no purged log as proof of a first start", async () => {
+it("does not treat a purged log as proof of a first start", async () => {
   const { place, start, wipe } = await replica()
   await start()
   wipe()
@@ -119,7 +119,7 @@ it("counts an empty folder as lost in a group of an earlier release, and an unma
   expect((await start()).disk).toBe("intact")
 })
 
-/** Each frame has 19 bytes, with the length at 4. */
+/** Corrupts one byte. Each frame is 19 bytes long, with its length at offset 4. */
 const flip = (fromEnd: number) => (bytes: Buffer) => bytes.with(-fromEnd, 0x7f)
 
 it.each([

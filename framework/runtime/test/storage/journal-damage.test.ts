@@ -22,8 +22,8 @@ beforeEach(() => {
   folder = mkdtempSync(join(root, "case-"))
 })
 
-describe("a journal that was damaged", () => {
-  it("at its end keeps the records that are whole, wherever it was torn", async () => {
+describe("a damaged journal", () => {
+  it("keeps the complete records after a torn write at any offset", async () => {
     await written(folder, 1, fifty.slice(0, 6))
     const [name = ""] = files(folder)
     const file = join(folder, name)
@@ -36,13 +36,13 @@ describe("a journal that was damaged", () => {
       expect(texts).toEqual(fifty.slice(0, texts.length))
       expect(texts.length).toBeLessThan(6)
       seen.add(texts.length)
-      // what was cut off stays away
+      // The truncation is permanent.
       expect(await reopened(folder)).toEqual({ texts, cut: [] })
     }
     expect([...seen]).toEqual([0, 1, 2, 3, 4, 5])
   })
 
-  it("by one flipped bit anywhere ends before it, and goes on from there", async () => {
+  it("is truncated before a flipped bit, and accepts writes from there", async () => {
     await written(folder, 1, fifty, 400)
     const kept = new Map(files(folder).map((name) => [name, readFileSync(join(folder, name))]))
     const places = [...kept].flatMap(([name, bytes]) =>
@@ -68,7 +68,7 @@ describe("a journal that was damaged", () => {
     }
   })
 
-  it("by a file that is gone ends before it", async () => {
+  it("is truncated before a missing file", async () => {
     await written(folder, 1, fifty, 200)
     const [, , third = ""] = files(folder)
     rmSync(join(folder, third))
@@ -77,7 +77,7 @@ describe("a journal that was damaged", () => {
     expect(files(folder)).toHaveLength(2)
   })
 
-  it("is put aside where it is of another log, and put back where the replica is at its log again", async () => {
+  it("is set aside if it belongs to another log, and restored when the replica returns to that log", async () => {
     await written(folder, 1, fifty, 200)
     const before = files(folder)
     expect((await reopened(folder, { logId: "made again" })).texts).toEqual([])
@@ -87,8 +87,8 @@ describe("a journal that was damaged", () => {
   })
 })
 
-describe("a disk that refuses", () => {
-  it("is told of once, and nothing overtakes the write that it refused", async () => {
+describe("a disk error", () => {
+  it("is reported once, and no later write overtakes the failed one", async () => {
     const { journal, told, put, settled } = openJournal(folder)
     const elsewhere = `${folder}-away`
     renameSync(folder, elsewhere)
@@ -106,7 +106,7 @@ describe("a disk that refuses", () => {
     expect(await reopened(folder)).toEqual({ texts: ["c"], cut: [] })
   })
 
-  it("because it is full is written to again, where it left off, when there is room", async () => {
+  it("from a full disk is retried until space is available", async () => {
     await written(folder, 1, ["a", "b"])
     const { journal, told, put, settled } = openJournal(folder, { segmentBytesMax: 1 })
     const next = join(folder, "g-0-r0.3.journal")
@@ -123,7 +123,7 @@ describe("a disk that refuses", () => {
     expect(await reopened(folder)).toEqual({ texts: ["a", "b", "c", "d"], cut: [] })
   })
 
-  it("because it is full gets back the room of what is not needed any more, before it takes anything", async () => {
+  it("from a full disk does not block trimming, which frees space", async () => {
     await written(folder, 1, ["a", "b"])
     const { journal, told, put, settled } = openJournal(folder, { segmentBytesMax: 1 })
     put(3, "c")
@@ -141,7 +141,7 @@ describe("a disk that refuses", () => {
     expect(await reopened(folder)).toEqual({ texts: ["c", "d"], cut: [] })
   })
 
-  it("does not keep a journal from being closed, or from being emptied", async () => {
+  it("fails a reset, but does not prevent closing the journal", async () => {
     const { journal, told, put } = openJournal(folder)
     const elsewhere = `${folder}-away`
     renameSync(folder, elsewhere)

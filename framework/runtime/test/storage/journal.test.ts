@@ -25,14 +25,14 @@ beforeEach(() => {
 })
 
 describe("a journal", () => {
-  it("has nothing in it to begin with, and what was written when it is opened again", async () => {
+  it("starts empty, and returns the written records after reopening", async () => {
     expect(await reopened(folder)).toEqual({ texts: [], cut: [] })
     await written(folder, 1, ["a", "", "c".repeat(100_000)])
     expect(await reopened(folder)).toEqual({ texts: ["a", "", "c".repeat(100_000)], cut: [] })
     expect(files(folder)).toEqual(["g-0-r0.1.journal"])
   })
 
-  it("may begin anywhere, and goes on where it was", async () => {
+  it("can start at any position, and continues there after reopening", async () => {
     await written(folder, 41, ["a", "b"])
     const { journal, put, settled, read } = openJournal(folder)
     expect(read()).toEqual(["a", "b"])
@@ -43,8 +43,9 @@ describe("a journal", () => {
   })
 
   it.runIf(
-    process.platform === "linux", // elsewhere each write is followed by a sync, and nothing shows the flags of a file
-  )("syncs each write by itself: in a new file, in one that was there, and in one that was cut", async () => {
+    // Only Linux exposes open flags; other systems sync explicitly after each write.
+    process.platform === "linux",
+  )("writes with O_DSYNC to a new, a reopened and a truncated file", async () => {
     const first = openJournal(folder)
     first.put(1, "a", "b")
     await first.settled()
@@ -62,7 +63,7 @@ describe("a journal", () => {
     await journal.close()
   })
 
-  it("gathers what comes while it writes: one sync covers it, and the last write is told", async () => {
+  it("groups concurrent writes into one sync, and reports the last write", async () => {
     const { journal, told, put, settled } = openJournal(folder)
     put(1, "a")
     put(2, "b", "c")
@@ -85,20 +86,20 @@ describe("a journal", () => {
     ])
   })
 
-  it("writes all that it was given before it is closed", async () => {
+  it("flushes pending writes on close", async () => {
     const { journal, put } = openJournal(folder)
     for (const [index, text] of fifty.entries()) put(index + 1, text)
     await journal.close()
     expect((await reopened(folder)).texts).toEqual(fifty)
   })
 
-  it("goes on in another file when one is large, and loses none at the seams", async () => {
+  it("rolls over to a new segment at the size limit, without losing records", async () => {
     await written(folder, 1, fifty, 200)
     expect(files(folder).length).toBeGreaterThan(4)
     expect(await reopened(folder)).toEqual({ texts: fifty, cut: [] })
   })
 
-  it("keeps the journals of two replicas of one folder apart", async () => {
+  it("ignores the journals of other replicas in the same folder", async () => {
     await written(folder, 1, ["a"])
     writeFileSync(join(folder, "g-0-r0-1.1.journal"), "of replica r0-1")
     writeFileSync(join(folder, "h-g-0-r0.1.journal"), "of group h-g")
@@ -107,13 +108,13 @@ describe("a journal", () => {
   })
 })
 
-describe("a suffix that is replaced", () => {
+describe("overwriting a suffix", () => {
   it.each([
     ["within a file", 48],
     ["over several files", 7],
     ["from the first position of a file on", 10],
     ["from the beginning", 1],
-  ])("%s is gone, and what came after it too", async (_, from) => {
+  ])("%s removes all later records", async (_, from) => {
     await written(folder, 1, fifty, 200)
     const { journal, put, settled } = openJournal(folder, { segmentBytesMax: 200 })
     put(from, "other", "another")
@@ -126,7 +127,7 @@ describe("a suffix that is replaced", () => {
     })
   })
 
-  it("by nothing is gone as well", async () => {
+  it("with no records truncates the journal", async () => {
     await written(folder, 1, fifty, 200)
     const { journal, put, settled } = openJournal(folder)
     put(31)
@@ -135,7 +136,7 @@ describe("a suffix that is replaced", () => {
     expect(await reopened(folder)).toEqual({ texts: fifty.slice(0, 30), cut: [] })
   })
 
-  it("behind a gap leaves nothing of what was before it: no run goes over a gap", async () => {
+  it("after a gap discards all earlier records", async () => {
     await written(folder, 1, fifty, 200)
     const { journal, put, settled } = openJournal(folder)
     put(60, "a", "b")
@@ -144,7 +145,7 @@ describe("a suffix that is replaced", () => {
     expect((await reopened(folder)).texts).toEqual(["a", "b"])
   })
 
-  it("does not come back behind its replacement, where the disk has kept some of it", async () => {
+  it("does not resurrect old records that remain on disk", async () => {
     await written(folder, 1, ["one 1", "one 2", "one 3", "one 4"])
     const [file = ""] = files(folder).map((name) => join(folder, name))
     const old = readFileSync(file)
@@ -152,14 +153,14 @@ describe("a suffix that is replaced", () => {
     put(2, "two 2")
     await settled()
     await journal.close()
-    // as long as it was, with the old records where they stood
+    // Restore the file's old length, with the old records at their old offsets.
     appendFileSync(file, old.subarray(statSync(file).size))
     const { texts, cut } = await reopened(folder)
     expect(texts).toEqual(["one 1", "two 2"])
     expect(cut).toMatchObject([{ position: 2 }])
   })
 
-  it("is replaced in the order of the writes, whatever they are", async () => {
+  it("applies any sequence of writes in order", async () => {
     const writes = fc.array(
       fc.record({ back: fc.nat({ max: 6 }), count: fc.nat({ max: 4 }), wait: fc.boolean() }),
       { maxLength: 25 },
@@ -187,8 +188,8 @@ describe("a suffix that is replaced", () => {
   })
 })
 
-describe("a journal that is trimmed", () => {
-  it("removes whole files that are not needed, and nothing above", async () => {
+describe("a trimmed journal", () => {
+  it("removes only whole files below the trim position", async () => {
     await written(folder, 1, fifty, 200)
     const { journal, put, settled } = openJournal(folder, { segmentBytesMax: 200 })
     journal.trim(30)
@@ -204,7 +205,7 @@ describe("a journal that is trimmed", () => {
     expect(texts.slice(0, -1)).toEqual(fifty.slice(begin - 1))
   })
 
-  it("further than it goes can still be written to", async () => {
+  it("accepts writes after a trim beyond its end", async () => {
     await written(folder, 1, fifty, 200)
     const { journal, put, settled } = openJournal(folder, { segmentBytesMax: 200 })
     journal.trim(1000)
@@ -216,8 +217,8 @@ describe("a journal that is trimmed", () => {
   })
 })
 
-describe("a journal that is emptied", () => {
-  it("is empty for whoever opens it, at once and later, and goes on from anywhere", async () => {
+describe("a reset journal", () => {
+  it("is empty at once and after reopening, and can restart at any position", async () => {
     await written(folder, 1, fifty, 200)
     const { journal, told, put, settled, read } = openJournal(folder)
     journal.reset()
@@ -231,7 +232,7 @@ describe("a journal that is emptied", () => {
     expect(files(folder)).toEqual(["g-0-r0.900.journal"])
   })
 
-  it("drops what waits, and tells nobody of what was on its way", async () => {
+  it("drops queued writes, and does not report writes in flight", async () => {
     const { journal, told, put, settled } = openJournal(folder)
     put(1, "old 1")
     await Promise.resolve()
@@ -245,7 +246,7 @@ describe("a journal that is emptied", () => {
     expect((await reopened(folder)).texts).toEqual(["new"])
   })
 
-  it("is empty where the process ends before the files are gone", async () => {
+  it("is empty even if the process dies before the files are deleted", async () => {
     await written(folder, 1, fifty, 200)
     const kept = files(folder).map((name) => [name, readFileSync(join(folder, name))] as const)
     const { journal } = openJournal(folder)
@@ -260,7 +261,7 @@ describe("a journal that is emptied", () => {
   })
 })
 
-/** Of each file under the folder that this process has open: whether what is written to it is on the disk when the write ends. */
+/** Returns, for each open file in the folder, whether it was opened with `O_DSYNC`. */
 function syncing(folderOfFiles: string): ReadonlyArray<boolean> {
   return readdirSync("/proc/self/fd").flatMap((descriptor) => {
     try {
@@ -269,7 +270,7 @@ function syncing(folderOfFiles: string): ReadonlyArray<boolean> {
         /^flags:\s+([0-7]+)$/m.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, "utf8")) ?? []
       return [(Number.parseInt(flags, 8) & constants.O_DSYNC) !== 0]
     } catch {
-      return [] // it was closed meanwhile
+      return [] // closed in the meantime
     }
   })
 }

@@ -14,7 +14,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }))
 const ROWS = 10_000
 
 let partition = 0
-/** A keeper of a place that no other test uses, and what it tells. */
+/** Opens a persister on an unused partition, and records its events and persisted positions. */
 function keeper(at = partition++, logId = "log") {
   const events: Array<HostEvent> = []
   const kept: Array<number> = []
@@ -56,7 +56,7 @@ function restored(
 }
 
 describe("a checkpoint of many rows", () => {
-  it("is written while other things happen, and the next one after it", async () => {
+  it("is written without blocking the event loop, and later checkpoints follow it", async () => {
     const { keeper: own, kept, again } = keeper()
     own.persist(changes(1, MANY))
     await sleep(3)
@@ -77,7 +77,7 @@ describe("a checkpoint of many rows", () => {
     ])
   })
 
-  it("is completed first where a bucket of a peer's is to be put aside", async () => {
+  it("is completed before a peer's bucket is staged", async () => {
     const { keeper: own, kept } = keeper()
     own.persist(changes(1, MANY))
     await sleep(3)
@@ -93,7 +93,7 @@ describe("a checkpoint of many rows", () => {
     own.close()
   })
 
-  it("is nowhere where another takes its place, or the keeper is closed, while it is written", async () => {
+  it("is discarded if another is installed, or the persister is closed, during the write", async () => {
     const { keeper: own, kept, again } = keeper()
     own.persist(changes(1, ["a"]))
     await expect.poll(() => kept).toEqual([1])
@@ -112,7 +112,7 @@ describe("a checkpoint of many rows", () => {
   })
 })
 
-it("tells once that it put aside what is of another log, however often it reads what it keeps", () => {
+it("reports only once that it set aside another log's checkpoint, however often it restores", () => {
   const { keeper: before, again } = keeper()
   before.stage({ digest: bucketDigest(new Map()), rows: new Map() })
   before.install({ seq: 9, header: Buffer.from("header 9"), buckets: new Map() })

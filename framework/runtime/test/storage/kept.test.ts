@@ -25,8 +25,8 @@ class Alone {
   }
 }
 
-describe("a checkpoint on a replica's disk is kept", () => {
-  it("when it cannot be read just now, because somebody has the file, or the disk is full", () => {
+describe("a checkpoint on a replica's disk survives", () => {
+  it("a temporary read failure, such as a locked file", () => {
     const place = { group: GroupName("g"), replica: ReplicaId("r0"), partition: Partition(0), logId: "log" }
     const restore = () =>
       new CheckpointPersister(
@@ -36,7 +36,7 @@ describe("a checkpoint on a replica's disk is kept", () => {
         () => undefined,
       ).restore(({ header }) => Buffer.from(header).toString())
     const store = new CheckpointStore(folder, place)
-    const state = "" as Parameters<typeof store.write>[0]["state"] // of rows that there are none of
+    const state = "" as Parameters<typeof store.write>[0]["state"] // no rows, so no digest
     store.write({ seq: 7, header: Buffer.from("header"), state, rows: new Map(), buckets: new Map() })
     store.close()
     const other = new DatabaseSync(join(folder, "g-0-r0.sqlite"))
@@ -47,7 +47,7 @@ describe("a checkpoint on a replica's disk is kept", () => {
   })
 
   it(
-    "when the replica was started with the address of other servers, and there it begins only where an operator says so",
+    "a start against other servers, on which the replica waits for an operator's consent",
     { timeout: 60_000 },
     async () => {
       await using ours = await startServer()
@@ -69,7 +69,7 @@ describe("a checkpoint on a replica's disk is kept", () => {
       await using client = await connect({ servers: ours.url, limits: { deadlineMs: 10_000 } })
       const counter = client.actor(Alone, "a")
       for (let i = 1; i <= 30; i++) expect(await counter.add()).toBe(i)
-      // the log alone does not lead there any more
+      // From here on, the log alone cannot rebuild the state.
       await vi.waitFor(() => expect(before.status[0]?.durable).toBeGreaterThan(20), { timeout: 60_000 })
       await before.drain()
       const kept = before.group.logIds[0] ?? ""

@@ -16,26 +16,26 @@ afterEach(() => rmSync(folder, { recursive: true, force: true }))
 const place = { group: GroupName("g"), replica: ReplicaId("r0"), partition: Partition(0) }
 const logs = (logId: string): ExecutedLogs => new ExecutedLogs(folder, { ...place, logId })
 const at = (applied: number, executed = applied): ReplicaStatus =>
-  ({ applied, chain: digest(`${applied}`), actors: 0, sessions: 0, executed }) as ReplicaStatus // what is read of it
+  ({ applied, chain: digest(`${applied}`), actors: 0, sessions: 0, executed }) as ReplicaStatus // only these fields are read
 
-describe("a replica misses the log that it has executed", () => {
-  it("in the place of another, until that one is given up", () => {
+describe("ExecutedLogs", () => {
+  it("reports a replaced log as lost until the operator forgets it", () => {
     logs("a").recordFirstUse({ status: at(7) })
     expect(logs("a").findLostLog([])).toBeUndefined()
     expect(logs("b").findLostLog([])).toMatchObject({ logId: "a", seq: 7, checkpoint: undefined })
     expect(logs("b").findLostLog(["a"])).toBeUndefined()
     logs("b").recordFirstUse({ status: at(3) })
-    // a second loss is another one
+    // Forgetting the first log does not cover a second loss.
     expect(logs("c").findLostLog(["a"])).toMatchObject({ logId: "b", seq: 3 })
     expect(logs("a").findLostLog([])).toBeUndefined()
   })
 
-  it("only where it has executed something", () => {
+  it("reports no loss if no command was executed", () => {
     logs("a").recordPosition(at(2, 0))
     expect(logs("b").findLostLog([])).toBeUndefined()
   })
 
-  it("as far as it had got, whatever a later life has seen of it again", () => {
+  it("keeps the highest position, even if a later incarnation records a lower one", () => {
     logs("a").recordPosition(at(9))
     logs("a").recordPosition(at(4))
     expect(logs("a").protocolOptions()).toEqual({ before: { seq: 9, chain: digest("9") } })
@@ -43,7 +43,7 @@ describe("a replica misses the log that it has executed", () => {
     expect(logs("a").protocolOptions()).toEqual({})
   })
 
-  it("where an earlier release has left nothing but a checkpoint, which is named", () => {
+  it("detects a loss from an earlier release's checkpoint alone, and names the checkpoint", () => {
     const store = new CheckpointStore(folder, { ...place, logId: "a" })
     const state = digest("")
     store.write({ seq: 12, header: Buffer.from("header"), state, rows: new Map(), buckets: new Map() })

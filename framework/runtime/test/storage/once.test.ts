@@ -60,14 +60,14 @@ async function start(replica: string, dataDir?: string): Promise<Host> {
   })
 }
 
-/** The newest protocol of a replica. */
+/** Returns the replica's newest protocol instance. */
 function protocolOf(replica: string): ScriptedReplica {
   const protocol = made.get(ReplicaId(replica))?.at(-1)
   if (protocol === undefined) throw new Error(`${replica} has no protocol`)
   return protocol
 }
 
-/** Lets the protocols of these replicas say something at their next message of a client. */
+/** Sends the replica a client message, which triggers its scripted outputs. */
 async function prompt(replica: string): Promise<void> {
   await using connection = await openConnection({ servers: server.url, name: "prompter" })
   connection.publish(`ask.${group}.0.${replica}`, Buffer.from("go on"))
@@ -97,7 +97,7 @@ function term(primary: string, given: Partial<TermStatus> = {}): TermStatus {
   }
 }
 
-/** Says of this primary that it was elected just now, and is another replica. */
+/** Returns the report of a new term whose primary is `replica`, as a backup sees it. */
 function reportOf(replica: string): TermStarted {
   const { term: number, primary, inSync, acknowledgements, degraded, position, lossWindow } = term(replica)
   const report = { term: number, primary, inSync, acknowledgements, degraded, position, lossWindow }
@@ -106,8 +106,8 @@ function reportOf(replica: string): TermStarted {
 
 const bytes = (text: string) => Buffer.from(text)
 
-describe("a replicaHost of a mode in which one replica executes", () => {
-  it("tells the time as often as the mode says, and with every input", async () => {
+describe("the host of a mode with a primary", () => {
+  it("ticks at the mode's interval, and passes the time with every input", async () => {
     await using _ = await start("r0")
     const { inputs, times } = protocolOf("r0")
     await expect.poll(() => inputs.filter(({ _tag }) => _tag === "Tick").length, soon).toBeGreaterThan(3)
@@ -115,7 +115,7 @@ describe("a replicaHost of a mode in which one replica executes", () => {
     expect(times).toEqual(times.toSorted((a, b) => (a ?? 0) - (b ?? 0)))
   })
 
-  it("tells one peer what is for it, and all what is for all", async () => {
+  it("sends addressed messages to one peer, and broadcasts the others", async () => {
     await using stack = new AsyncDisposableStack()
     for (const replica of replicas) stack.use(await start(replica))
     protocolOf("r0").answer = ({ _tag }) =>
@@ -135,30 +135,27 @@ describe("a replicaHost of a mode in which one replica executes", () => {
     expect(heard("r0")).toEqual(["Message"])
   })
 
-  it.each(["on a disk", "without a disk"])(
-    "says when the journal has what was written to it, %s",
-    async (where) => {
-      const dataDir = where === "on a disk" ? mkdtempSync(join(root, "data-")) : undefined
-      const first = await start("r0", dataDir)
-      const protocol = protocolOf("r0")
-      protocol.answer = ({ _tag }) =>
-        _tag === "Message"
-          ? [
-              { _tag: "Journal", write: 1, from: 1, records: [bytes("a"), bytes("b")] },
-              { _tag: "Journal", write: 2, from: 2, records: [bytes("c")] },
-            ]
-          : []
-      await prompt("r0")
-      await expect.poll(() => protocol.told.at(-1), soon).toEqual({ _tag: "Journaled", write: 2 })
-      await first.drain()
-      await using _ = await start("r0", dataDir)
-      expect(protocolOf("r0").journal).toEqual(dataDir === undefined ? [] : ["a", "c"])
-      expect(protocolOf("r0").incarnation).not.toBe(protocol.incarnation)
-      expect(protocolOf("r0").incarnation).not.toBe("")
-    },
-  )
+  it.each(["on a disk", "without a disk"])("confirms journal writes %s", async (where) => {
+    const dataDir = where === "on a disk" ? mkdtempSync(join(root, "data-")) : undefined
+    const first = await start("r0", dataDir)
+    const protocol = protocolOf("r0")
+    protocol.answer = ({ _tag }) =>
+      _tag === "Message"
+        ? [
+            { _tag: "Journal", write: 1, from: 1, records: [bytes("a"), bytes("b")] },
+            { _tag: "Journal", write: 2, from: 2, records: [bytes("c")] },
+          ]
+        : []
+    await prompt("r0")
+    await expect.poll(() => protocol.told.at(-1), soon).toEqual({ _tag: "Journaled", write: 2 })
+    await first.drain()
+    await using _ = await start("r0", dataDir)
+    expect(protocolOf("r0").journal).toEqual(dataDir === undefined ? [] : ["a", "c"])
+    expect(protocolOf("r0").incarnation).not.toBe(protocol.incarnation)
+    expect(protocolOf("r0").incarnation).not.toBe("")
+  })
 
-  it("begins anew, in another life, with an empty journal, where its protocol wants to", async () => {
+  it("rejoins as a new incarnation with an empty journal if the protocol requests it", async () => {
     const dataDir = mkdtempSync(join(root, "data-"))
     const first = await start("r0", dataDir)
     const protocol = protocolOf("r0")
@@ -177,7 +174,7 @@ describe("a replicaHost of a mode in which one replica executes", () => {
     expect(protocolOf("r0").journal).toEqual([])
   })
 
-  it("is on probation before it forgets anything: it may end at any moment, and begin with nothing and a vote", async () => {
+  it("persists its probation before it discards state, so that a crash cannot leave an empty voter", async () => {
     await using _ = await start("r0", mkdtempSync(join(root, "data-")))
     const steps = [
       vi.spyOn(ProbationMarker.prototype, "begin"),
@@ -196,7 +193,7 @@ describe("a replicaHost of a mode in which one replica executes", () => {
     expect(order).toEqual(order.toSorted((a, b) => a - b))
   })
 
-  it("goes on with an empty journal where a checkpoint that it is to begin with is not all here", async () => {
+  it("restarts with an empty journal if a checkpoint to install is incomplete", async () => {
     await using _ = await start("r0", mkdtempSync(join(root, "data-")))
     const protocol = protocolOf("r0")
     const buckets = new Map([[0, digest("rows that nobody has kept")]])
@@ -211,7 +208,7 @@ describe("a replicaHost of a mode in which one replica executes", () => {
     expect(events.map(({ event }) => event)).not.toContain("installed")
   })
 
-  it("carries out all that one input came to before the next input, also one that comes of it", async () => {
+  it("performs all outputs of one input before the next input, even a re-entrant one", async () => {
     await using r0 = await start("r0")
     await using _ = await start("r1")
     const report = reportOf("r0")
@@ -231,23 +228,23 @@ describe("a replicaHost of a mode in which one replica executes", () => {
     await expect.poll(heard, soon).toEqual(["first this", "then that"])
   })
 
-  it("tells of another primary in an event", async () => {
+  it("emits an event for a new primary", async () => {
     await using _ = await start("r0")
     const report = reportOf("r1")
     protocolOf("r0").answer = ({ _tag }) =>
       _tag === "Message" ? [{ _tag: "Report", event: { event: "term", ...report } }] : []
     await prompt("r0")
-    // a replica on a busy machine is asked before it has attached to the log
+    // On a busy machine the replica may attach to the log after the prompt, so filter the events.
     const terms = () => events.filter(({ event }) => event === "reign")
     await expect.poll(terms, soon).toEqual([
-      // by its former names, too
+      // The event also has the deprecated field names.
       { event: "reign", partition: 0, ...report, epoch: 1, master: "r1", isMaster: false },
     ])
   })
 })
 
-describe("a replica that is to end", () => {
-  it("says so until nobody waits for it any more", async () => {
+describe("a draining replica", () => {
+  it("repeats `Leave` until the protocol allows it to leave", async () => {
     const leaving = await start("r0")
     const protocol = protocolOf("r0")
     protocol.term = term("r1", { mayLeave: false })
@@ -260,7 +257,7 @@ describe("a replica that is to end", () => {
     expect(said).toBe(3)
   })
 
-  it("ends at once where nobody waits for it, and after a while where somebody does for ever", async () => {
+  it("stops at once if it may leave, and otherwise after a timeout", async () => {
     const free = await start("r0")
     const first = protocolOf("r0")
     first.term = term("r0", { isPrimary: true })
@@ -274,8 +271,8 @@ describe("a replica that is to end", () => {
   })
 })
 
-describe("an operator who hands over", () => {
-  /** Three replicas, which do what they are asked to, or nothing. */
+describe("a hand-over", () => {
+  /** Starts three replicas that either obey or ignore hand-over requests. */
   async function three(does: "obey" | "nothing"): Promise<AsyncDisposableStack> {
     const stack = new AsyncDisposableStack()
     for (const replica of replicas) stack.use(await start(replica))
@@ -293,7 +290,7 @@ describe("an operator who hands over", () => {
     return stack
   }
 
-  it("is answered when the other one says that it is the primary, and asks for nothing where it is so already", async () => {
+  it("resolves when the target reports itself as primary, and sends nothing if it already is", async () => {
     await using _ = await three("obey")
     expect(await handOver({ servers: server.url, group, to: "r1" })).toEqual(new Map([[0, 2]]))
     const asked = () => replicas.map((replica) => protocolOf(replica).told.length)
@@ -303,7 +300,7 @@ describe("an operator who hands over", () => {
     expect(asked()).toEqual(before)
   })
 
-  it("is told who is the primary, and who is in sync, where nothing comes of it in time", async () => {
+  it("that times out reports the primary and the replicas in sync", async () => {
     await using _ = await three("nothing")
     const error = await rejection(handOver({ servers: server.url, group, to: "r2", deadlineMs: 600 }))
     expect(error).toBeInstanceOf(HandOverUnfinished)
@@ -311,19 +308,19 @@ describe("an operator who hands over", () => {
     expect(error.message).toMatch(
       /^r2 is not seen to be the primary of partition 0 yet: in term 1 r0 is, r0, r1, r2 are in sync\. .*say it again/,
     )
-    // a request may be lost: it was told more than once
+    // The request is resent, because it may be lost.
     const wishes = protocolOf("r0").told.filter(({ _tag }) => _tag === "HandOver")
     expect(wishes.length).toBeGreaterThan(1)
   })
 
-  it("is told that nobody answers, where nobody does", async () => {
+  it("reports that no replica replied if none is running", async () => {
     const only = await start("r0")
     await only.drain()
     const error = await rejection(handOver({ servers: server.url, group, to: "r0", deadlineMs: 300 }))
     expect(error.message).toMatch(/no replica of a class with a primary was heard of/)
   })
 
-  it("is refused where the replica has no vote, or there is no such partition", async () => {
+  it("is rejected for a non-voter or an unknown partition", async () => {
     await using _ = await start("r0")
     const options = { servers: server.url, group }
     await expect(handOver({ ...options, to: "r9" })).rejects.toThrow(/r9 has no vote .* r0, r1, r2 have/)
@@ -332,7 +329,7 @@ describe("an operator who hands over", () => {
     )
   })
 
-  it("may be the program that runs a replica", async () => {
+  it("can be requested through the host", async () => {
     await using r0 = await start("r0")
     r0.handOver({ to: "r1", partition: 1 })
     r0.handOver({ to: "r2" })

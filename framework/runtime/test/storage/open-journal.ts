@@ -8,19 +8,19 @@ interface Told {
   readonly cut: Array<{ readonly position: number; readonly bytes: number }>
 }
 
-/** A journal that a test writes to. */
+/** An open journal, with helpers for tests. */
 export interface Opened {
   readonly journal: Journal
   readonly told: Told
-  /** Writes texts from a position on, under the next number. */
+  /** Writes `texts` starting at position `from`. Returns the write's number. */
   readonly put: (from: number, ...texts: ReadonlyArray<string>) => number
-  /** Waits until all that was put is on the disk. */
+  /** Waits until every write is persisted. */
   readonly settled: () => Promise<void>
-  /** What was there when it was opened. */
+  /** Returns the records that the journal held when it was opened. */
   readonly read: () => ReadonlyArray<string>
 }
 
-/** Opens the journal of one replica's partition in a folder, and remembers what is told of it. */
+/** Opens a journal in `folder`, and records its callbacks. */
 export function openJournal(
   folder: string,
   options: { readonly logId?: string; readonly segmentBytesMax?: number } = {},
@@ -55,7 +55,7 @@ export function openJournal(
   }
 }
 
-/** What is there, and what was cut off when it was looked at. */
+/** Reopens the journal. Returns its records and the truncations made during recovery. */
 export async function reopened(folder: string, options: Parameters<typeof openJournal>[1] = {}) {
   const { journal, told, read } = openJournal(folder, options)
   const texts = read()
@@ -63,7 +63,7 @@ export async function reopened(folder: string, options: Parameters<typeof openJo
   return { texts, cut: told.cut }
 }
 
-/** A journal of texts from a position on, each written by itself. */
+/** Writes `texts` starting at position `from`, one write each, and closes the journal. */
 export async function written(
   folder: string,
   from: number,
@@ -81,11 +81,11 @@ export async function written(
   await journal.close()
 }
 
-/** The names of its files, in their order. */
+/** Lists the journal's files, ordered by first position. */
 export function files(folder: string): ReadonlyArray<string> {
   const first = (name: string): number => Number(name.split(".")[1])
   return readdirSync(folder).toSorted((a, b) => first(a) - first(b))
 }
 
-/** Fifty records, each of which says what it is. */
+/** Fifty records, each containing its position. */
 export const fifty = Array.from({ length: 50 }, (_, i) => `record ${i + 1}`)

@@ -13,7 +13,7 @@ const folder = mkdtempSync(join(tmpdir(), "lockstep-store-"))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
 let partition = 0
-/** A partition that no other test uses. */
+/** Returns a partition that no other test uses. */
 function place(logId = "log") {
   return { group: GroupName("g"), replica: ReplicaId("r0"), partition: Partition(partition++), logId }
 }
@@ -44,7 +44,7 @@ function read(store: CheckpointStore) {
   )
 }
 
-/** All rows of one checkpoint, bucket by bucket, as peers read them. */
+/** Reads all rows of one checkpoint bucket by bucket, as a peer does. */
 function all(store: CheckpointStore, seq: number): Readonly<Record<string, string>> {
   const rows = new Map<string, string>()
   for (const name of ids)
@@ -52,7 +52,7 @@ function all(store: CheckpointStore, seq: number): Readonly<Record<string, strin
   return Object.fromEntries(rows)
 }
 
-/** The versions of rows in a file, and the bytes in them. */
+/** Counts the row versions in the store's file, and their bytes. */
 function rowsIn(of: { readonly partition: number }) {
   const database = new DatabaseSync(join(folder, `g-${of.partition}-r0.sqlite`), { readOnly: true })
   const sql = "SELECT count(*) AS count, coalesce(sum(length(bytes)), 0) AS bytes FROM row"
@@ -61,14 +61,14 @@ function rowsIn(of: { readonly partition: number }) {
   return found
 }
 
-/** What is there after these changes. */
+/** Returns the expected rows after these changes. */
 function stateOf(written: ReadonlyArray<Readonly<Record<string, string | undefined>>>) {
   const entries = written.flatMap((rows) => Object.entries(rows))
   return Object.fromEntries([...new Map(entries)].filter(([, text]) => text !== undefined))
 }
 
-describe("a store of checkpoints", () => {
-  it("holds nothing at first, and then what was written last, over a restart", () => {
+describe("a checkpoint store", () => {
+  it("starts empty, and returns the last checkpoint after a restart", () => {
     const of = place()
     const store = new CheckpointStore(folder, of)
     expect(store.load()).toBeUndefined()
@@ -80,7 +80,7 @@ describe("a store of checkpoints", () => {
     again.close()
   })
 
-  it("holds older checkpoints beside the newest, until they are let go", () => {
+  it("retains older checkpoints until the floor passes them", () => {
     const store = new CheckpointStore(folder, place())
     store.write(changes(1, { a: "one", b: "one" }))
     store.write(changes(2, { a: "two", c: "two" }))
@@ -95,7 +95,7 @@ describe("a store of checkpoints", () => {
     store.close()
   })
 
-  it("lets go of what was old before it was opened, and keeps no more than the newest needs", () => {
+  it("prunes checkpoints from before a restart, and keeps only the rows that the newest needs", () => {
     const of = place()
     const store = new CheckpointStore(folder, of)
     for (let seq = 1; seq <= 20; seq++) store.write(changes(seq, { a: "x".repeat(1000), b: String(seq) }))
@@ -112,7 +112,7 @@ describe("a store of checkpoints", () => {
     again.close()
   })
 
-  it("keeps the last one below the floor, where it has none at the floor", () => {
+  it("retains the last checkpoint below the floor if none is at the floor", () => {
     const store = new CheckpointStore(folder, place())
     store.write(changes(5, { a: "five" }))
     store.write(changes(9, { a: "nine" }), 7)
@@ -120,7 +120,7 @@ describe("a store of checkpoints", () => {
     store.close()
   })
 
-  it("yields single rows of the newest checkpoint", () => {
+  it("reads single rows of the newest checkpoint", () => {
     const store = new CheckpointStore(folder, place())
     store.write(changes(1, { a: "one", b: "one" }))
     store.write(changes(2, { a: "two", b: undefined }))
@@ -130,7 +130,7 @@ describe("a store of checkpoints", () => {
     store.close()
   })
 
-  it("gathers a checkpoint of peers, over a restart, and puts it in place of its own", () => {
+  it("stages a peer's checkpoint across a restart, and installs it in place of its own", () => {
     const of = place()
     const store = new CheckpointStore(folder, of)
     store.write(changes(1, { mine: "old" }))
@@ -149,7 +149,7 @@ describe("a store of checkpoints", () => {
     again.close()
   })
 
-  it("needs no copy of buckets that are as in its newest checkpoint", () => {
+  it("reuses unchanged buckets of its newest checkpoint when installing", () => {
     const of = place()
     const store = new CheckpointStore(folder, of)
     const digestOf = (name: string, text: string) => bucketDigest(new Map([[name, Buffer.from(text)]]))
@@ -173,7 +173,7 @@ describe("a store of checkpoints", () => {
     store.close()
   })
 
-  it("holds all of a checkpoint or nothing of it", () => {
+  it("writes a checkpoint atomically", () => {
     const store = new CheckpointStore(folder, place())
     store.write(changes(1, { a: "one" }))
     const broken = changes(2, { a: "two", b: "three" })
@@ -183,7 +183,7 @@ describe("a store of checkpoints", () => {
     store.close()
   })
 
-  it("is written a part at a time: what nobody goes on with is not there, and what was there can be read meanwhile", () => {
+  it("writes incrementally: older checkpoints stay readable, and an abandoned write leaves nothing", () => {
     const of = place()
     let store = new CheckpointStore(folder, of)
     const rows = (text: string) =>
@@ -192,7 +192,7 @@ describe("a store of checkpoints", () => {
     store.write(changes(2, rows("two")))
     const parts = store.writing(changes(3, rows("three")), 2)
     let count = 0
-    // all but its end
+    // Stop before the last step.
     for (; count < 40; count++) expect(parts.next().done).toBe(false)
     expect(Buffer.from(store.manifest(2)?.header ?? []).toString()).toBe("header 2")
     expect(Buffer.from(store.bucket(2, bucketOf("row 7")).get("row 7") ?? []).toString()).toBe("two")
@@ -200,7 +200,7 @@ describe("a store of checkpoints", () => {
     parts.return()
     expect(store.manifest(3)).toBeUndefined()
     expect(read(store)).toEqual(["header 2", { ...rows("two"), kept: "one" }])
-    // the process ends while it is written
+    // Simulate the process ending during a write.
     store.writing(changes(3, rows("three")), 2).next()
     store.close()
     store = new CheckpointStore(folder, of)
@@ -211,7 +211,7 @@ describe("a store of checkpoints", () => {
     store.close()
   })
 
-  it("forgets the checkpoint of a log that was made again", () => {
+  it("ignores the checkpoint of a log that was recreated", () => {
     const of = place("old log")
     const store = new CheckpointStore(folder, of)
     store.write(changes(1, { a: "one" }))
@@ -221,11 +221,11 @@ describe("a store of checkpoints", () => {
     other.close()
   })
 
-  it("holds what its checkpoints need and nothing else, whatever is written, let go and opened again", () => {
+  it("holds exactly the rows of its checkpoints after any sequence of writes, pruning and restarts", () => {
     const row = fc.option(fc.stringMatching(/^[a-z]{1,9}$/), { nil: undefined })
     const step = fc.record({
       rows: fc.dictionary(fc.constantFrom(...ids), row, { minKeys: 1 }),
-      // how far behind the checkpoint that is written the floor is
+      // Distance from the new checkpoint back to the floor.
       behind: fc.nat(6),
       isOpenedAgain: fc.boolean(),
     })
@@ -259,7 +259,7 @@ describe("a store of checkpoints", () => {
     )
   })
 
-  it("says so when its file is not a database any more", () => {
+  it("throws if its file is truncated, and can be recreated", () => {
     const of = place()
     const store = new CheckpointStore(folder, of)
     store.write(changes(1, { a: "x".repeat(100_000) }))
@@ -274,7 +274,7 @@ describe("a store of checkpoints", () => {
     again.close()
   })
 
-  it("is begun anew when its file is garbage", () => {
+  it("can be recreated if its file is not a database", () => {
     const of = place()
     writeFileSync(
       join(folder, `g-${of.partition}-r0.sqlite`),

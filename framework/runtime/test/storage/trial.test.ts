@@ -19,7 +19,7 @@ function keeper(replica: string): CheckpointPersister {
 }
 
 describe("a replica's probation", () => {
-  it("outlives its process and what it had kept, until it is trusted again", () => {
+  it("survives restarts and the loss of its checkpoints, until the replica passes", () => {
     const first = keeper("r0")
     expect(first.probationOptions()).toEqual({})
     first.putAside(7)
@@ -34,7 +34,7 @@ describe("a replica's probation", () => {
     third.close()
   })
 
-  it("is its own, and nobody else's", () => {
+  it("does not affect other replicas in the same folder", () => {
     const [wrong, right] = [keeper("r1"), keeper("r2")]
     wrong.setProbation("open")
     expect(right.probationOptions()).toEqual({})

@@ -10,7 +10,7 @@ import { CheckpointStore } from "../../src/storage/store.ts"
 
 const STORE = new URL("../../src/storage/store.ts", import.meta.url).href
 
-it("does not look damaged where its process was killed while it made it", async () => {
+it("a checkpoint store is not corrupt if the process was killed while creating it", async () => {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-unfinished-"))
   const place = { group: GroupName("g"), replica: ReplicaId("r0"), logId: "log" }
   const program = `

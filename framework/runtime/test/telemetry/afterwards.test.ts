@@ -33,7 +33,7 @@ const call = (of: Partial<DissentNoticeCall> = {}): DissentNoticeCall => ({
   ...of,
 })
 
-/** The bytes of these results. */
+/** Encodes these values as returned outcomes. */
 function returned(...values: ReadonlyArray<number>): Buffer {
   const writer = new ByteWriter(16)
   for (const value of values) writeReturned(writer, value)
@@ -74,8 +74,8 @@ afterEach(() => {
   vi.useRealTimers()
 })
 
-describe("a replica that is told of a dissent", () => {
-  it("tells of what it had executed, with the times that it had then, and says where", () => {
+describe("a replica that receives a dissent notice", () => {
+  it("emits spans with the original execution times, and replies with their ids", () => {
     const r1 = replica()
     const startMs = Date.now()
     r1.execute(7, 10, 20, 30)
@@ -99,7 +99,7 @@ describe("a replica that is told of a dissent", () => {
     expect(r1.told).toEqual([{ seq: 7, spans: new Map([[1, process?.spanContext().spanId]]) }])
   })
 
-  it("tells of each command once, however often it is asked", () => {
+  it("traces each command once, however many notices name it", () => {
     const r1 = replica()
     r1.execute(7, 10, 20)
     r1.notice(7, call(), call())
@@ -108,7 +108,7 @@ describe("a replica that is told of a dissent", () => {
     expect(r1.told.map((told) => Array.from(told?.spans.keys() ?? []))).toEqual([[0], [1]])
   })
 
-  it("tells of what it has still to execute as soon as it has", () => {
+  it("traces a future entry as soon as it is executed", () => {
     const r1 = replica()
     r1.execute(7, 10)
     r1.notice(9, call())
@@ -120,7 +120,7 @@ describe("a replica that is told of a dissent", () => {
     expect(recorder.named("process cmd.main.0")).toHaveLength(1)
   })
 
-  it("ignores what it does not remember, or has nothing to do with it", () => {
+  it("ignores notices that are malformed or match no remembered execution", () => {
     const r1 = replica()
     r1.execute(7, 10)
     r1.notice(6, call())
@@ -137,7 +137,7 @@ describe("a replica that is told of a dissent", () => {
     expect([recorder.spans, r1.told]).toEqual([[], []])
   })
 
-  it("looks at so many notices in a second, and drops the others unread", () => {
+  it("drops notices above the rate limit", () => {
     const r1 = replica()
     for (let seq = 1; seq <= 300; seq++) r1.execute(seq, 10)
     for (let seq = 1; seq <= 300; seq++) r1.notice(seq, call())
@@ -147,7 +147,7 @@ describe("a replica that is told of a dissent", () => {
     expect(recorder.named("process cmd.main.0")).toHaveLength(2 * NOTICES_PER_SECOND)
   })
 
-  it("remembers nothing where nobody had registered a tracer", () => {
+  it("remembers no execution while no tracer is registered", () => {
     recorder[Symbol.dispose]()
     const r1 = replica()
     r1.execute(7, 10)

@@ -25,15 +25,15 @@ const notice = fc.record({
   calls: fc.array(call, { maxLength: NOTICE_CALLS_MAX }),
 })
 
-describe("a notice of a dissent", () => {
-  it("says what it was made of", () => {
+describe("a dissent notice", () => {
+  it("round-trips", () => {
     const law = fc.property(notice, (said) => {
       expect(decodeDissentNotice(encodeDissentNotice(said))).toEqual(said)
     })
     fc.assert(law)
   })
 
-  it("is none where the bytes are anything else, and never throws", () => {
+  it("decodes arbitrary bytes to undefined, without throwing", () => {
     const nonsense = fc.oneof(
       fc.uint8Array({ maxLength: 200 }),
       fc.jsonValue().map((value) => encode(value)),
@@ -55,19 +55,19 @@ describe("a notice of a dissent", () => {
     ["an index that is no count", { client: "c", seq: 1, calls: [[-1, ...fits]] }],
     ["a position that is no count", { client: "c", seq: 1.5, calls: [] }],
     ["a client that is none", { client: "vote.>", seq: 1, calls: [] }],
-  ])("is none with %s", (_, fields) => {
+  ])("is rejected with %s", (_, fields) => {
     expect(decodeDissentNotice(encode(fields))).toBeUndefined()
   })
 
-  it("is none where it is larger than it need be", () => {
+  it("is rejected if oversized", () => {
     const padded = { client: "c", seq: 1, calls: [], more: "x".repeat(8 * 1024) }
     expect(decodeDissentNotice(encode({ ...padded, more: "x" }))).toEqual({ client: "c", seq: 1, calls: [] })
     expect(decodeDissentNotice(encode(padded))).toBeUndefined()
   })
 })
 
-describe("the answer to a notice", () => {
-  it("says what it was made of, and is no vote", () => {
+describe("a notice reply", () => {
+  it("round-trips, and cannot be mistaken for a vote", () => {
     const spans = fc.dictionary(fc.nat().map(String), fc.stringMatching(/^[0-9a-f]{16}$/), {
       maxKeys: NOTICE_CALLS_MAX,
     })
@@ -80,7 +80,7 @@ describe("the answer to a notice", () => {
     fc.assert(law)
   })
 
-  it("is none where the bytes are anything else, and never throws", () => {
+  it("decodes arbitrary bytes to undefined, without throwing", () => {
     const nonsense = fc.uint8Array({ maxLength: 200 })
     fc.assert(
       fc.property(nonsense, (bytes) => decodeNoticeReply(bytes) === undefined),
@@ -89,8 +89,8 @@ describe("the answer to a notice", () => {
   })
 })
 
-describe("a rate", () => {
-  it("lets through so many at once, and so many in a second", () => {
+describe("RateLimiter", () => {
+  it("allows an initial burst, and then refills at the rate per second", () => {
     const rate = new RateLimiter(4, 0)
     const taken = (nowMs: number): number =>
       Array.from({ length: 9 }, () => rate.take(nowMs)).filter(Boolean).length

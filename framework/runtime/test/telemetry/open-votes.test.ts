@@ -12,7 +12,7 @@ const [r0, r1, r2] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2")]
 const id = (digit: number): string => `${digit}`.repeat(16)
 const named = (spanId: string, index = 0): VoteSpans => new Map([[index, spanId]])
 
-/** Two have voted, and the third has not. */
+/** A decision with two votes; r2 has not voted. */
 function decision(spans: ReadonlyMap<ReplicaId, VoteSpans>): Decision {
   return { firstVoteMs: 1, match: [r0, r1], dissent: [], missing: [r2], spans }
 }
@@ -35,8 +35,8 @@ afterEach(() => {
   vi.useRealTimers()
 })
 
-describe("the span of a vote", () => {
-  it("links to what each voter tells of this command; it has ended at the decision, whenever the last vote comes", () => {
+describe("a vote span", () => {
+  it("links to each voter's span, and ends at the decision time even if the last vote is late", () => {
     const votes = new OpenVoteSpans()
     const spans = new Map([
       [r0, named(id(1))],
@@ -58,19 +58,19 @@ describe("the span of a vote", () => {
     expect(span.ends).toEqual([1007])
   })
 
-  it("calls a vote that comes late, and differs, a dissent", () => {
+  it("labels a late, differing vote as a dissent", () => {
     const votes = new OpenVoteSpans()
     const span = open(votes, { seq: 7 })
     votes.late({ replica: r2, seq: 7, isMatch: false, spans: named(id(3)) })
     expect(span.linked).toEqual([[id(3), { "lockstep.replica": "r2", "lockstep.vote": "dissent" }]])
   })
 
-  it("has ended at once where all have voted", () => {
+  it("ends at once if all replicas have voted", () => {
     const span = open(new OpenVoteSpans(), { seq: 7, decision: { ...decision(new Map()), missing: [] } })
     expect(span.ends).toEqual([1007])
   })
 
-  it("waits a second for who is missing, and no longer", () => {
+  it("waits one second for missing votes", () => {
     const votes = new OpenVoteSpans()
     const first = open(votes, { seq: 7 })
     vi.advanceTimersByTime(900)
@@ -84,7 +84,7 @@ describe("the span of a vote", () => {
     expect(vi.getTimerCount()).toBe(0)
   })
 
-  it("ends with the partitionClient, and what is decided afterwards ends at once", () => {
+  it("ends when the client closes, and later spans end at once", () => {
     const votes = new OpenVoteSpans()
     const span = open(votes, { seq: 7 })
     votes.close()
@@ -93,7 +93,7 @@ describe("the span of a vote", () => {
     expect(vi.getTimerCount()).toBe(0)
   })
 
-  it("gives way where too many wait", () => {
+  it("ends early, oldest first, if too many are open", () => {
     const votes = new OpenVoteSpans()
     const spans = Array.from({ length: OPEN_VOTE_SPANS_MAX + 2 }, (_, seq) => open(votes, { seq }))
     expect(spans.filter(({ ends }) => ends.length > 0)).toEqual(spans.slice(0, 2))
@@ -108,14 +108,14 @@ describe("the span of a vote", () => {
     "A".repeat(16),
     "?".repeat(16),
     `${"1".repeat(16)}\n`,
-  ])("links to nothing that is no id of a span: %j", (spanId) => {
+  ])("does not link to an invalid span id: %j", (spanId) => {
     const votes = new OpenVoteSpans()
     const span = open(votes, { seq: 7, decision: decision(new Map([[r0, named(spanId)]])) })
     votes.late({ replica: r2, seq: 7, isMatch: true, spans: named(spanId) })
     expect([span.links, span.ends]).toEqual([[], [1007]])
   })
 
-  it("links to nothing where another command is named", () => {
+  it("does not link to another command's span", () => {
     const span = open(new OpenVoteSpans(), { seq: 7, decision: decision(new Map([[r0, named(id(1), 1)]])) })
     expect(span.links).toEqual([])
   })

@@ -9,8 +9,8 @@ import { runs } from "../../../core/test/runs.ts"
 
 const executed = (outcomes: Uint8Array) => ({ count: 1, orderedMs: 5, startMs: 6, endMs: 7, outcomes })
 
-describe("the last batches that were executed", () => {
-  it("are found by their positions, and the oldest give way", () => {
+describe("recent executions", () => {
+  it("are found by position, and the oldest are evicted", () => {
     const recent = new RecentExecutions()
     for (let seq = 1; seq <= RECENT_EXECUTIONS_MAX + 3; seq++)
       recent.add(seq * 2, executed(Buffer.of(seq % 256)))
@@ -19,7 +19,7 @@ describe("the last batches that were executed", () => {
       expect(recent.find(seq)).toEqual({ ...executed(Buffer.of((seq / 2) % 256)), told: new Set() })
   })
 
-  it("remember of which commands somebody has told, for as long as they are there", () => {
+  it("remember which commands were traced, until evicted", () => {
     const recent = new RecentExecutions()
     recent.add(1, executed(Buffer.of()))
     recent.find(1)?.told.add(3)
@@ -29,7 +29,7 @@ describe("the last batches that were executed", () => {
     expect(recent.find(1)?.told).toEqual(new Set())
   })
 
-  it("keep no more bytes of outcomes than there is room for: the oldest have none", () => {
+  it("drop the oldest outcomes at the byte limit", () => {
     const recent = new RecentExecutions()
     const quarter = Buffer.alloc(RECENT_OUTCOME_BYTES_MAX / 4)
     for (let seq = 1; seq <= 6; seq++) recent.add(seq, executed(quarter))
@@ -46,7 +46,7 @@ describe("the last batches that were executed", () => {
     expect([6, 7, 8].map((seq) => recent.find(seq)?.outcomes !== undefined)).toEqual([true, false, true])
   })
 
-  it("are kept as they were, whatever the size of those that come after them, or not at all", () => {
+  it("keep outcomes intact or not at all, for any sequence of sizes", () => {
     const sizes = fc.array(fc.integer({ min: 0, max: Math.floor(RECENT_OUTCOME_BYTES_MAX / 3) }), {
       minLength: 1,
       maxLength: 40,
@@ -61,14 +61,14 @@ describe("the last batches that were executed", () => {
         kept += length
         expect(outcomes.length === length && outcomes.every((byte) => byte === i)).toBe(true)
       }
-      // a third is lost at most, where the next did not fit in what was left before the end
+      // At most a third is wasted, when an outcome does not fit before the end of the ring buffer.
       const all = lengths.reduce((sum, length) => sum + length, 0)
       expect(kept).toBeGreaterThan(Math.min(all, RECENT_OUTCOME_BYTES_MAX / 3) - 1)
     })
     fc.assert(law, { numRuns: runs(30) })
   })
 
-  it("keep as many bytes when they have gone round", () => {
+  it("keep their full byte capacity after wrapping around", () => {
     const recent = new RecentExecutions()
     const part = Buffer.alloc(RECENT_OUTCOME_BYTES_MAX / 1024)
     for (let seq = 1; seq <= 3 * RECENT_EXECUTIONS_MAX; seq++) recent.add(seq, executed(part))

@@ -15,7 +15,7 @@ class Likes {
 
 const { named } = inMemory()
 
-it("the way to each other replica is a trace of its own, and links to the call, where all take writes", async () => {
+it("multi-master replication to each peer is a separate trace that links to the call", async () => {
   await using group = await develop([Likes])
   await using client = await connect({ servers: group.servers })
   await client.actor(Likes, "a").like()

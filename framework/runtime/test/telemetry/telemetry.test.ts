@@ -8,7 +8,7 @@ import { trace } from "@opentelemetry/api"
 
 const page = readFileSync(new URL("../../../../docs/reference/telemetry.md", import.meta.url), "utf8")
 
-/** The cells of the table in a section of the page. */
+/** Returns the table rows in one section of the page. */
 function rowsOf(section: string): ReadonlyArray<ReadonlyArray<string>> {
   const [, ...after] = page.split(`\n## ${section}\n`)
   const [text = ""] = after.join().split("\n## ")
@@ -29,8 +29,8 @@ describe("docs/reference/telemetry.md", () => {
     )
   })
 
-  it("lists every metric as it is, and no other", () => {
-    // the page says above the table which metrics have these
+  it("lists every metric with its definition, and no other", () => {
+    // The page describes these common attributes above the table.
     const common = new Set<string>([ATTRIBUTES.group, ATTRIBUTES.partition, ATTRIBUTES.replica])
     const metrics = Object.values(METRICS).map(({ name, kind, unit, attributes, meaning }) => [
       `\`${name}\``,
@@ -75,8 +75,8 @@ describe("docs/reference/telemetry.md", () => {
   })
 })
 
-describe("a program that has registered nobody who measures", () => {
-  it("makes no instrument", () => {
+describe("a program without a meter provider", () => {
+  it("creates no instrument", () => {
     expect(registeredMeter()).toBeUndefined()
   })
 })
@@ -84,7 +84,7 @@ describe("a program that has registered nobody who measures", () => {
 describe("a traceparent", () => {
   const text = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
-  it("names the context that it was made of", () => {
+  it("round-trips", () => {
     const context = decodeTraceContext(text)
     expect(context && traceparentOf(trace.getSpan(context))).toBe(text)
   })
@@ -96,7 +96,7 @@ describe("a traceparent", () => {
     "00-00000000000000000000000000000000-b7ad6b7169203331-01",
     "00-0af7651916cd43dd8448eb211c80319c-0000000000000000-01",
     "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-1",
-  ])("is none where it is malformed: %j", (malformed) => {
+  ])("is rejected if malformed: %j", (malformed) => {
     expect(decodeTraceContext(malformed)).toBeUndefined()
   })
 })

@@ -35,7 +35,7 @@ const withEntries = (entries: Readonly<Record<string, string>>): Context => {
   const baggage: Baggage = propagation.createBaggage(Object.fromEntries(values))
   return propagation.setBaggage(ROOT_CONTEXT, baggage)
 }
-/** What a caller sends of a span with this state and baggage. */
+/** Encodes the trace context of a span with this tracestate and baggage. */
 const sent = (tracestate: string | undefined, baggage: string) => {
   const state = tracestate === undefined ? {} : { traceState: createTraceState(tracestate) }
   return encodeTraceContext(trace.wrapSpanContext({ ...SPAN, ...state }), baggage) ?? ""
@@ -48,13 +48,13 @@ const names = fc.string({
 })
 const values = fc.string({ unit: "grapheme", maxLength: 40 })
 
-describe("what travels with a call", () => {
-  it("is its traceparent alone, where there is nothing else to say", () => {
+describe("a call's trace context", () => {
+  it("is only the traceparent if there is no tracestate or baggage", () => {
     expect(sent(undefined, "")).toBe(TRACEPARENT)
     expect(sent("", "")).toBe(TRACEPARENT)
   })
 
-  it("arrives: tracestate unread, baggage entry by entry", () => {
+  it("round-trips tracestate verbatim, and baggage entry by entry", () => {
     const members = fc.array(
       fc.tuple(
         fc.stringMatching(/^[a-z][a-z0-9_*/-]{0,10}$/),
@@ -75,7 +75,7 @@ describe("what travels with a call", () => {
     )
   })
 
-  it("is never more than its bounds, and a traceparent arrives in any case", () => {
+  it("stays within its size limits, and always keeps the traceparent", () => {
     const long = fc.dictionary(names, fc.string({ unit: "grapheme", minLength: 200, maxLength: 2000 }), {
       minKeys: 5,
       maxKeys: 20,
@@ -91,28 +91,25 @@ describe("what travels with a call", () => {
     )
   })
 
-  it("leaves out whole entries that do not fit, the last ones first", () => {
+  it("omits whole baggage entries that do not fit, preferring earlier ones", () => {
     const entries = { a: "x".repeat(8000), b: "y".repeat(300), c: "z" }
     expect(
       entriesIn(decodeTraceContext(sent(undefined, encodeBaggage(withEntries(entries), ["a", "b", "c"])))),
     ).toEqual({ a: entries.a, c: "z" })
   })
 
-  it.each([`a=${"b".repeat(600)}`, "a=1\nb=2", "a=é"])(
-    "leaves a tracestate behind that is none, whoever made it: %j",
-    (text) => {
-      const traceState = { ...createTraceState(), serialize: () => text }
-      expect(encodeTraceContext(trace.wrapSpanContext({ ...SPAN, traceState }))).toBe(TRACEPARENT)
-    },
-  )
+  it.each([`a=${"b".repeat(600)}`, "a=1\nb=2", "a=é"])("omits an invalid tracestate: %j", (text) => {
+    const traceState = { ...createTraceState(), serialize: () => text }
+    expect(encodeTraceContext(trace.wrapSpanContext({ ...SPAN, traceState }))).toBe(TRACEPARENT)
+  })
 
-  it("has the entries that are named, and no others", () => {
+  it("carries only the listed baggage entries", () => {
     const context = withEntries({ tenant: "acme", password: "secret" })
     expect(encodeBaggage(context, ["tenant", "region"])).toBe("tenant=acme")
     expect(encodeBaggage(context, [])).toBe("")
   })
 
-  it("keeps what is said of an entry", () => {
+  it("keeps the metadata of a baggage entry", () => {
     const metadata = baggageEntryMetadataFromString("ttl=60")
     const baggage = propagation.createBaggage({ tenant: { value: "a,b", metadata } })
     const text = encodeBaggage(propagation.setBaggage(ROOT_CONTEXT, baggage), ["tenant"])
@@ -133,13 +130,13 @@ describe("what travels with a call", () => {
       "baggage of too many entries",
       `${TRACEPARENT}\n\n${Array.from({ length: BAGGAGE_ENTRIES_MAX + 1 }, (_, i) => `e${i}=1`).join(",")}`,
     ],
-  ])("is taken without %s", (_, text) => {
+  ])("is decoded without %s", (_, text) => {
     const context = decodeTraceContext(text)
     expect(context && trace.getSpanContext(context)).toMatchObject(SPAN)
     expect([stateIn(context), entriesIn(context)]).toEqual([undefined, {}])
   })
 
-  it("is nothing where it is something else, whatever that is", () => {
+  it("never throws on malformed input, and is rejected if oversized or followed by extra lines", () => {
     const damaged = fc.tuple(fc.nat(200), fc.string()).map(([at, text]) => {
       const whole = `${TRACEPARENT}\nvendor=1,other=2\ntenant=acme,region=eu`
       return whole.slice(0, at) + text + whole.slice(at + text.length)
@@ -150,15 +147,12 @@ describe("what travels with a call", () => {
   })
 })
 
-describe("names of baggage entries", () => {
-  it.each([["two words"], [""], ["naïve"], ["a=b"], ["a,b"]])(
-    "are refused where they are none: %j",
-    (name) => {
-      expect(() => checkBaggageNames(["tenant", name])).toThrow(TypeError)
-    },
-  )
+describe("baggage names", () => {
+  it.each([["two words"], [""], ["naïve"], ["a=b"], ["a,b"]])("are rejected if invalid: %j", (name) => {
+    expect(() => checkBaggageNames(["tenant", name])).toThrow(TypeError)
+  })
 
-  it("are not more than may travel", () => {
+  it("are limited to 64", () => {
     const many = Array.from({ length: BAGGAGE_ENTRIES_MAX + 1 }, (_, i) => `e${i}`)
     expect(() => checkBaggageNames(many)).toThrow("at most 64")
   })

@@ -33,7 +33,7 @@ const [r0, r1, r2, r3, r4] = ["r0", "r1", "r2", "r3", "r4"].map((name) => Replic
   ReplicaId,
   ReplicaId,
   ReplicaId,
-] // as many as there are names
+] // one per name
 const RETURNED: Outcome = { _tag: "Returned", value: 1 }
 const id = (digit: number): string => `${digit}`.repeat(16)
 
@@ -51,7 +51,7 @@ if (member === undefined) throw new Error("the class has lost its method")
 const callee: Callee = { definition, member, key: "k" }
 const args = sliceOf(Buffer.of())
 
-/** Three of five have voted alike. */
+/** Three of five replicas cast matching votes. */
 const decision: Decision = {
   firstVoteMs: 20,
   match: [r0, r1, r2],
@@ -91,7 +91,7 @@ function partitionClient() {
     calls,
     notices,
     begin: (count = 1, startMs = 10): ReadonlyArray<PendingCall> => begun(count, startMs),
-    /** A batch of so many calls is made, sent and decided. */
+    /** Creates, sends and decides a batch of `count` calls. */
     decide: (
       seq: number,
       of: { readonly count?: number; readonly decision?: Decision; readonly outcome?: Outcome } = {},
@@ -130,8 +130,8 @@ afterEach(() => {
 const named = (name: string) => recorder.named(name)
 const originMs = (): number => Date.now() - performance.now()
 
-describe("a call that was not sampled", () => {
-  it("leaves nothing where nobody dissents, and nothing travels with it", () => {
+describe("an unsampled call", () => {
+  it("produces no span and sends no trace context if no replica dissents", () => {
     const { begin, calls, decide, notices } = partitionClient()
     expect(begin().map((made) => made.trace)).toEqual([undefined])
     decide(7)
@@ -140,7 +140,7 @@ describe("a call that was not sampled", () => {
     expect([recorder.spans, notices]).toEqual([[], []])
   })
 
-  it("is told of with its true times once somebody dissents, and the replicas are told where", () => {
+  it("is traced with its original times after a dissent, and the replicas are notified", () => {
     const { decide, dissents, notices } = partitionClient()
     decide(7, { decision: { ...decision, match: [r0, r1, r3], dissent: [r2], missing: [r4] } })
     dissents(r2, 7)
@@ -169,7 +169,7 @@ describe("a call that was not sampled", () => {
     expect(notices).toEqual([{ client: "c0", seq: 7, calls: [noticed] }])
   })
 
-  it("belongs to the trace that it was made in", () => {
+  it("joins the trace in which it was made", () => {
     const { begin, calls, dissents } = partitionClient()
     const above = { traceId: "a".repeat(32), spanId: "b".repeat(16), traceFlags: TraceFlags.NONE }
     const active = vi.spyOn(context, "active")
@@ -183,7 +183,7 @@ describe("a call that was not sampled", () => {
     ])
   })
 
-  it("is told of once, whoever else dissents, and the vote links to what each replica tells, whichever comes first", () => {
+  it("is traced once for several dissents, and its vote span links to each replica's span in any order", () => {
     const { calls, decide, dissents, notices } = partitionClient()
     const told = (replica: ReplicaId, spanId: string): void =>
       calls.handleNoticeReply(replica, encodeNoticeReply({ seq: 7, spans: new Map([[0, spanId]]) }))
@@ -219,7 +219,7 @@ describe("a call that was not sampled", () => {
     ])
   })
 
-  it("of a batch is told of where its outcome differed; a second liar may have lied about others", () => {
+  it("in a batch is traced if its outcome differed, for each dissenting replica", () => {
     const { decide, dissents, notices } = partitionClient()
     decide(7, { count: 100 })
     dissents(r3, 7, [40, 90])
@@ -228,7 +228,7 @@ describe("a call that was not sampled", () => {
     expect(named("test/Box/put")).toHaveLength(3)
   })
 
-  it("of a batch is one of the first where it is not known whose outcome differed", () => {
+  it("in a batch is traced if it is among the first and the differing outcomes are unknown", () => {
     const { decide, dissents, notices } = partitionClient()
     decide(7, { count: 100 })
     dissents(r3, 7)
@@ -244,7 +244,7 @@ describe("a call that was not sampled", () => {
     ["two turns, but for ones that were refused", [0, 2, 3, 5]],
     ["two turns, of which the second goes on where the first ends", [0, 1, 5]],
     ["two turns, and one that nobody waits for between them", [0, 1, 2, undefined, 3]],
-  ])("is told of as what it was, where its batch holds %s", (_, places) => {
+  ])("keeps its own parent and start time if its batch holds %s", (_, places) => {
     const { begin, calls, dissents } = partitionClient()
     const above = (place: number) => ({ traceId: id(1) + id(2), spanId: id(place), traceFlags: 0 })
     const active = vi.spyOn(context, "active")
@@ -258,11 +258,11 @@ describe("a call that was not sampled", () => {
     const told = named("test/Box/put").map(({ parent, times }) => [parent?.spanId, times[0]])
     const expected = places.filter((place) => place !== undefined)
     const since = (place: number): number => originMs() + (place < 3 ? 10 : 110)
-    // the system's clock may be some milliseconds away
+    // The system clock may be off by a few milliseconds.
     expect(told).toEqual(expected.map((place) => [id(place + 1), expect.closeTo(since(place), -1)]))
   })
 
-  it("is told of no oftener than so many are in a second", () => {
+  it("is traced subject to a rate limit", () => {
     const { decide, dissents } = partitionClient()
     for (let seq = 1; seq <= 200; seq++) {
       decide(seq)
@@ -278,27 +278,24 @@ describe("a call that was not sampled", () => {
   it.each([
     [UNSAMPLED_CALLS_MAX - 1, 1],
     [UNSAMPLED_CALLS_MAX, 0],
-  ])(
-    "is forgotten once there were so many others: after %i of them it is told of %i times",
-    (others, times) => {
-      const { decide, dissents } = partitionClient()
-      decide(1)
-      decide(2, { count: others })
-      dissents(r3, 1)
-      expect(named("test/Box/put")).toHaveLength(times)
-    },
-  )
+  ])("is eventually evicted: after %i other calls it is traced %i times", (others, times) => {
+    const { decide, dissents } = partitionClient()
+    decide(1)
+    decide(2, { count: others })
+    dissents(r3, 1)
+    expect(named("test/Box/put")).toHaveLength(times)
+  })
 
-  it("says what it came to, where that is an error", () => {
+  it("records its error type", () => {
     const { decide, dissents } = partitionClient()
     decide(7, { outcome: { _tag: "Threw", code: "Full", data: null } })
     dissents(r3, 7)
     expect(named("test/Box/put").map(({ attributes }) => attributes["error.type"])).toEqual(["Full"])
   })
 
-  it("does not keep what came with an error", () => {
+  it("does not retain the data of its error", () => {
     setFlagsFromString("--expose-gc")
-    const collect = runInNewContext("gc") as () => void // what that flag adds
+    const collect = runInNewContext("gc") as () => void // exposed by that flag
     const { decide } = partitionClient()
     collect()
     const before = process.memoryUsage().heapUsed
@@ -311,7 +308,7 @@ describe("a call that was not sampled", () => {
   })
 })
 
-describe("a call that was not sampled, and that too few equal votes came for", () => {
+describe("an unsampled call without a quorum", () => {
   const undecided = {
     needed: 3,
     missing: [],
@@ -320,7 +317,7 @@ describe("a call that was not sampled, and that too few equal votes came for", (
     testimonies: [{ replica: r0, seq: 7, digest: digest("wrong"), outcome: undefined }],
   }
 
-  it("is told of with its true times, and the replicas are told where, once for all that ended together", () => {
+  it("is traced with its original times, with one notice for all calls that failed together", () => {
     const { begin, calls, notices } = partitionClient()
     const made = begin(20)
     calls.sent(made, 15)
@@ -338,7 +335,7 @@ describe("a call that was not sampled, and that too few equal votes came for", (
       "lockstep.actor.key": "k",
     })
     const times = (startMs: number, endMs: number) =>
-      // the system's clock may be some milliseconds away
+      // The system clock may be off by a few milliseconds.
       [startMs, endMs].map((ms) => expect.closeTo(originMs() + ms, -1))
     expect(told[0]?.times).toEqual(times(10, 30))
     const [send] = named("send cmd.main.0")
@@ -350,7 +347,7 @@ describe("a call that was not sampled, and that too few equal votes came for", (
     expect(notices[0]?.calls[0]?.trace).toBe(`00-${traceId}-${spanId}-01`)
   })
 
-  it("is told of alone where it was never sent: no replica knows of it", () => {
+  it("is traced without a notice if it was never sent", () => {
     const { begin, calls, notices } = partitionClient()
     const [made] = begin()
     const error = new NoQuorum({ ...undecided, testimonies: [], seq: undefined })
@@ -360,7 +357,7 @@ describe("a call that was not sampled, and that too few equal votes came for", (
     expect(notices).toEqual([])
   })
 
-  it("is told of no oftener than so many are in a second, and not at all for another error", () => {
+  it("is traced subject to a rate limit, and other errors are not traced", () => {
     const { begin, calls } = partitionClient()
     for (let seq = 1; seq <= 100; seq++) {
       const made = begin()

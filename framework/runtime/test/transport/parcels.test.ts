@@ -5,8 +5,8 @@ import { runs } from "../../../core/test/runs.ts"
 
 const PART = 512 * 1024
 
-describe("what one replica tells another", () => {
-  it("arrives whole, however large it is", () => {
+describe("a fragmented peer message", () => {
+  it("is reassembled at any size", () => {
     const sizes = fc.oneof(fc.nat(100), fc.nat(4 * PART), fc.constantFrom(PART, PART + 1, 2 * PART))
     const law = fc.property(fc.array(sizes, { minLength: 1, maxLength: 4 }), (lengths) => {
       const [from, to] = [new Fragmenter(), new Fragmenter()]
@@ -23,7 +23,7 @@ describe("what one replica tells another", () => {
     fc.assert(law, { numRuns: runs(50) })
   })
 
-  it("does not arrive where a part is lost, and what follows does", () => {
+  it("is dropped if a fragment is lost, and the next message arrives", () => {
     const parcels = new Fragmenter()
     const [first, , ...others] = [...parcels.split(Buffer.alloc(3 * PART, 1))]
     for (const part of [first, ...others]) expect(part && parcels.reassemble("a", part)).toBeUndefined()
@@ -32,7 +32,7 @@ describe("what one replica tells another", () => {
     expect(whole && next.equals(whole)).toBe(true)
   })
 
-  it("is put together for each sender apart", () => {
+  it("is reassembled separately for each sender", () => {
     const parcels = new Fragmenter()
     const [a, b] = [Buffer.alloc(PART + 5, 1), Buffer.alloc(PART + 7, 2)]
     const [a1, a2] = [...parcels.split(a)]

@@ -26,12 +26,12 @@ const messages: ReadonlyArray<TransferMessage> = [
   },
 ]
 
-describe("a message of a transfer", () => {
-  it.each(messages)("arrives as it was sent: %j", (message) => {
+describe("a transfer message", () => {
+  it.each(messages)("round-trips: %j", (message) => {
     expect(decodeTransfer(encodeTransfer(message))).toEqual(message)
   })
 
-  it("is malformed, and nothing else, where it is garbage", () => {
+  it("throws only Malformed on corrupt bytes", () => {
     const damaged = fc
       .tuple(fc.constantFrom(...messages.map(encodeTransfer)), fc.nat(), fc.nat(255))
       .map(([bytes, at, value]) => Buffer.from(bytes).fill(value, at % bytes.length, (at % bytes.length) + 1))
@@ -44,7 +44,7 @@ describe("a message of a transfer", () => {
   })
 })
 
-/** What is wrong with these bytes, if anything is. */
+/** Returns the error that decoding these bytes throws, if any. */
 function complaintOf(bytes: Uint8Array): unknown {
   try {
     decodeTransfer(bytes)

@@ -17,7 +17,7 @@ class Alone {
   }
 }
 
-it("a replica that runs for long answers new peers, however many others asked it for a checkpoint before", async () => {
+it("a replica serves checkpoint requests from new peers, however many peers came before", async () => {
   const dataDir = mkdtempSync(join(tmpdir(), "lockstep-transfers-"))
   {
     await using server = await startServer()
@@ -37,7 +37,7 @@ it("a replica that runs for long answers new peers, however many others asked it
   rmSync(dataDir, { recursive: true })
 })
 
-it("a replica reads a few buckets for each question, however many a peer asks for", async () => {
+it("a replica reads a bounded number of buckets per request, however many a peer wants", async () => {
   const dataDir = mkdtempSync(join(tmpdir(), "lockstep-transfers-"))
   {
     await using server = await startServer()

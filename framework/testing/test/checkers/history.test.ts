@@ -14,7 +14,7 @@ import { describe, expect, it } from "vitest"
 
 const key = fc.oneof(fc.string(), fc.constantFrom("$bigint", "$$", "$", "__proto__", "constructor", "7"))
 
-/** Whatever a history can hold. */
+/** Generates any value that a history can hold. */
 const { value } = fc.letrec<{ value: unknown }>((tie) => ({
   value: fc.oneof(
     { depthSize: "small", withCrossShrink: true },
@@ -67,7 +67,7 @@ const add: Operation = {
 const addLine = `{"client":"c1","key":"k","call":1,"return":2.5,"input":["add",1],"output":{"returned":3}}`
 
 describe("a history file", () => {
-  it("gives back the operations that were written, in their order", () => {
+  it("round-trips operations in order", () => {
     fc.assert(
       fc.property(fc.array(operation), (operations) =>
         isDeepStrictEqual(readHistory(writeHistory(operations)), operations),
@@ -83,12 +83,12 @@ describe("a history file", () => {
     expect(writeHistory([])).toBe("")
   })
 
-  it("may have empty lines, spaces, and its fields in any order", () => {
+  it("may have empty lines, extra whitespace, and fields in any order", () => {
     const other = `{"output":{"returned":3},"input":["add",1],"return":2.5,"call":1,"key":"k","client":"c1"}`
     expect(readHistory(`\n${addLine}\r\n  \n ${other} `)).toEqual([add, add])
   })
 
-  it("is as the documentation shows it", () => {
+  it("matches the example in the documentation", () => {
     const page = readFileSync(
       new URL("../../../../docs/reference/history-format.md", import.meta.url),
       "utf8",
@@ -117,14 +117,14 @@ describe("a history file", () => {
     ],
     ["an unknown tag", addLine.replace("returned", "$regexp"), "there is no tag $regexp"],
     ["a tag beside other keys", addLine.replace("3", `3,"$set":[]`), "$set stands beside other keys"],
-  ])("with %s is refused, and the line is named", (_, line, detail) => {
+  ])("with %s is rejected, and the error names the line", (_, line, detail) => {
     const reading = (): unknown => readHistory(`${addLine}\n\n${line}\n`)
     expect(reading).toThrow(MalformedHistory)
     expect(reading).toThrow(/^line 3: /)
     expect(reading).toThrow(detail)
   })
 
-  it("is not written with what could not be read again", () => {
+  it("is not written with data that could not be read back", () => {
     expect(() => writeHistory([add, { ...add, return: 0 }])).toThrow("operation 1: return is before call")
     expect(() => writeHistory([{ ...add, input: [() => 1] }])).toThrow(
       "operation 0: a history cannot hold a function",
@@ -150,12 +150,12 @@ describe("a value in a history file", () => {
     ["an object with a tag's key", { $bigint: "12" }, `{"$$bigint":"12"}`],
     ["an object with an escaped key", { $$x: 1, y: 2 }, `{"$$$x":1,"y":2}`],
     ["half a surrogate pair", "\ud800", String.raw`"\ud800"`],
-  ])("is, of %s, as documented", (_, of, text) => {
+  ])("is encoded as documented: %s", (_, of, text) => {
     expect(canonicalJsonOf(of)).toBe(text)
     expect(readHistory(addLine.replace(`["add",1]`, text.replaceAll("$", "$$$$")))[0]?.input).toEqual(of)
   })
 
-  it("does not depend on the order in which an object got its keys", () => {
+  it("is encoded independently of an object's key order", () => {
     expect(canonicalJsonOf({ b: 1, a: 2 })).toBe(canonicalJsonOf({ a: 2, b: 1 }))
     expect(canonicalJsonOf(new Map([["b", 1]]))).not.toBe(canonicalJsonOf({ b: 1 }))
   })
@@ -170,7 +170,7 @@ describe("a value in a history file", () => {
     `{"$bytes":"?"}`,
     `{"$set":{}}`,
     `{"$map":[[1]]}`,
-  ])("is refused if it is malformed, such as %s", (text) => {
+  ])("is rejected if malformed: %s", (text) => {
     expect(() => readHistory(addLine.replace("1]", () => `${text}]`))).toThrow(/no content of/)
   })
 })

@@ -9,7 +9,7 @@ import {
   type SequentialModel,
 } from "@lockstep/testing"
 
-/** A history whose verdict is known, by a reason that a reader can follow. It judges the checker. */
+/** A history with a known verdict and its reason, used to test the checker. */
 export interface KnownHistory {
   readonly name: string
   readonly because: string
@@ -29,8 +29,12 @@ const queueModel = modelFromMethods<ReadonlyArray<unknown>>({
 })
 
 /**
- * Histories of one model as a text: "yes" or "no", the name, the reason, and then the operations: who called, when it was called
- * and returned ("?": never), what (of which key, else "k"), and what was returned ("=", else null) or thrown ("!").
+ * Parses histories of one model. Each starts with a line of "yes" or "no" (linearizable or not), the name and
+ * the reason.
+ *
+ * An operation is `client call..return key.method(args) = result`. A return time of `?` means that the call
+ * never returned. The key defaults to "k" and the result to null. `! Code` replaces `= result` if the call
+ * threw.
  */
 function known(model: SequentialModel<unknown>, text: string): ReadonlyArray<KnownHistory> {
   const paragraphs = text.trim().split(/\n\s*(?=yes |no )/)
@@ -59,7 +63,7 @@ function operation(text: string): Operation {
   }
 }
 
-/** JSON, and bigints as in TypeScript. */
+/** Parses JSON extended with bigint literals such as `5n`. */
 function value(text: string): unknown {
   return JSON.parse(text.replace(/(-?\d+)n\b/g, '"$1n"'), (_, part: unknown) =>
     typeof part === "string" && /^-?\d+n$/.test(part) ? BigInt(part.slice(0, -1)) : part,
@@ -355,7 +359,6 @@ const LONG: ReadonlyArray<KnownHistory> = [
   ]),
 ]
 
-/** All of them. */
 export const KNOWN_HISTORIES: ReadonlyArray<KnownHistory> = [
   ...known(registerModel, REGISTER),
   ...known(registerModel, MANY_UNKNOWN),

@@ -13,20 +13,20 @@ import { happened, OBJECTS, small } from "./sequential-objects.ts"
 
 describe("the verdict on a known history", () => {
   it.each(KNOWN_HISTORIES.map((history) => ({ ...history, title: `${history.name}: ${history.because}` })))(
-    "is right: $isLinearizable for $title",
+    "is $isLinearizable for $title",
     ({ operations, model, isLinearizable }) => {
       expect(isLinear(operations, model)).toBe(isLinearizable)
     },
   )
 
-  it("is also that of trying all orders, where there are few", () => {
+  it("agrees with brute force on short histories", () => {
     const few = KNOWN_HISTORIES.filter(({ operations }) => operations.length <= 7)
     const differing = few.filter((one) => isLinearByTrying(one.operations, one.model) !== one.isLinearizable)
     expect(differing.map(({ name }) => name)).toEqual([])
     expect(few.length).toBeGreaterThan(50)
   })
 
-  it("is right for at least fifty of them, of both kinds", () => {
+  it("is tested on at least fifty histories, with both verdicts", () => {
     const linear = KNOWN_HISTORIES.filter(({ isLinearizable }) => isLinearizable).length
     expect(KNOWN_HISTORIES.length).toBeGreaterThanOrEqual(50)
     expect(linear).toBeGreaterThan(20)
@@ -34,14 +34,14 @@ describe("the verdict on a known history", () => {
   })
 })
 
-describe.each(Object.entries(OBJECTS))("of a %s, the checker", (_, object) => {
+describe.each(Object.entries(OBJECTS))("for a %s, the checker", (_, object) => {
   const long = fc.record({
     seed: fc.nat(),
     clients: fc.integer({ min: 2, max: 8 }),
     lost: fc.constantFrom(0, 0.02),
   })
 
-  it("accepts what happened one at a time, however the calls overlap and whatever was lost", () => {
+  it("accepts atomic executions, with any overlap and with lost results", () => {
     fc.assert(
       fc.property(long, ({ seed, clients, lost }) => {
         const operations = happened(new Random(seed), object, { clients, calls: 30, lost })
@@ -51,7 +51,7 @@ describe.each(Object.entries(OBJECTS))("of a %s, the checker", (_, object) => {
     )
   })
 
-  it("agrees with trying all orders, on histories that are right and on those with a wrong answer", () => {
+  it("agrees with brute force on correct and on corrupted histories", () => {
     const seen = { right: 0, wrong: 0 }
     fc.assert(
       fc.property(small(object), (operations) => {
@@ -64,7 +64,7 @@ describe.each(Object.entries(OBJECTS))("of a %s, the checker", (_, object) => {
     expect(Math.min(seen.right, seen.wrong)).toBeGreaterThan(150)
   })
 
-  it("looks neither at the unit and the origin of times nor at the order in which operations are listed", () => {
+  it("ignores the unit and origin of times, and the order in which operations are listed", () => {
     const moved = fc.record({
       by: fc.integer({ min: -1000, max: 1000 }),
       times: fc.integer({ min: 1, max: 9 }),
@@ -83,7 +83,7 @@ describe.each(Object.entries(OBJECTS))("of a %s, the checker", (_, object) => {
     )
   })
 
-  it("says how far it came: an order that is right, and calls that cannot follow it", () => {
+  it("reports a valid prefix and the calls that cannot follow it", () => {
     fc.assert(
       fc.property(small(object), (operations) => {
         const verdict = checkLinearizability(operations, object.model)
@@ -102,7 +102,7 @@ describe.each(Object.entries(OBJECTS))("of a %s, the checker", (_, object) => {
 })
 
 describe("the checker", () => {
-  it("finds the one wrong answer among hundreds", () => {
+  it("finds a single wrong result among hundreds", () => {
     const { counter } = OBJECTS
     const adding = { ...counter, input: (random: Random) => ["add", random.integer(1, 9)] }
     fc.assert(
@@ -115,7 +115,7 @@ describe("the checker", () => {
     )
   })
 
-  it("asks the model some dozen times per operation where answers tell the order, also when a twentieth is lost", () => {
+  it("needs under 60 model steps per operation if results reveal the order, even with 5% lost", () => {
     for (const object of [OBJECTS.counter, OBJECTS.list, OBJECTS.bank])
       for (let seed = 1; seed <= 5; seed++) {
         const operations = happened(new Random(seed), object, { clients: 8, calls: 125, lost: 0.05 })
@@ -132,13 +132,13 @@ describe("the checker", () => {
     expect(checkLinearizability(entangled("k"), registerModel)._tag).toBe("NotLinearizable")
   })
 
-  it("still finds a key that is wrong when it gave up on another", () => {
+  it("still finds a violation on one key after giving up on another", () => {
     const wrong = [call("a", "z", 0, 1, ["read"], 7)]
     const verdict = checkLinearizability([...entangled("k"), ...wrong], registerModel, { stepsMax: 1000 })
     expect(verdict).toEqual({ _tag: "NotLinearizable", key: "z", longest: [], stuck: wrong })
   })
 
-  it("shows the longest order and what cannot follow it", () => {
+  it("reports the longest valid order and the operations that cannot follow it", () => {
     const [write, old, late] = [
       call("a", "k", 0, 1, ["write", 1], null),
       call("b", "k", 2, 5, ["read"], 0),
@@ -153,7 +153,7 @@ describe("the checker", () => {
     ["a return before its call", { call: 5, return: 4 }],
     ["a return without an output", { output: undefined }],
     ["an output without a return", { return: undefined }],
-  ])("refuses %s", (_, fault) => {
+  ])("rejects %s", (_, fault) => {
     const operation = { ...call("a", "k", 0, 1, ["read"], 0), ...fault }
     expect(() => checkLinearizability([operation], registerModel)).toThrow(TypeError)
   })
@@ -163,7 +163,7 @@ describe("the checker", () => {
     ["arguments", ["add", "1"], { returned: 1 }],
     ["an input", "add", { returned: 1 }],
     ["an output", ["add", 1], 1],
-  ])("refuses %s that the model does not know", (_, input, output) => {
+  ])("rejects %s that the model does not know", (_, input, output) => {
     const operation = { ...call("a", "k", 0, 1, [], 0), input, output }
     expect(() => checkLinearizability([operation], counterModel)).toThrow(/^counter/)
   })
@@ -173,7 +173,10 @@ function isLinear(operations: ReadonlyArray<Operation>, model: SequentialModel<u
   return checkLinearizability(operations, model)._tag === "Linearizable"
 }
 
-/** The definition, tried order by order: for some of the indeterminate operations, and some order that respects time. */
+/**
+ * Brute-force reference: tries every subset of the indeterminate operations, in every order that respects
+ * real time.
+ */
 function isLinearByTrying(
   operations: ReadonlyArray<Operation>,
   model: SequentialModel<unknown>,
@@ -209,14 +212,14 @@ function call(
   return { client, key, call: from, return: to, input, output: { returned } }
 }
 
-/** Writes in any order, and then a value that none of them wrote. */
+/** Returns concurrent writes followed by a read of a value that was never written. */
 function entangled(key: string): ReadonlyArray<Operation> {
   const writes = Array.from({ length: 12 }, (_, i) => call(`c${i}`, key, 0, 9, ["write", i], null))
   return [...writes, call("reader", key, 10, 11, ["read"], 99)]
 }
 
-/** An add that returned so much more. */
+/** Returns the `add` operation with its result shifted by `off`. */
 function plus(operation: Operation, off: number): Operation {
-  const { returned } = operation.output as { readonly returned: number } // an add's
+  const { returned } = operation.output as { readonly returned: number } // the output of `add`
   return { ...operation, output: { returned: returned + off } }
 }

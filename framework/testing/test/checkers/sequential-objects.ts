@@ -11,27 +11,27 @@ import {
 } from "@lockstep/testing"
 import fc from "fast-check"
 
-/** A real object, which is called one at a time, and the model that should know it. */
+/** A sequential implementation and the model that specifies it. */
 export interface SequentialObject {
   readonly model: SequentialModel<unknown>
   create(): (input: ReadonlyArray<unknown>) => MethodOutput
   input(random: Random): ReadonlyArray<unknown>
-  /** What an object like this might return or throw, right or wrong. */
+  /** Generates a plausible output, which may be wrong. */
   output(random: Random): MethodOutput
 }
 
-/** How much {@link happened} makes happen. */
+/** The size of a history that {@link happened} generates. */
 export interface Load {
   readonly clients: number
-  /** Of each client. */
+  /** Calls per client. */
   readonly calls: number
-  /** The share of operations whose outcome is unknown; half of them did not happen. */
+  /** Fraction of operations with an unknown outcome. Half of those never took effect. */
   readonly lost: number
 }
 
 /**
- * A history of calls that took effect in one object, one at a time, at some moment between their call and return. So it is
- * linearizable, whatever the model says.
+ * Generates a history in which each call takes effect atomically between its call and return. The history is
+ * linearizable by construction, independently of the model.
  */
 export function happened(random: Random, object: SequentialObject, load: Load): ReadonlyArray<Operation> {
   const spans: Array<Span> = []
@@ -48,7 +48,7 @@ export function happened(random: Random, object: SequentialObject, load: Load): 
   return outcomes(object, spans)
 }
 
-/** Up to seven calls of an object, with answers that are right, or of which up to two were replaced. */
+/** Generates up to seven calls with correct results, and then replaces up to two results. */
 export function small(object: SequentialObject): fc.Arbitrary<ReadonlyArray<Operation>> {
   const span = fc.record({
     call: fc.nat(8),
@@ -72,7 +72,7 @@ export function small(object: SequentialObject): fc.Arbitrary<ReadonlyArray<Oper
   })
 }
 
-/** A call, its moment, and what became of it: its answer known or lost, or never made. */
+/** A call, its linearization point `at`, and its fate: result known, result lost, or never executed. */
 interface Span extends Omit<Operation, "key" | "output" | "return"> {
   readonly at: number
   readonly return: number
@@ -119,7 +119,7 @@ const counter: SequentialObject = {
   output: (random) => returned(random.integer(0, 8)),
 }
 
-/** It grows and shrinks, so no answer is past for good. */
+/** A non-monotonic counter, so an earlier result can recur. */
 const upAndDown: SequentialObject = {
   ...counter,
   input: (random) => (random.chance(0.6) ? ["add", random.integer(-2, 2)] : ["get"]),
@@ -212,5 +212,5 @@ const board: SequentialObject = {
   },
 }
 
-/** One of each model, with few different values, so that their calls meet. */
+/** One object per model. Each uses few distinct values, so that calls interact. */
 export const OBJECTS = { counter, "counter that goes up and down": upAndDown, register, list, bank, board }

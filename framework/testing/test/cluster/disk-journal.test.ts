@@ -30,7 +30,7 @@ function journalOf(seed = 0) {
 }
 
 describe("the journal of a simulated disk", () => {
-  it("has a write on the disk when it says so, and gathers what comes while a sync runs", () => {
+  it("confirms a write once it is persisted, and groups writes that arrive during a sync", () => {
     const { schedule, done, write, texts } = journalOf()
     write(1, "a")
     write(2, "b")
@@ -41,7 +41,7 @@ describe("the journal of a simulated disk", () => {
     expect(done).toEqual([1, 3])
   })
 
-  it("replaces what stands from a position on, also by nothing", () => {
+  it("replaces a suffix, also with no records", () => {
     const { schedule, write, texts } = journalOf()
     write(1, "a", "b", "c")
     write(2, "B")
@@ -52,7 +52,7 @@ describe("the journal of a simulated disk", () => {
     expect(texts()).toEqual(["a"])
   })
 
-  it("begins anew where a write does not follow on what is there", () => {
+  it("discards its records if a write leaves a gap", () => {
     const { schedule, write, texts } = journalOf()
     write(1, "a")
     write(5, "e")
@@ -60,7 +60,7 @@ describe("the journal of a simulated disk", () => {
     expect(texts()).toEqual(["e"])
   })
 
-  it("lets go of the beginning, and keeps positions", () => {
+  it("trims a prefix and keeps positions", () => {
     const { schedule, journal, write, texts } = journalOf()
     write(1, "a", "b", "c")
     schedule.run(1000)
@@ -82,7 +82,7 @@ describe("the journal of a simulated disk", () => {
     expect(done).toEqual([1])
   })
 
-  it("keeps after a crash a beginning of what it had not synced, of all lengths, and tells nobody", () => {
+  it("keeps any prefix of the unsynced records after a crash, and confirms none of them", () => {
     const lengths = new Set<number>()
     for (let seed = 0; seed < 200; seed++) {
       const { schedule, journal, done, write, texts } = journalOf(seed)
@@ -100,7 +100,7 @@ describe("the journal of a simulated disk", () => {
     expect([...lengths].toSorted((a, b) => a - b)).toEqual([1, 2, 3, 4])
   })
 
-  it("loses a record that has rotted, with all that follow it", () => {
+  it("loses a corrupt record and all later ones", () => {
     const { schedule, journal, write, texts } = journalOf(3)
     write(1, "a", "b", "c")
     schedule.run(1000)
@@ -110,7 +110,7 @@ describe("the journal of a simulated disk", () => {
     expect(["a", "b", "c"].slice(0, left.length)).toEqual(left)
   })
 
-  it("goes back to a copy", () => {
+  it("rolls back to a backup", () => {
     const { schedule, journal, write, texts } = journalOf()
     write(1, "a")
     schedule.run(1000)

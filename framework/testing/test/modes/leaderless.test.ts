@@ -26,7 +26,7 @@ const commands: SimulateOptions<Session>["commands"] = [
 ]
 
 describe("a leaderless class", { timeout: 60_000 }, () => {
-  it("is simulated with its own numbers", () => {
+  it("is simulated with its own n, r and w", () => {
     const invariants = { "somebody is logged in": ({ user }: Session) => user !== "" }
     expect(simulate(Session, { commands, invariants, seeds: 3 }).answered).toBeGreaterThan(75)
     expect(generateScenario(0, { mode: mode.kind, rules: mode.rules })).toMatchObject({
@@ -49,7 +49,7 @@ describe("a leaderless class", { timeout: 60_000 }, () => {
     )
   })
 
-  it("is told which of its invariants a command breaks", () => {
+  it("fails with the name of the invariant that a command breaks", () => {
     const invariants = { "bob stays out": ({ user }: Session) => user !== "bob" }
     expect(() => simulate(Session, { commands, invariants, seeds: 1 })).toThrow(
       "bob stays out does not hold: after login",

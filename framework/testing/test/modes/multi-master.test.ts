@@ -13,7 +13,7 @@ class Likes {
   }
 }
 
-it("tells a class whose replicas all take writes which of its invariants a command breaks", () => {
+it("names the invariant that a command of a multi-master class breaks", () => {
   const invariants = { "few like it": ({ count }: Likes) => count.value < 3 }
   expect(() => simulate(Likes, { commands: [(likes) => likes.like()], invariants, seeds: 1 })).toThrow(
     "few like it does not hold: after like",

@@ -7,8 +7,8 @@ const [r0, r1] = [ReplicaId("r0"), ReplicaId("r1")]
 const header = Buffer.from("a checkpoint")
 const nothing = { header: undefined, journal: [] }
 
-describe("a chronicle", () => {
-  it("follows a replica through what it writes, takes back and begins with", () => {
+describe("HistoryRecorder", () => {
+  it("tracks a replica through writes, truncations and restarts", () => {
     const chronicle = new HistoryRecorder()
     chronicle.onJournalWrite(r0, 1, [bytesOf(1, 1), bytesOf(1, 2), bytesOf(1, 3)])
     chronicle.onCheckpoint(r0, 2, header)
@@ -26,21 +26,21 @@ describe("a chronicle", () => {
     ])
   })
 
-  it("notices two records of one primary at one position", () => {
+  it("detects two different records with the same term and position", () => {
     const chronicle = new HistoryRecorder()
     chronicle.onJournalWrite(r0, 1, [bytesOf(1, 1, "this")])
     chronicle.onJournalWrite(r1, 1, [bytesOf(1, 1, "that")])
     expect(chronicle.disagreements).toEqual(["r1 has another record 1/1 than others"])
   })
 
-  it("notices a record that follows one that it was not made after", () => {
+  it("detects a record with two different predecessors", () => {
     const chronicle = new HistoryRecorder()
     chronicle.onJournalWrite(r0, 1, [bytesOf(1, 1), bytesOf(2, 2)])
     chronicle.onJournalWrite(r1, 1, [bytesOf(2, 1), bytesOf(2, 2)])
     expect(chronicle.disagreements).toEqual(["r1: record 2/2 follows 2/1, and elsewhere 1/1"])
   })
 
-  it("notices a hole, and a record of a primary who was gone by then", () => {
+  it("detects a gap, and a record that follows one of a later term", () => {
     const chronicle = new HistoryRecorder()
     chronicle.onJournalWrite(r0, 1, [bytesOf(2, 1)])
     chronicle.onJournalWrite(r0, 3, [bytesOf(2, 3)])
@@ -51,14 +51,14 @@ describe("a chronicle", () => {
     ])
   })
 
-  it("notices a checkpoint of what a replica does not have", () => {
+  it("detects a checkpoint beyond a replica's last record", () => {
     const chronicle = new HistoryRecorder()
     chronicle.onJournalWrite(r0, 1, [bytesOf(1, 1)])
     chronicle.onCheckpoint(r0, 2, header)
     expect(chronicle.disagreements).toEqual(["r0 takes a checkpoint at 2, and has 1 records"])
   })
 
-  it("knows what each primary made", () => {
+  it("tracks the first and last record of each term", () => {
     const chronicle = new HistoryRecorder()
     chronicle.onJournalWrite(r0, 1, [bytesOf(1, 1), bytesOf(1, 2)])
     chronicle.onJournalWrite(r1, 1, [bytesOf(1, 1), bytesOf(3, 2), bytesOf(3, 3)])

@@ -11,7 +11,7 @@ import { encodeRecord, type JournalRecord, type TermReport } from "@lockstep/rep
 import type { CallRecord } from "../../../src/cluster/caller.ts"
 import type { HistoryNode, TermAnnouncement } from "../../../src/modes/primary-backup/history-recorder.ts"
 
-/** A record of one command, whose id is its trace, and which returned this. */
+/** Returns the record of one command that returned `returned`. `id` is stored as its trace. */
 export function recordOf(
   of: { readonly term: number; readonly position: number },
   id = `call ${of.term}/${of.position}`,
@@ -32,12 +32,12 @@ export function recordOf(
   }
 }
 
-/** The same as a replica writes it down. */
+/** Returns the encoded form of such a record. */
 export function bytesOf(term: number, position: number, id?: string): Buffer {
   return encodeRecord(recordOf({ term, position }, id))
 }
 
-/** A history of records of one term, after another one. Yields its last page. */
+/** Builds `count` records of one term after `before`, and returns the last node. */
 export function pages(term: number, count: number, before?: HistoryNode): HistoryNode {
   let last = before
   for (let i = 0; i < count; i++) {
@@ -48,7 +48,7 @@ export function pages(term: number, count: number, before?: HistoryNode): Histor
   return last
 }
 
-/** What a replica says of who is the primary. */
+/** Returns a replica's announcement of a term and its primary. */
 export function proclaimed(
   report: Pick<TermReport, "term" | "position"> & {
     readonly primary?: string
@@ -69,7 +69,7 @@ export function proclaimed(
   }
 }
 
-/** A call that was answered, at a position, between these times. */
+/** Returns a call that succeeded at position `seq`, with the given call and return times. */
 export function answered(
   id: string,
   of: {
@@ -98,7 +98,7 @@ export function answered(
   }
 }
 
-/** The same, and nobody knows what became of it. */
+/** Returns the same call with an unknown outcome. */
 export function undecided(record: CallRecord): CallRecord {
   const command = { partition: Partition(0), session: 1, number: 1 }
   const error = new OutcomeUnknown({ needed: 1, testimonies: [], missing: [], command, detail: "late" })

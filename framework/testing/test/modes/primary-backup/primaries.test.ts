@@ -7,8 +7,8 @@ import {
 import type { HistoryNode } from "../../../src/modes/primary-backup/history-recorder.ts"
 import { pages, proclaimed } from "./pages.ts"
 
-describe("one primary in a term", () => {
-  it("is what replicas say that say the same, as often as they like", () => {
+describe("checkOnePrimary", () => {
+  it("accepts repeated announcements that agree", () => {
     const all = [
       proclaimed({ term: 1, position: 0, primary: "r0" }, "r0"),
       proclaimed({ term: 1, position: 0, primary: "r0" }, "r1"),
@@ -18,7 +18,7 @@ describe("one primary in a term", () => {
     expect(checkOnePrimary(all)).toEqual([])
   })
 
-  it("is not where two name two", () => {
+  it("rejects two primaries in one term", () => {
     const all = [
       proclaimed({ term: 2, position: 7, primary: "r1" }, "r1"),
       proclaimed({ term: 2, position: 7, primary: "r2" }, "r2"),
@@ -26,26 +26,26 @@ describe("one primary in a term", () => {
     expect(checkOnePrimary(all)).toEqual(["term 2: r2 says r2 from 7, and r1 r1 from 7"])
   })
 
-  it("begins at one position", () => {
+  it("rejects two start positions for one term", () => {
     const all = [proclaimed({ term: 2, position: 7 }, "r1"), proclaimed({ term: 2, position: 6 }, "r2")]
     expect(checkOnePrimary(all)).toHaveLength(1)
   })
 })
 
-describe("what a primary begins with", () => {
+describe("a new primary's starting history", () => {
   const before = pages(1, 10)
 
-  it("is a prefix of what the one before had, and that one may have had more", () => {
+  it("may be a proper prefix of its predecessor's", () => {
     const eighth = at(before, 8)
     const terms = [termChanged(1, before), termChanged(2, pages(2, 3, eighth))]
     expect(checkSuccession(terms, [proclaimed({ term: 2, position: 8 })])).toEqual([])
   })
 
-  it("may be all of it, over a term in which nothing was written", () => {
+  it("may be its predecessor's whole history, across terms without writes", () => {
     expect(checkSuccession([termChanged(1, before), termChanged(5, pages(5, 1, before))], [])).toEqual([])
   })
 
-  it("is not the history of an earlier primary, which the one before did not have", () => {
+  it("must not contain older records that its predecessor did not have", () => {
     const second = pages(2, 1, at(before, 8))
     const third = pages(3, 1, before)
     const terms = [termChanged(1, before), termChanged(2, second), termChanged(3, third)]
@@ -54,7 +54,7 @@ describe("what a primary begins with", () => {
     ])
   })
 
-  it("is what an earlier primary had, where any backup may be the next one and the one before acknowledged nothing that it made", () => {
+  it("may skip a predecessor that acknowledged none of its own records, if any backup can be elected", () => {
     const second = pages(2, 1, at(before, 8))
     const terms = (acknowledged: number) => [
       termChanged(1, before),
@@ -66,7 +66,7 @@ describe("what a primary begins with", () => {
     expect(checkSuccession(terms(9), [], { mayPassOver: true })).toHaveLength(1)
   })
 
-  it("is where the log says that it begins: no hole, and nothing taken back", () => {
+  it("must end at the position announced in the log", () => {
     const terms = [termChanged(1, before), termChanged(2, pages(2, 1, at(before, 8)))]
     expect(checkSuccession(terms, [proclaimed({ term: 2, position: 9 })])).toEqual([
       "the primary of term 2 was to begin after 9, and made record 9 first",

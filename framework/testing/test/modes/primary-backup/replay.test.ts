@@ -12,11 +12,11 @@ const page = (position: number, id: string, returned: unknown) => ({
   record: recordOf({ term: 1, position }, id, returned),
 })
 
-describe("the replay of a history with one primary", () => {
+describe("replaying a primary-backup history", () => {
   const first = answered("first", { seq: 1, at: [0, 1], returned: 1 })
   const second = answered("second", { seq: 2, at: [0, 1], returned: 2 })
 
-  it("finds every command where it was answered, and every query right at its position", () => {
+  it("accepts commands and queries whose results match their positions", () => {
     const query = answered("query", { seq: 1, at: [0, 1], call: get, reads: "linearizable", returned: 1 })
     const records = [first, second, query]
     const { executions, wrong } = replayHistory([page(1, "first", 1), page(2, "second", 2)], {
@@ -28,7 +28,7 @@ describe("the replay of a history with one primary", () => {
     expect(checkResultsAgainstLog(records, executions)).toEqual([])
   })
 
-  it("finds a query that saw something else than what stood at its position", () => {
+  it("detects a query whose result does not match its position", () => {
     const query = answered("query", { seq: 1, at: [0, 1], call: get, reads: "linearizable", returned: 2 })
     const records = [first, second, query]
     const { executions } = replayHistory([page(1, "first", 1), page(2, "second", 2)], {
@@ -41,12 +41,12 @@ describe("the replay of a history with one primary", () => {
     ])
   })
 
-  it("finds a command that was executed on a state that is not that of the history", () => {
+  it("detects a command that was executed on the wrong state", () => {
     const { wrong } = replayHistory([page(1, "first", 5)], { records: [first], definition, invariants })
     expect(wrong).toEqual(["first (add) at 1 came to something else"])
   })
 
-  it("finds a command that stands there twice, and one that is lost", () => {
+  it("detects a duplicated command and a lost one", () => {
     const records = [first, second]
     const { executions } = replayHistory([page(1, "first", 1), page(2, "first", 2)], {
       records,
@@ -59,12 +59,12 @@ describe("the replay of a history with one primary", () => {
     ])
   })
 
-  it("finds a command that nobody called", () => {
+  it("detects a command that no client issued", () => {
     const { wrong } = replayHistory([page(1, "stranger", 1)], { records: [first], definition, invariants })
     expect(wrong).toEqual(["stranger at 1 was called by nobody"])
   })
 
-  it("finds a command that was said not to take effect", () => {
+  it("detects an executed command that was reported as having no effect", () => {
     const refused = { ...first, output: undefined, tookEffect: "no" as const }
     const { executions } = replayHistory([page(1, "first", 1)], {
       records: [refused],
