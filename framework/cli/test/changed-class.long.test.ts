@@ -1,5 +1,5 @@
 import { expect, it } from "vitest"
-import { counterFiles, startDev } from "./developer.ts"
+import { counterFiles, startDev } from "./dev-project.ts"
 import { Project } from "./program.ts"
 
 const PRIMARY = 'primaryBackup({ replication: "synchronous" })'

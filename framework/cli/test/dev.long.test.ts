@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process"
 import { expect, it } from "vitest"
-import { counterFiles, PATIENTLY, startDev, VOTING } from "./developer.ts"
+import { counterFiles, PATIENTLY, startDev, VOTING } from "./dev-project.ts"
 import { Project } from "./program.ts"
 
 const WITH_PRIMARY = 'primaryBackup({ replication: "synchronous" })'

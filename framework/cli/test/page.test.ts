@@ -5,7 +5,7 @@ import { expect, it } from "vitest"
 import { serveStatusPage } from "../src/page/server.ts"
 import { observeGroup } from "../src/status/observer.ts"
 import { formatOverview } from "../src/status/terminal.ts"
-import { PATIENTLY } from "./developer.ts"
+import { PATIENTLY } from "./dev-project.ts"
 
 function echoOn(replica: string) {
   @Replicated({ name: "Echo", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })

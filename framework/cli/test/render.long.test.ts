@@ -9,7 +9,7 @@ import { serverReadinessCommand } from "../src/render/server-readiness.ts"
 import { parseAllDocuments } from "yaml"
 import { makeKeys } from "../src/keys/keys.ts"
 import { readManifest } from "../src/manifest/read.ts"
-import { checker } from "./checkers.ts"
+import { checker } from "./external-tools.ts"
 import { Project } from "./program.ts"
 import { ACTORS, readUnit, writeManifest } from "./supervisor.ts"
 

@@ -5,7 +5,7 @@ import { operatorConnectionOf } from "../src/keys/operator.ts"
 import { serverConfig } from "../src/keys/server-config.ts"
 import { keyFile } from "../src/manifest/manifest.ts"
 import { readManifest } from "../src/manifest/read.ts"
-import { PATIENTLY } from "./developer.ts"
+import { PATIENTLY } from "./dev-project.ts"
 import { Project } from "./program.ts"
 
 function counterBy(step: number) {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest"
 import { checkFreshness } from "../../../src/modes/primary-backup/freshness.ts"
-import { answered } from "./pages.ts"
+import { answered } from "./fixtures.ts"
 
 const clocks = { rateError: 0 }
 const reads = { maxStalenessMs: 500 }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest"
 import { checkLossWasReported, lostCalls } from "../../../src/modes/primary-backup/loss.ts"
-import { answered, proclaimed, undecided } from "./pages.ts"
+import { answered, proclaimed, undecided } from "./fixtures.ts"
 
 describe("lost calls", () => {
   const told = answered("told", { seq: 4, at: [0, 1] })

@@ -5,7 +5,7 @@ import {
   type TermRecords,
 } from "../../../src/modes/primary-backup/primaries.ts"
 import type { HistoryNode } from "../../../src/modes/primary-backup/history-recorder.ts"
-import { pages, proclaimed } from "./pages.ts"
+import { pages, proclaimed } from "./fixtures.ts"
 
 describe("checkOnePrimary", () => {
   it("accepts repeated announcements that agree", () => {

@@ -3,7 +3,7 @@ import { describe, expect, it } from "vitest"
 import { checkResultsAgainstLog } from "../../../src/checkers/order.ts"
 import { replayHistory } from "../../../src/modes/primary-backup/replay.ts"
 import { workloadNamed } from "../../../src/simulator/run.ts"
-import { answered, recordOf } from "./pages.ts"
+import { answered, recordOf } from "./fixtures.ts"
 
 const definition = defineActor(workloadNamed("counter").actorClass)
 const invariants = new Map()

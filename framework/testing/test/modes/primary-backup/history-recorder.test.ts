@@ -1,7 +1,7 @@
 import { ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { HistoryRecorder } from "../../../src/modes/primary-backup/history-recorder.ts"
-import { bytesOf } from "./pages.ts"
+import { bytesOf } from "./fixtures.ts"
 
 const [r0, r1] = [ReplicaId("r0"), ReplicaId("r1")]
 const header = Buffer.from("a checkpoint")
