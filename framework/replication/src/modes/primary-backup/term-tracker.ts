@@ -61,7 +61,7 @@ const GRACE_NS = 200_000_000n
 /**
  * Derives the current primary, the in-sync set and election results from the log. It is deterministic, so all
  * readers at the same log position agree. See
- * docs/internals/decisions/0012-who-is-the-primary-is-in-the-log.md.
+ * docs/internals/decisions/0012-the-log-elects-the-primary.md.
  */
 export class TermTracker {
   readonly #rules: PrimaryBackupRules
