@@ -7,7 +7,7 @@ import { runs } from "../../core/test/runs.ts"
 
 type Fields = { readonly [key: string]: CanonicalValue }
 
-/** Does all that a deterministic actor may: with its fields, its arguments, its context, its errors. */
+/** Exercises everything a deterministic actor may do with its fields, arguments, context and errors. */
 @Replicated({ name: "Registry", version: 1, mode })
 class Registry {
   records = new Map<string, CanonicalValue>()
@@ -60,7 +60,7 @@ class Registry {
     return value
   }
 
-  /** Changes something, then refuses: the change stays. */
+  /** Changes state, then throws. The change is kept. */
   @Command()
   failLate(value: CanonicalValue): never {
     this.#count()
@@ -78,7 +78,7 @@ class Registry {
     return [this.records, this.order, this.fields, this.tags, this.bytes, this.at, this.last, "last" in this]
   }
 
-  /** Is undone where it is checked. */
+  /** A query that mutates state. Checked mode rolls it back. */
   @Query()
   meddle(): void {
     this.#count()
@@ -118,7 +118,7 @@ const command = fc.oneof(
 const history = fc.array(fc.tuple(fc.constantFrom("alice", "bob"), command), { maxLength: 25 })
 
 describe("a deterministic actor", () => {
-  it("comes to the same outcomes and states in both modes, after any sequence of commands", () => {
+  it("produces the same outcomes and states in guarded and checked mode, for any command sequence", () => {
     fc.assert(
       fc.property(history, (calls) => {
         const [guarded, checked] = [new Stage("guarded", Registry), new Stage("checked", Registry)]
@@ -132,7 +132,7 @@ describe("a deterministic actor", () => {
     )
   })
 
-  it("goes on from a state to which it was undone as from the same state without that", () => {
+  it("behaves after a rollback as if the rolled-back call had never run", () => {
     fc.assert(
       fc.property(history, (calls) => {
         const [calm, disturbed] = [new Stage("guarded", Registry), new Stage("checked", Registry)]

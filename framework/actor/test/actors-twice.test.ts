@@ -2,9 +2,9 @@ import { type ActorContext, Command, Query, Replicated } from "@lockstep/actor"
 import { describe, expect, it } from "vitest"
 import { mode, returned, Stage } from "./stage.ts"
 
-// The run-twice check: what one replica does alone, and another would do otherwise.
+// The run-twice check detects behaviour that would differ between replicas.
 
-const { random } = Math // as a module that was loaded before the guard was installed might keep it
+const { random } = Math // like a reference saved by a module that was loaded before the guard
 
 const elsewhere = {
   count: 0,
@@ -138,7 +138,7 @@ describe("a command that runs twice", () => {
     ["it keeps the context", "keepsContext", [], "StateUnsupported", UNSUPPORTED],
     ["it is a query, and changes a field", "changes", [], "QueryChangedState", QUERY],
     ["it is a query, and changes a list", "takes", [], "QueryChangedState", QUERY],
-  ])("is refused and undone when %s", (_, member, args, reason, said) => {
+  ])("is refused and rolled back when %s", (_, member, args, reason, said) => {
     elsewhere.last = [3]
     elsewhere.count = 0
     const stage = careless()
@@ -149,13 +149,13 @@ describe("a command that runs twice", () => {
     expect(stage.call(Careless, "look")).toEqual(returned([8, [5, 3], new Map([["z", 0]])]))
   })
 
-  it("is refused when it remembers the instance that it ran on, once that is another one", () => {
+  it("is refused when it remembers its instance and later runs on a different one", () => {
     const stage = careless()
     expect(stage.call(Careless, "remembersInstances")).toEqual(returned(false))
     expect(stage.call(Careless, "remembersInstances")).toMatchObject({ reason: "Nondeterminism" })
   })
 
-  it("gets arguments of its own each time", () => {
+  it("gets a fresh copy of its arguments for each run", () => {
     @Replicated({ name: "Greedy", version: 1, mode })
     class Greedy {
       kept: Array<number> = []
@@ -179,8 +179,8 @@ describe("a command that runs twice", () => {
   })
 })
 
-describe("an actor whose command was undone", () => {
-  it("is an instance of its class, with its #private methods, getters and fields in their order", () => {
+describe("an actor whose command was rolled back", () => {
+  it("keeps its class, #private methods, getters and field order", () => {
     @Replicated({ name: "Whole", version: 1, mode })
     class Whole {
       first: number | undefined = 1
@@ -228,7 +228,7 @@ describe("an actor whose command was undone", () => {
     expect(stage.digest).toBe(digest)
   })
 
-  it("has the fields that its state had, though a class may name them as it likes", () => {
+  it("keeps fields named __proto__ and constructor", () => {
     @Replicated({ name: "Odd", version: 1, mode })
     class Odd {
       ["__proto__"] = 1;
@@ -253,7 +253,7 @@ describe("an actor whose command was undone", () => {
 })
 
 describe("a constructor", () => {
-  it.each(["guarded", "checked"] as const)("is guarded like a command, %s", (determinism) => {
+  it.each(["guarded", "checked"] as const)("is guarded like a command (%s)", (determinism) => {
     @Replicated({ name: "Dated", version: 1, mode })
     class Dated extends Callable {
       since = Math.floor(Date.now() / 1e12)
@@ -269,23 +269,26 @@ describe("a constructor", () => {
     expect(stage.actors.size).toBe(0)
   })
 
-  it.each(["guarded", "checked"] as const)("that throws is the command's outcome, %s", (determinism) => {
-    elsewhere.count = 0
-    @Replicated({ name: "Fragile", version: 1, mode })
-    class Fragile extends Callable {
-      constructor() {
-        super()
-        if (elsewhere.count > 0) throw new RangeError("too late")
+  it.each(["guarded", "checked"] as const)(
+    "that throws makes its error the command's outcome (%s)",
+    (determinism) => {
+      elsewhere.count = 0
+      @Replicated({ name: "Fragile", version: 1, mode })
+      class Fragile extends Callable {
+        constructor() {
+          super()
+          if (elsewhere.count > 0) throw new RangeError("too late")
+        }
       }
-    }
-    const stage = new Stage(determinism, Fragile)
-    elsewhere.count = 1
-    expect(stage.call(Fragile, "call")).toEqual({ _tag: "Threw", code: "RangeError", data: null })
-    expect(stage.actors.takeUncaught()).toHaveLength(1)
-    expect(stage.actors.size).toBe(0)
-  })
+      const stage = new Stage(determinism, Fragile)
+      elsewhere.count = 1
+      expect(stage.call(Fragile, "call")).toEqual({ _tag: "Threw", code: "RangeError", data: null })
+      expect(stage.actors.takeUncaught()).toHaveLength(1)
+      expect(stage.actors.size).toBe(0)
+    },
+  )
 
-  it("that makes different actors, or unsupported ones, is found out when they are made", () => {
+  it("that builds differing or unsupported states is detected when the actor is created", () => {
     const values: Array<unknown> = []
     @Replicated({ name: "Fickle", version: 1, mode })
     class Fickle extends Callable {

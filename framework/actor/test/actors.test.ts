@@ -28,7 +28,7 @@ class Account {
     return this.balance
   }
 
-  /** What it is given is no schema's business here: the outcome is. */
+  /** Accepts any argument: these tests check the outcome, not validation. */
   @Command({ args: [z.unknown()] })
   keep(value: unknown): number {
     return this.lists.push(value)
@@ -86,11 +86,11 @@ const misbehaviour: Readonly<Record<string, () => unknown>> = {
   },
 }
 
-describe.each(["guarded", "checked"] as const)("a command, %s,", (determinism) => {
+describe.each(["guarded", "checked"] as const)("in %s mode, a command", (determinism) => {
   let stage: Stage
   beforeEach(() => void (stage = new Stage(determinism, Account)))
 
-  it("creates its actor on first use; every key has its own", () => {
+  it("creates its actor on first use, one per key", () => {
     expect(stage.actors.size).toBe(0)
     expect(stage.callKey(Account, "alice", "deposit", 5)).toEqual(returned(5))
     expect(stage.callKey(Account, "bob", "deposit", 7)).toEqual(returned(7))
@@ -98,7 +98,7 @@ describe.each(["guarded", "checked"] as const)("a command, %s,", (determinism) =
     expect(stage.actors.size).toBe(2)
   })
 
-  it("knows where it runs, and its randomness is that of its place", () => {
+  it("sees its log position, which also seeds its random numbers", () => {
     const [first, again] = [stage, new Stage(determinism, Account)].map((on) => on.call(Account, "where"))
     expect(first).toEqual(again)
     expect(first).toMatchObject({
@@ -107,14 +107,14 @@ describe.each(["guarded", "checked"] as const)("a command, %s,", (determinism) =
     expect(stage.call(Account, "where")).not.toEqual(first)
   })
 
-  it("answers a copy: a result that is part of the state does not change later", () => {
+  it("returns a copy, so later state changes do not alter the result", () => {
     stage.call(Account, "deposit", 5)
     const history = stage.call(Account, "history")
     stage.call(Account, "deposit", 7)
     expect(history).toEqual(returned([{ at: START_MS + 1, amount: 5 }]))
   })
 
-  it("may keep its arguments: each command has its own", () => {
+  it("may store its arguments, which do not alias the received bytes", () => {
     const bytes = encode([[1, new Uint8Array([2])]])
     expect(stage.send(Account, "alice", "keep", bytes)).toEqual(returned(1))
     const { digest } = stage
@@ -122,7 +122,7 @@ describe.each(["guarded", "checked"] as const)("a command, %s,", (determinism) =
     expect(stage.digest).toBe(digest)
   })
 
-  it("that throws an ActorError is answered by its code and data; what it changed before stays", () => {
+  it("that throws an ActorError reports its code and data, and keeps earlier changes", () => {
     expect(stage.call(Account, "withdraw", 5)).toEqual({
       _tag: "Threw",
       code: "Overdrawn",
@@ -138,7 +138,7 @@ describe.each(["guarded", "checked"] as const)("a command, %s,", (determinism) =
     ["throwNothing", "NonError"],
     ["getter", "Overdrawn"],
   ])(
-    "that throws anything else (%s) is answered by its name, and told once for the operator",
+    "that throws any other value (%s) reports its name, and is logged once for the operator",
     (how, code) => {
       expect(stage.call(Account, "misbehave", how)).toEqual({ _tag: "Threw", code, data: null })
       expect(stage.actors.takeUncaught()).toMatchObject([{ target: "bank/Account/misbehave", seq: 1 }])
@@ -162,7 +162,7 @@ describe.each(["guarded", "checked"] as const)("a command, %s,", (determinism) =
     ["thenable", "AsyncCommand", "misbehave returned a promise: a command is synchronous"],
     ["clock", "Nondeterminism", 'bank/Account("alice").misbehave at 1 called Date.now, which differs'],
     ["swallowed", "Nondeterminism", 'bank/Account("alice").misbehave at 1 called Date.now, which differs'],
-  ])("that misbehaves (%s) is refused, and the actor goes on", (how, reason, said) => {
+  ])("that misbehaves (%s) is refused, and the actor stays usable", (how, reason, said) => {
     expect(stage.call(Account, "misbehave", how)).toEqual({
       _tag: "Refused",
       reason,
@@ -171,7 +171,7 @@ describe.each(["guarded", "checked"] as const)("a command, %s,", (determinism) =
     expect(stage.call(Account, "deposit", 0)).toEqual(returned(100))
   })
 
-  it("whose ActorError has a code that is no text is answered by its text", () => {
+  it("that throws an ActorError with a non-string code reports the code as a string", () => {
     expect(stage.call(Account, "misbehave", "throwNumber")).toEqual({
       _tag: "Threw",
       code: "7",
@@ -179,7 +179,7 @@ describe.each(["guarded", "checked"] as const)("a command, %s,", (determinism) =
     })
   })
 
-  it("whose result is too large is executed, and says so", () => {
+  it("with an oversized result is executed and reports ResultTooLarge", () => {
     const fits = RESULT_BYTES_MAX - encode("x".repeat(RESULT_BYTES_MAX)).length + RESULT_BYTES_MAX - 1
     expect(stage.call(Account, "text", fits)).toMatchObject({ _tag: "Returned" })
     expect(stage.call(Account, "text", fits + 1)).toEqual({
@@ -191,7 +191,7 @@ describe.each(["guarded", "checked"] as const)("a command, %s,", (determinism) =
     })
   })
 
-  it("is refused when its bytes are forged", () => {
+  it("is refused when its encoded arguments are invalid", () => {
     const refused = (bytes: Buffer, member = "deposit"): string =>
       detail(stage.send(Account, "alice", member, bytes), "InvalidArgument")
     expect(refused(Buffer.from([255]))).toMatch(/^the arguments are malformed: /)
@@ -206,8 +206,8 @@ describe.each(["guarded", "checked"] as const)("a command, %s,", (determinism) =
   })
 })
 
-describe("the actors of a replica", () => {
-  it("know which types and methods there are, and no more", () => {
+describe("the actor table", () => {
+  it("finds only declared actor types and methods", () => {
     const { actors } = new Stage("guarded", Account)
     expect(actors.find("bank/Acount", "deposit")).toBe("UnknownActor")
     for (const member of ["depositt", "constructor", "__proto__", "toString", "#add", "balance", ""])
@@ -215,7 +215,7 @@ describe("the actors of a replica", () => {
     expect(actors.find("bank/Account", "deposit")).toMatchObject({ definition: defineActor(Account) })
   })
 
-  it("keep the first hundred uncaught errors", () => {
+  it("keeps the first 100 uncaught errors", () => {
     const stage = new Stage("checked", Account)
     for (let i = 0; i < 101; i++) stage.call(Account, "misbehave", "throwError")
     const uncaught = stage.actors.takeUncaught()
@@ -223,7 +223,7 @@ describe("the actors of a replica", () => {
     expect(uncaught[0]?.error).toBeInstanceOf(Overdrawn)
   })
 
-  it("have equal digests after equal histories, in either mode, and others after others", () => {
+  it("has the same digest for equal histories in either mode, and a different one otherwise", () => {
     const [one, other, third] = [
       new Stage("guarded", Account),
       new Stage("checked", Account),
@@ -242,7 +242,7 @@ describe("the actors of a replica", () => {
 })
 
 describe("an async command", () => {
-  it("changes nothing later: what goes on is not the actor any more", async () => {
+  it("cannot change the actor after its first await", async () => {
     class Later {
       balance = 0
       entries: Array<number> = []
@@ -282,7 +282,10 @@ function raise(error: unknown): never {
   throw error
 }
 
-/** A class whose async method no compiler and no definition has seen as one, as when an older target is compiled to. */
+/**
+ * Hides that a method is async from the compiler and from `defineActor`, as compiling to an older target
+ * does.
+ */
 function disguise<Class extends new () => object>(original: Class, member: string): Class {
   const prototype = original.prototype as Record<string, (...args: Array<unknown>) => unknown>
   const asynchronous = prototype[member]

@@ -1,7 +1,7 @@
 import { type ExemptCallHandler, determinismGuard } from "@lockstep/actor"
 import { beforeAll, beforeEach, describe, expect, it } from "vitest"
 
-/** Asks a clock, as an SDK does; each has its own state, and one class. */
+/** Reads the clock, as an SDK object does. Instances share a prototype but no state. */
 class Watch {
   readonly laps: Array<number> = []
 
@@ -40,32 +40,32 @@ beforeEach(() => {
   calls.length = 0
 })
 
-describe("a method that is admitted to commands", () => {
-  it("runs without the guard, also on an object that was there before; the command goes on with it", () => {
+describe("a method exempt from the determinism guard", () => {
+  it("runs unguarded, also on an existing instance, without failing the command", () => {
     inCommand(() => expect(earlier.lap("one")).toBe(earlier))
     expect(earlier.laps).toHaveLength(1)
     expect(calls).toEqual([{ isSilent: false, args: ["one"] }])
   })
 
-  it("is wrapped once", () => {
+  it("is wrapped only once", () => {
     const wrapped = Object.getOwnPropertyDescriptor(Watch.prototype, "lap")?.value as unknown
     determinismGuard.admit(earlier, ["lap"], instead)
     expect(Object.getOwnPropertyDescriptor(Watch.prototype, "lap")?.value).toBe(wrapped)
   })
 
-  it("is itself outside of commands", () => {
+  it("bypasses the handler outside commands", () => {
     expect(new Watch().lap("one").laps).toHaveLength(1)
     expect(calls).toEqual([])
   })
 
-  it("may call others: they are part of the one call", () => {
+  it("may call other exempt methods as part of the same call", () => {
     const watch = new Watch()
     inCommand(() => watch.twice("two"))
     expect(watch.laps).toHaveLength(2)
     expect(calls).toHaveLength(1)
   })
 
-  it("says that nothing is to be told while a command is silent, and goes on telling afterwards, whatever was thrown", () => {
+  it("is marked silent only inside silently(), even if the callback throws", () => {
     const watch = new Watch()
     inCommand(() => {
       expect(() =>
@@ -81,7 +81,7 @@ describe("a method that is admitted to commands", () => {
     expect(watch.laps).toHaveLength(1)
   })
 
-  it("leaves the guard as it was where it throws", () => {
+  it("leaves the guard active when it throws", () => {
     class Broken {
       lap(): never {
         throw new Error("broken")
@@ -94,7 +94,7 @@ describe("a method that is admitted to commands", () => {
     expect(determinismGuard.leave()?.call).toBe("Date.now")
   })
 
-  it("stays as it is where it cannot be wrapped", () => {
+  it("is left unchanged if it cannot be wrapped", () => {
     const frozen = Object.freeze({ lap: () => 1 })
     expect(() => determinismGuard.admit(frozen, ["lap", "nothing"], instead)).not.toThrow()
     expect(frozen.lap()).toBe(1)

@@ -69,27 +69,27 @@ class Account {
   }
 }
 
-describe("arguments that fit", () => {
-  it("are encoded, as their schemas leave them", () => {
+describe("valid arguments", () => {
+  it("are encoded as their schemas output them", () => {
     expect(sent("deposit", "alice", 5n)).toEqual(["alice", 5n])
     const since = new Date(0)
     expect(sent("total", { since, tags: ["ab"], unknown: 1 })).toEqual([{ since, tags: ["ab"] }])
     expect(sent("convert", undefined, "  a b ", "12")).toEqual([7, "a b", 12])
   })
 
-  it("may be left out at the end where the schema takes undefined", () => {
+  it("may be omitted at the end if the schema accepts undefined", () => {
     expect(sent("withdraw", 1)).toEqual([1, undefined])
     expect(sent("withdraw", 1, "rent")).toEqual([1, "rent"])
     expect(refusal("withdraw")).toMatch(/^bank\/Account\/withdraw: argument 1: .*number/)
   })
 
-  it("are encoded after asynchronous schemas agreed, at once after others", async () => {
+  it("are encoded after asynchronous schemas resolve", async () => {
     const encoded = encodeArguments(member("open"), ["alice", 5n])
     expect(encoded).toBeInstanceOf(Promise)
     expect(decode(bytesOf(await encoded))).toEqual(["alice", 5n])
   })
 
-  it("are what they were at the call, whatever the caller does to them later", () => {
+  it("are captured at call time, so later mutations have no effect", () => {
     const tags = ["ab"]
     const encoded = encodeArguments(member("data"), [tags])
     tags.push("cd")
@@ -97,14 +97,14 @@ describe("arguments that fit", () => {
   })
 })
 
-describe("arguments that do not fit are refused before anything is sent", () => {
-  it("with the method, the argument and the path in it, by Effect Schema", () => {
+describe("invalid arguments are rejected before sending", () => {
+  it("by Effect Schema, naming the method and the argument", () => {
     expect(refusal("deposit", "", 5n)).toMatch(/^bank\/Account\/deposit: argument 1: .*at least 1/)
     expect(refusal("deposit", "alice", -5n)).toMatch(/^bank\/Account\/deposit: argument 2: .*greater than 0n/)
     expect(refusal("deposit", "alice", 5)).toMatch(/^bank\/Account\/deposit: argument 2: .*bigint/)
   })
 
-  it("with the method, the argument and the path in it, by Zod", () => {
+  it("by Zod, naming the method, the argument and the path", () => {
     expect(refusal("total", { since: "yesterday", tags: [] })).toMatch(
       /^bank\/Account\/total: argument 1: since: Invalid input: expected date/,
     )
@@ -116,7 +116,7 @@ describe("arguments that do not fit are refused before anything is sent", () => 
     )
   })
 
-  it("by asynchronous schemas, and by synchronous ones beside them", async () => {
+  it("by asynchronous schemas, and by synchronous schemas of the same method", async () => {
     await expect(encodeArguments(member("open"), ["mallory", 5n])).rejects.toThrow(
       "bank/Account/open: argument 1: nobody knows mallory",
     )
@@ -133,17 +133,18 @@ describe("arguments that do not fit are refused before anything is sent", () => 
     expect(refusal("owner", 1)).toContain("owner: takes at most 0 arguments, not 1")
   })
 
-  it("without schemas, by what the compiler recorded of primitives", () => {
+  it("without schemas, using the primitive types in decorator metadata", () => {
     expect(sent("bare", 1, "a", true, 1n)).toEqual([1, "a", true, 1n])
     expect(refusal("bare", "1", "a", true, 1n)).toContain("bare: argument 1 is a string, not a number")
     expect(refusal("bare", 1, 2, true, 1n)).toContain("bare: argument 2 is a number, not a string")
     expect(refusal("bare", 1, "a", 0, 1n)).toContain("bare: argument 3 is a number, not a boolean")
     expect(refusal("bare", 1, "a", true, 1)).toContain("bare: argument 4 is a number, not a bigint")
-    expect(sent("bare", null, undefined, true, 1n)).toEqual([null, undefined, true, 1n]) // the hint knows no null
+    // metadata does not record nullability
+    expect(sent("bare", null, undefined, true, 1n)).toEqual([null, undefined, true, 1n])
   })
 })
 
-describe("arguments that are no data are refused, with their path", () => {
+describe("a non-serializable argument is rejected with its path:", () => {
   class Money {
     cents = 1
   }
@@ -161,7 +162,7 @@ describe("arguments that are no data are refused, with their path", () => {
     expect(refusal("data", value)).toMatch(expected)
   })
 
-  it("though a schema let them pass", () => {
+  it("a function that the schema accepts", () => {
     const anything = alone({ args: [z.any()] })
     expect(() => encodeArguments(member("call", anything), [() => 1])).toThrow(
       "Alone/call: arguments[0] is a function",
@@ -170,14 +171,14 @@ describe("arguments that are no data are refused, with their path", () => {
 })
 
 describe("a result", () => {
-  it("is what its `returns` schema makes of it, or what was decided where there is none", () => {
+  it("is the output of its `returns` schema, or unchanged without one", () => {
     expect(decodeResult(member("owner"), { owner: "bob", extra: 1 })).toEqual({
       owner: "bob",
     })
     expect(decodeResult(member("total"), 5)).toBe(5)
   })
 
-  it("that its `returns` schema refuses is an error that says that the command was executed", async () => {
+  it("that fails its `returns` schema throws an error saying that the command was executed", async () => {
     const expected =
       "bank/Account/owner was executed, and returned what its own `returns` schema refuses: owner: "
     expect(() => decodeResult(member("owner"), { owner: 1 })).toThrow(expected)
@@ -188,8 +189,8 @@ describe("a result", () => {
   })
 })
 
-describe("a complaint", () => {
-  it("shows the path of an issue whose parts are objects, as the specification allows", () => {
+describe("a validation error", () => {
+  it("shows an issue path with object segments, as Standard Schema allows", () => {
     const issue = { message: "too small", path: [{ key: "items" }, 3, { key: "price" }] }
     const schema: StandardSchemaV1<number> = {
       "~standard": { version: 1, vendor: "test", validate: () => ({ issues: [issue, { message: "bad" }] }) },
@@ -207,7 +208,7 @@ function member(name: string, actorClass: ActorClass = Account): ActorMethod {
   return found
 }
 
-/** What reaches the log. */
+/** Returns the arguments as they reach the log. */
 function sent(name: string, ...args: ReadonlyArray<unknown>): unknown {
   const encoded = encodeArguments(member(name), args)
   if (encoded instanceof Promise) throw new Error("no schema is asynchronous")

@@ -15,7 +15,7 @@ class Note {
     return (this.text += text)
   }
 
-  /** No checkpoint can hold what it leaves. */
+  /** Leaves a state that cannot be checkpointed. */
   @Command()
   turnStrange(): void {
     this.strange = () => 1
@@ -33,14 +33,14 @@ const doing = fc.oneof(
   { weight: 2, arbitrary: fc.constant({ do: "mark" as const }) },
 )
 
-/** Rows of all checkpoints, each in the order of keys. */
+/** The rows of every checkpoint, each sorted by key. */
 type Checkpoints = ReadonlyArray<ReadonlyArray<ActorRow>>
 
 const byKey = (rows: ReadonlyArray<ActorRow>): ReadonlyArray<ActorRow> =>
   rows.toSorted((one, other) => one.key.localeCompare(other.key))
 
-describe("what commands have changed", () => {
-  it("is given in pieces of the size that is asked for, in the order in which it was changed", () => {
+describe("the change tracker", () => {
+  it("returns changed rows in chunks of the requested size, in order of change", () => {
     const stage = new Stage("guarded", Note)
     const changes = stage.noteChanges()
     for (const name of ["a", "b", "c", "d", "e"]) stage.callKey(Note, name, "add", "text")
@@ -49,7 +49,7 @@ describe("what commands have changed", () => {
     expect(keys).toEqual([["a", "b"], ["c", "d"], ["e"], []])
   })
 
-  it("is taken as it was at the mark, however few rows at a time, and whatever runs meanwhile", () => {
+  it("returns rows as of the mark, for any chunk size and any commands in between", () => {
     fc.assert(
       fc.property(fc.array(doing, { maxLength: 80 }), (steps) => {
         const [atOnce, slowly] = [new Stage("guarded", Note), new Stage("guarded", Note)]

@@ -33,22 +33,22 @@ class Account {
   }
 }
 
-describe("the client of an actor", () => {
-  it("is a plain frozen object of the methods", () => {
+describe("an actor client", () => {
+  it("is a frozen plain object of methods", () => {
     const { client } = connect()
     expect(Object.getPrototypeOf(client)).toBe(Object.prototype)
     expect(Object.isFrozen(client)).toBe(true)
     expect(Object.keys(client)).toEqual(["deposit", "open", "get"])
   })
 
-  it("can be awaited and passed through promises, because it has no then", async () => {
+  it("can be awaited and passed through promises because it has no `then`", async () => {
     const { client, calls } = connect()
     expect("then" in client).toBe(false)
     expect(await Promise.resolve(client)).toBe(client)
     expect(calls).toEqual([])
   })
 
-  it("is typed from the class, without the context", () => {
+  it("takes its types from the class, without the context parameter", () => {
     const { client } = connect()
     expectTypeOf<ActorClient<Account>>().toEqualTypeOf<{
       readonly deposit: (amount: number) => Promise<number>
@@ -63,7 +63,7 @@ describe("the client of an actor", () => {
     expectTypeOf(client.deposit).toBeCallableWith("1")
   })
 
-  it("sends the encoded arguments with the actor's address, and resolves to the answer", async () => {
+  it("sends the encoded arguments with the actor's address, and resolves to the result", async () => {
     const { client, calls } = connect("alice")
     await expect(client.deposit(5)).resolves.toBe("answer 1")
     await expect(client.open("bob")).resolves.toBe("answer 2")
@@ -80,7 +80,7 @@ describe("the client of an actor", () => {
     ])
   })
 
-  it("sends synchronously, so that calls of one turn are in order and share a batch", () => {
+  it("sends synchronously, so calls in one tick keep their order and share a batch", () => {
     const { client, calls } = connect()
     void client.deposit(1)
     void client.get()
@@ -88,8 +88,8 @@ describe("the client of an actor", () => {
   })
 })
 
-describe("an error of a call", () => {
-  it("rejects, and nothing is sent, when an argument does not fit", async () => {
+describe("a call", () => {
+  it("rejects without sending if an argument is invalid", async () => {
     const { methods, calls } = connect()
     await expect(rejection(() => methods["deposit"]?.("5"))).resolves.toBeInstanceOf(InvalidArgument)
     await expect(rejection(() => methods["deposit"]?.())).resolves.toBeInstanceOf(InvalidArgument)
@@ -99,7 +99,7 @@ describe("an error of a call", () => {
     expect(calls).toEqual([])
   })
 
-  it("rejects when sending throws, or rejects", async () => {
+  it("rejects if sending throws or rejects", async () => {
     const broken = new Error("not connected")
     const throwing = createClientMethods(defineActor(Account), "alice", () => {
       throw broken
@@ -112,7 +112,7 @@ describe("an error of a call", () => {
   })
 })
 
-describe("the key of an actor", () => {
+describe("an actor key", () => {
   it.each(["a", "a b/ü", "x".repeat(ACTOR_KEY_LENGTH_MAX), "__proto__", "\0"])("may be %j", (key) => {
     expect(Object.keys(connect(key).client)).toHaveLength(3)
   })
@@ -131,7 +131,7 @@ describe("the key of an actor", () => {
     ["an object", object, "a object"],
     ["a cycle", cycle, "a object"],
     ["a symbol", Symbol("alice"), "a symbol"],
-  ])("is not %s", (_, key, shown) => {
+  ])("must not be %s", (_, key, shown) => {
     const make = (): unknown =>
       createClientMethods(defineActor(Account), key as string, () => Promise.resolve(1))
     expect(make).toThrow(InvalidArgument)
@@ -140,7 +140,7 @@ describe("the key of an actor", () => {
     )
   })
 
-  it("sends commands with their idempotency key, queries without, and refuses a key that is none", async () => {
+  it("can be paired with an idempotency key, which is validated and sent with commands only", async () => {
     const { client, calls } = connect("alice", "order-17")
     await client.deposit(5)
     await client.get()
@@ -152,7 +152,7 @@ describe("the key of an actor", () => {
   })
 })
 
-/** A client whose calls are collected and answered by their count. */
+/** Creates a client that records its calls and resolves each with its ordinal. */
 function connect(key = "alice", idempotencyKey?: string) {
   const calls: Array<Callee & { readonly args: ByteSlice }> = []
   const invoke = (callee: Callee, args: ByteSlice) =>
@@ -161,7 +161,7 @@ function connect(key = "alice", idempotencyKey?: string) {
   return { calls, methods, client: methods as unknown as ActorClient<Account> }
 }
 
-/** What a call rejects with. An error that it throws is not caught. */
+/** Returns a call's rejection reason. A synchronous throw is not caught. */
 async function rejection(call: () => Promise<unknown> | undefined): Promise<unknown> {
   const result = call()
   return Promise.resolve(result).then(

@@ -22,7 +22,7 @@ it.each([
   ["m(a, { code }) {}", "argument"],
   ["m(a, context) { return context?.locale }", "argument"],
   ["m(a, coupon) { this.use(coupon) } use(c) { return c.code }", "argument"],
-])("reads the second parameter of %s as %s", (source, role) => {
+])("classifies the second parameter of %s as %s", (source, role) => {
   const { prototype } = runInNewContext(`(class { ${source} })`)
   expect(parameterRoleOf(prototype.m, 1, prototype)).toBe(role)
 })

@@ -13,8 +13,8 @@ const here: CommandPosition = {
   number: 12,
 }
 
-describe("the context of a command", () => {
-  it("says when and where it runs, for whom, and who asks", () => {
+describe("a command's context", () => {
+  it("exposes the time, position, actor key, caller and command id", () => {
     const context = at(here, "alice")
     expect(context).toMatchObject({
       now: 1_700_000_000_123,
@@ -25,7 +25,7 @@ describe("the context of a command", () => {
     })
   })
 
-  it("refuses to answer when the command is over, and before", () => {
+  it("throws when used before or after its command", () => {
     const context = at(here)
     const stream = [context.random(), context.uuid()]
     context.end()
@@ -38,8 +38,8 @@ describe("the context of a command", () => {
   })
 })
 
-describe("the randomness of a command", () => {
-  it("is the same at the same position, on every replica and whatever ran before", () => {
+describe("a command's random generator", () => {
+  it("is the same at the same position, regardless of earlier commands, time and caller", () => {
     const used = at({ ...here, seq: 40 })
     draw(used, 7)
     used.begin(here, { key: "bob" })
@@ -47,7 +47,7 @@ describe("the randomness of a command", () => {
     expect(draw(at({ ...here, nowMs: 1, caller: "client-2" }), 20)).toEqual(draw(at(here), 20))
   })
 
-  it("is different at every other position", () => {
+  it("differs between positions", () => {
     const place = (log: number, seq: number, index: number): CommandPosition => ({
       log: String(log),
       seq,
@@ -64,7 +64,7 @@ describe("the randomness of a command", () => {
     expect(new Set(places.map((where) => at(where).uuid())).size).toBe(places.length)
   })
 
-  it("never changes: it is part of what a log means", () => {
+  it("matches golden values, because replaying a log depends on them", () => {
     const context = at(here)
     expect([context.random(), context.random(), context.uuid(), context.random(), context.uuid()]).toEqual(
       GOLDEN,
@@ -72,7 +72,7 @@ describe("the randomness of a command", () => {
     expect(at({ ...here, log: "log", seq: 1, index: 0, nowMs: 0, caller: "" }).uuid()).toBe(FIRST_UUID)
   })
 
-  it("is spread evenly over [0, 1), in all of its bits", () => {
+  it("is uniform over [0, 1) in its high and low bits", () => {
     const context = at(here)
     const numbers = Array.from({ length: 20_000 }, () => context.random())
     expect(numbers.every((number) => number >= 0 && number < 1)).toBe(true)
@@ -83,12 +83,12 @@ describe("the randomness of a command", () => {
       buckets[high] = (buckets[high] ?? 0) + 1
       low[bits] = (low[bits] ?? 0) + 1
     }
-    // chi-squared with 15 degrees of freedom: below 37.7 with probability 0.999, and the numbers are always the same
+    // Chi-squared with 15 degrees of freedom is below 37.7 with probability 0.999. The seed is fixed.
     expect(chiSquared(buckets, numbers.length)).toBeLessThan(37.7)
     expect(chiSquared(low, numbers.length)).toBeLessThan(37.7)
   })
 
-  it("makes the first numbers of neighbouring commands independent", () => {
+  it("gives adjacent commands independent first numbers", () => {
     const first = Array.from({ length: 20_000 }, (_, index) => at({ ...here, index }).random())
     const buckets = Array.from({ length: 16 }, () => 0)
     first.slice(1).forEach((number, i) => {
@@ -98,7 +98,7 @@ describe("the randomness of a command", () => {
     expect(chiSquared(buckets, first.length - 1)).toBeLessThan(37.7)
   })
 
-  it("makes valid UUIDs of version 4", () => {
+  it("generates valid version 4 UUIDs", () => {
     const place = fc.record({ partition: fc.nat(), seq: fc.nat(), index: fc.nat() })
     fc.assert(
       fc.property(place, (where) => {
@@ -112,7 +112,7 @@ describe("the randomness of a command", () => {
   })
 })
 
-// Computed by another implementation, in Python, from the description: sfc32, seeded by SHA-256 of "3/41/2".
+// Computed by an independent Python implementation of the spec: sfc32, seeded by SHA-256 of "3/41/2".
 const GOLDEN = [
   0.5004482722418373,
   0.4545769881596944,
@@ -148,7 +148,7 @@ function chiSquared(observed: ReadonlyArray<number>, total: number): number {
   return observed.reduce((sum, count) => sum + (count - expected) ** 2 / expected, 0)
 }
 
-/** Compiled without the types of its parameters, as most tools do it. */
+/** Has no parameter type metadata, like the output of most compilers. */
 class Purse {
   cents = 0
 
@@ -156,10 +156,10 @@ class Purse {
     return (this.cents += cents)
   }
 }
-Command()(Purse.prototype, "deposit", Object.getOwnPropertyDescriptor(Purse.prototype, "deposit") as never) // by hand, a decorator knows no types
+Command()(Purse.prototype, "deposit", Object.getOwnPropertyDescriptor(Purse.prototype, "deposit") as never) // applied by hand, so no type metadata
 Replicated({ name: "Purse", version: 1, mode })(Purse)
 
-it("is no number: a call without its argument changes nothing", () => {
+it("does not pass the context as a missing argument: the call is refused and changes nothing", () => {
   const stage = new Stage("checked", Purse)
   stage.call(Purse, "deposit", 5)
   expect(stage.call(Purse, "deposit")).toMatchObject({ _tag: "Refused", reason: "InvalidArgument" })

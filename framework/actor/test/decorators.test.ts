@@ -10,14 +10,14 @@ import { Schema } from "effect"
 import { describe, expect, expectTypeOf, it } from "vitest"
 import { z } from "zod"
 
-// Checked by the compiler (tsconfig.test.json): a line under @ts-expect-error that compiles is an error. The keys in the
-// comments are the complaints that the compiler shows.
+// Type tests, checked by the compiler (tsconfig.test.json): a line under @ts-expect-error must fail to
+// compile. The quoted texts are the messages that the compiler shows.
 
 const Amount = Schema.toStandardSchemaV1(Schema.BigInt.check(Schema.isGreaterThanBigInt(0n)))
 const Owner = Schema.toStandardSchemaV1(Schema.String)
 
 describe("a decorated method", () => {
-  it("may have schemas of any library, also mixed, and a context at the end", () => {
+  it("may mix schema libraries and take a context as its last parameter", () => {
     class Account {
       balance = 0n
 
@@ -43,7 +43,7 @@ describe("a decorated method", () => {
     >()
   })
 
-  it("takes what its schemas produce, and a caller gives what they take", () => {
+  it("must have schemas whose input and output types match its parameters", () => {
     class Account {
       // @ts-expect-error "the schemas in `args` do not produce what the method takes"
       @Command({ args: [Owner] })
@@ -78,7 +78,7 @@ describe("a decorated method", () => {
     expectTypeOf<Account>().toHaveProperty("missing")
   })
 
-  it("may brand, default and coerce its arguments, where a caller may give what the method takes", () => {
+  it("may use branded, defaulted and coerced arguments if the schema accepts the parameter type", () => {
     const UserId = Schema.String.pipe(Schema.brand("UserId"))
 
     class Users {
@@ -95,7 +95,7 @@ describe("a decorated method", () => {
     expectTypeOf<Parameters<ActorClient<Users>["count"]>>().toEqualTypeOf<[step: number, limit: number]>()
   })
 
-  it("may take and return what is readonly, and anything at all", () => {
+  it("may take and return readonly types, and take `any`", () => {
     const Line = z.object({
       sku: z.string(),
       tags: z.array(z.string()),
@@ -132,7 +132,7 @@ describe("a decorated method", () => {
     expectTypeOf<Parameters<ActorClient<Cart>["set"]>["length"]>().toEqualTypeOf<1>()
   })
 
-  it("has schemas for its optional parameters, which take undefined", () => {
+  it("needs schemas that accept undefined for its optional parameters", () => {
     class Counter {
       @Command({ args: [z.number().optional()] })
       good(step?: number): number {
@@ -176,7 +176,7 @@ describe("a decorated method", () => {
     expectTypeOf<ActorClient<Counter>["good"]>().toEqualTypeOf<(step?: number) => Promise<number>>()
   })
 
-  it("is synchronous where every replica executes it, and may be asynchronous where one does", () => {
+  it("must be synchronous if every replica executes it, and may be asynchronous if only one does", () => {
     const everywhere = {
       kind: "test",
       replicas: 1,
@@ -240,7 +240,7 @@ describe("a decorated method", () => {
     expect([Asynchronous, Promising, AtTimes]).toHaveLength(3)
   })
 
-  it("returns what its `returns` schema takes and leaves as it is", () => {
+  it("must return a type that its `returns` schema accepts and does not transform", () => {
     class Account {
       @Query({ returns: z.object({ owner: z.string(), balance: z.bigint() }) })
       good(): { owner: string; balance: bigint } {
@@ -262,7 +262,7 @@ describe("a decorated method", () => {
     expectTypeOf<Account>().toHaveProperty("good")
   })
 
-  it("is a method: not a field, a getter or the class", () => {
+  it("cannot be a field or a getter, and its decorator must be called", () => {
     class Account {
       // @ts-expect-error: a decorator of methods is given no field
       @Command()
@@ -284,8 +284,8 @@ describe("a decorated method", () => {
   })
 })
 
-describe("the client's type", () => {
-  it("has the public methods of the class, and nothing else", () => {
+describe("the client type", () => {
+  it("has only the public methods of the class", () => {
     class Account {
       balance = 0n
       history: Array<string> = []
@@ -307,7 +307,7 @@ describe("the client's type", () => {
     expectTypeOf<keyof ActorClient<Account>>().toEqualTypeOf<"deposit">()
   })
 
-  it("is without the context, and only without the context", () => {
+  it("drops the context parameter and no other", () => {
     expectTypeOf<WithoutContext<[amount: number, context: ActorContext]>>().toEqualTypeOf<[amount: number]>()
     expectTypeOf<WithoutContext<[context: ActorContext]>>().toEqualTypeOf<[]>()
     expectTypeOf<WithoutContext<[amount: number]>>().toEqualTypeOf<[amount: number]>()

@@ -5,9 +5,9 @@ import { z } from "zod"
 import { mode } from "./stage.ts"
 import { asActor, complaint, only } from "./unchecked.ts"
 
-describe("a method is refused, with its class and the remedy,", () => {
-  it("when its decorator was compiled as a standard one, and says which setting is wrong", () => {
-    const decorate = Command() as unknown as (method: () => void, context: object) => void // as other compilers call it
+describe("a method is rejected, with its class name and a remedy,", () => {
+  it("when its decorator was compiled as a standard decorator", () => {
+    const decorate = Command() as unknown as (method: () => void, context: object) => void // the standard decorator signature
     expect(() => decorate(() => undefined, { kind: "method", name: "add" })).toThrow(
       /^the decorator of add was compiled as a standard one\. Set "experimentalDecorators"/,
     )
@@ -32,7 +32,7 @@ describe("a method is refused, with its class and the remedy,", () => {
     )
   })
 
-  it("when it is asynchronous, by its code or by its type, or a generator", () => {
+  it("when it is async, is typed to return a promise, or is a generator", () => {
     class Account {
       async code(): Promise<void> {}
       type(): Promise<void> {
@@ -51,7 +51,7 @@ describe("a method is refused, with its class and the remedy,", () => {
     expect(told("both")).toMatch(/^Account\.both: it is a generator/)
   })
 
-  it("when it is named then", () => {
+  it("when it is named `then`", () => {
     class Account {
       // oxlint-disable-next-line unicorn/no-thenable -- this is what the test is about
       then(): number {
@@ -63,7 +63,7 @@ describe("a method is refused, with its class and the remedy,", () => {
     )
   })
 
-  it("when it is no method of the instance, though decorated", () => {
+  it("when it is static or an accessor", () => {
     class Account {
       static open(): void {}
       get balance(): number {
@@ -82,7 +82,7 @@ describe("a method is refused, with its class and the remedy,", () => {
   })
 })
 
-describe("schemas are refused", () => {
+describe("schemas are rejected", () => {
   it.each([
     ["an Effect Schema that is not wrapped", Schema.String],
     ["no schema", { "~standard": {} }],
@@ -99,7 +99,7 @@ describe("schemas are refused", () => {
     expect(complaint(asActor(Account, "open", { returns: schema }))).toMatch(expected)
   })
 
-  it("when there are more of them than parameters, or too few", () => {
+  it("when their count does not match the parameters", () => {
     class Account {
       transfer(from: string, to: string, amount: number): string {
         return `${from}${to}${amount}`
@@ -114,10 +114,10 @@ describe("schemas are refused", () => {
     )
     expect(told(1)).toMatch(/^Account\.transfer: it has 1 schemas for 3 parameters/)
     expect(told(3)).toBe("accepted")
-    expect(told(2)).toBe("accepted") // the third may be the context
+    expect(told(2)).toBe("accepted") // the third parameter may be the context
   })
 
-  it("when they are missing where a parameter has a default value, or takes the rest", () => {
+  it("when they are missing for a default or rest parameter", () => {
     class Account {
       defaulted(amount = 1): number {
         return amount
@@ -136,6 +136,7 @@ describe("schemas are refused", () => {
     expect(complaint(only(Account, "defaulted", { args: [z.number().default(1)] }, [Number]))).toBe(
       "accepted",
     )
-    expect(complaint(only(Account, "defaulted", { args: [z.number().default(1)] }))).toBe("accepted") // no metadata
+    // no metadata
+    expect(complaint(only(Account, "defaulted", { args: [z.number().default(1)] }))).toBe("accepted")
   })
 })

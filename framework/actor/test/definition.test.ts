@@ -4,8 +4,8 @@ import { z } from "zod"
 import { mode } from "./stage.ts"
 import { account, asActor, complaint } from "./unchecked.ts"
 
-describe("a definition", () => {
-  it("holds what the decorators recorded, and the class", () => {
+describe("an actor definition", () => {
+  it("holds the class and its decorator options", () => {
     const Amount = z.number()
 
     @Replicated({ name: "bank/Account", version: 3, mode })
@@ -35,7 +35,7 @@ describe("a definition", () => {
     expect(definition.members.get("get")).toMatchObject({ kind: "query", args: undefined, parameters: 0 })
   })
 
-  it("has the mode that the class says itself", () => {
+  it("takes the mode from the static `mode` field", () => {
     @Replicated({ name: "bank/Account", version: 1 })
     class Account {
       static readonly mode = mode
@@ -47,7 +47,7 @@ describe("a definition", () => {
     expect(defineActor(Account).mode).toBe(mode)
   })
 
-  it("is made once, and frozen", () => {
+  it("is cached and frozen", () => {
     const Account = account()
     const definition = defineActor(Account)
     expect(defineActor(Account)).toBe(definition)
@@ -55,7 +55,7 @@ describe("a definition", () => {
     expect([...definition.members.values()].every((member) => Object.isFrozen(member))).toBe(true)
   })
 
-  it("includes the methods of the classes that are extended, overrides first", () => {
+  it("includes inherited methods and prefers overrides", () => {
     class Base {
       value = 0
 
@@ -84,7 +84,7 @@ describe("a definition", () => {
     )
   })
 
-  it("leaves out what nobody can call: getters, static, symbol and #private methods, fields", () => {
+  it("omits accessors, fields, and static, symbol and #private methods", () => {
     @Replicated({ name: "Account", version: 1, mode })
     class Account {
       static readonly limit = 100
@@ -119,8 +119,8 @@ describe("a definition", () => {
   })
 })
 
-describe("a class is refused, with its name and the remedy,", () => {
-  it("without @Replicated, also when the class that it extends has it", () => {
+describe("a class is rejected, with its name and a remedy,", () => {
+  it("without @Replicated, even if its base class has it", () => {
     class Undecorated {
       @Command()
       add(): void {}
@@ -146,7 +146,7 @@ describe("a class is refused, with its name and the remedy,", () => {
     expect(complaint(account({ mode: none }))).toMatch(/^Account: it has no mode\. Say how it is replicated/)
   })
 
-  it("when it says another mode than its decorator", () => {
+  it("when its static `mode` differs from its decorator's", () => {
     @Replicated({ name: "bank/Account", version: 1, mode })
     class Account {
       static readonly mode = { ...mode }
@@ -160,7 +160,7 @@ describe("a class is refused, with its name and the remedy,", () => {
     )
   })
 
-  it("when its constructor takes arguments, or throws", () => {
+  it("when its constructor takes arguments or throws", () => {
     class Owned {
       owner: string
       constructor(owner: string) {
@@ -181,7 +181,7 @@ describe("a class is refused, with its name and the remedy,", () => {
     )
   })
 
-  it("when it has nothing to call", () => {
+  it("when it has no command or query", () => {
     class Empty {
       value = 0
     }
@@ -191,7 +191,7 @@ describe("a class is refused, with its name and the remedy,", () => {
     )
   })
 
-  it("when another class has its name", () => {
+  it("when another class has the same name", () => {
     const [First, Second] = [account(), account()]
     expect(defineActors([First, First]).size).toBe(1)
     expect(() => defineActors([First, Second])).toThrow(
@@ -200,7 +200,7 @@ describe("a class is refused, with its name and the remedy,", () => {
   })
 })
 
-describe("a state is refused, with the field and the remedy, when it holds", () => {
+describe("an initial state is rejected, with the field and a remedy, when it holds", () => {
   class Money {
     cents = 0
   }
@@ -217,7 +217,7 @@ describe("a state is refused, with the field and the remedy, when it holds", () 
     expect(complaint(asActor(Holder))).toMatch(expected)
   })
 
-  it("a field under a symbol", () => {
+  it("a symbol-keyed field", () => {
     const hidden = Symbol("hidden")
     class Holder extends Callable {
       [hidden] = 1
@@ -238,7 +238,7 @@ describe("a state is refused, with the field and the remedy, when it holds", () 
     )
   })
 
-  it("something else in each new instance, or instances are frozen", () => {
+  it("a different value in each instance, or is frozen", () => {
     let count = 0
     class Numbered extends Callable {
       id = count++
@@ -264,8 +264,8 @@ class Callable {
   }
 }
 
-describe("what is no class", () => {
-  it.each([["Counter"], [undefined], [{}]])("is refused as such: %s", (given) => {
+describe("a value that is not a class", () => {
+  it.each([["Counter"], [undefined], [{}]])("is rejected: %s", (given) => {
     expect(() => defineActor(given as unknown as Parameters<typeof defineActor>[0])).toThrow(
       /: it is no class\. Give the decorated class/,
     )

@@ -116,8 +116,8 @@ function stage() {
   return { executor, run, uncaught }
 }
 
-describe("a command that runs once", () => {
-  it("may be asynchronous, and knows its own name and the time of this place", async () => {
+describe("a command executed by a single replica", () => {
+  it("may be asynchronous, and sees its id and the local time", async () => {
     const { run } = stage()
     expect(await run("put", ["apple"])).toEqual({
       outcome: { _tag: "Returned", value: "c/1/10 at 5" },
@@ -130,7 +130,7 @@ describe("a command that runs once", () => {
     expect((await run("take")).outcome).toEqual({ _tag: "Returned", value: "apple" })
   })
 
-  it("refuses as its author says, and leaves a row only where something changed", async () => {
+  it("reports an ActorError, and produces a row only if the state changed", async () => {
     const { run, uncaught } = stage()
     await run("put", ["apple"])
     await run("take")
@@ -141,13 +141,13 @@ describe("a command that runs once", () => {
     expect(uncaught).toEqual([])
   })
 
-  it("refuses as its author says where that was said with another copy of Lockstep", async () => {
+  it("reports an ActorError from another copy of Lockstep", async () => {
     const { run, uncaught } = stage()
     expect((await run("refuse")).outcome).toEqual({ _tag: "Threw", code: "SoldOut", data: { left: 0 } })
     expect(uncaught).toEqual([])
   })
 
-  it("keeps what it changed before it failed, and tells the operator", async () => {
+  it("keeps changes made before an uncaught error, and reports the error to the operator", async () => {
     const { run, uncaught } = stage()
     expect(await run("fail")).toMatchObject({
       outcome: { _tag: "Threw", code: "TypeError" },
@@ -157,7 +157,7 @@ describe("a command that runs once", () => {
     expect(uncaught).toEqual(["Shelf/fail"])
   })
 
-  it("is undone where it leaves behind what is no data", async () => {
+  it("is rolled back if it leaves non-serializable state", async () => {
     const { run } = stage()
     await run("put", ["apple"])
     expect(await run("spoil")).toMatchObject({
@@ -167,20 +167,20 @@ describe("a command that runs once", () => {
     expect((await run("take")).outcome).toEqual({ _tag: "Returned", value: "apple" })
   })
 
-  it("is refused as a query that changes the actor, and the change is gone", async () => {
+  it("is refused and rolled back if it is a query that changes state", async () => {
     const { run } = stage()
     await run("put", ["apple"])
     expect((await run("greedy", [], "query")).outcome).toMatchObject({ reason: "QueryChangedState" })
     expect((await run("count", [], "query")).outcome).toEqual({ _tag: "Returned", value: 1 })
   })
 
-  it("cannot use its context afterwards", async () => {
+  it("cannot use its context after it ends", async () => {
     const { run } = stage()
     await run("leak")
     expect(() => leaked?.now).toThrow("after its command had ended")
   })
 
-  it("is refused by name where there is no such thing, and by its arguments", async () => {
+  it("is refused for an unknown method or invalid arguments", async () => {
     const { run } = stage()
     expect((await run("nothing")).outcome).toMatchObject({ _tag: "Refused", reason: "UnknownMethod" })
     expect((await run("put", [1, 2, 3])).outcome).toMatchObject({
@@ -189,7 +189,7 @@ describe("a command that runs once", () => {
     })
   })
 
-  it("is refused the result that is too large, and what it did stays done", async () => {
+  it("reports ResultTooLarge for an oversized result, and keeps its changes", async () => {
     const { run } = stage()
     expect(await run("fill", [2 * 1024 * 1024])).toMatchObject({
       outcome: { _tag: "Refused", reason: "ResultTooLarge" },
@@ -198,7 +198,7 @@ describe("a command that runs once", () => {
     expect((await run("fill", [10])).outcome).toEqual({ _tag: "Returned", value: new Uint8Array(10) })
   })
 
-  it("is undone alone where others of its batch ran on other actors", async () => {
+  it("is rolled back without affecting other actors in its batch", async () => {
     const { executor } = stage()
     const actors = ["a", "b"].map((key) => ({ type: "Shelf", key, id: key, row: undefined }))
     const commands = [
@@ -222,7 +222,7 @@ describe("a command that runs once", () => {
     expect(rows.map((row) => row !== undefined)).toEqual([true, false])
   })
 
-  it("is not undone with others of its batch where it was executed before, under the same idempotency key", async () => {
+  it("keeps its stored idempotent outcome when the rest of its batch is rolled back", async () => {
     const { executor } = stage()
     const put = (key: string) => ({
       actor: 0,
@@ -248,7 +248,7 @@ describe("a command that runs once", () => {
     expect(decodeOutcomes(last.outcomes, 1)).toMatchObject([{ _tag: "Returned" }])
   })
 
-  it("is known to the outside world by its idempotency key, whoever asks for it", async () => {
+  it("derives its id from its idempotency key, regardless of the caller", async () => {
     const { executor } = stage()
     const idFor = (client: string, key: string) =>
       new Promise((resolve) => {
@@ -265,7 +265,7 @@ describe("a command that runs once", () => {
     expect(await idFor("c", "one")).not.toEqual(await idFor("c", "two"))
   })
 
-  it("does not mix its outcomes with those of others that run meanwhile", async () => {
+  it("keeps its outcomes separate from those of concurrent batches", async () => {
     const { executor } = stage()
     const outcome = (key: string, ...members: ReadonlyArray<string>): Promise<ExecutionResult> =>
       new Promise((resolve) =>
@@ -295,7 +295,7 @@ describe("a command that runs once", () => {
     )
   })
 
-  it("postpones what is behind a command after which there is no room for more outcomes", async () => {
+  it("is postponed once the batch's outcomes reach the size limit", async () => {
     const { executor } = stage()
     const actors = ["a", "b"].map((key) => ({ type: "Shelf", key, id: key, row: undefined }))
     const commands = [
@@ -318,7 +318,7 @@ describe("a command that runs once", () => {
     expect(decodeOutcomes((await run(0)).outcomes, 4)).toMatchObject([1, 2, 3, 4].map(() => postponed))
   })
 
-  it("answers at once where it is synchronous", () => {
+  it("completes synchronously if the method is synchronous", () => {
     const { executor } = stage()
     let isDone = false
     const actors = [{ type: "Shelf", key: "a", id: "Shelf a", row: undefined }]
@@ -331,17 +331,17 @@ describe("a command that runs once", () => {
   })
 })
 
-describe("where replicas tell each other operations", () => {
-  /** An actor is a list, and what was done to it is what was added. */
+describe("an executor with a CRDT adapter", () => {
+  /** A stub adapter: the state is a list, and a change is the appended items. */
   const state = {
     checkFields: () => undefined,
     savepoint: () => expect.fail("the class does not roll back"),
     activate: (_: unknown, row: Uint8Array | undefined) => {
-      const items = row === undefined ? [] : (decode(Buffer.from(row)) as Array<string>) // as below
+      const items = row === undefined ? [] : (decode(Buffer.from(row)) as Array<string>) // rows hold string lists
       return Object.assign(new Shelf(), { items, junk: items.length })
     },
     changesOf: (actor: object) => {
-      const { items, junk } = actor as Shelf // as above
+      const { items, junk } = actor as Shelf // `activate` returns a Shelf
       if (typeof junk !== "number") return new Unsupported("state.junk", "no data")
       return items.length === junk ? undefined : encode(items.slice(junk))
     },
@@ -361,12 +361,12 @@ describe("where replicas tell each other operations", () => {
     return new Promise<ExecutionResult>((resolve) => executor.run({ ...of, actors, commands }, resolve))
   }
 
-  it("tells what a command did, and not what the actor is then", async () => {
+  it("returns a command's operations instead of the resulting state", async () => {
     expect((await run("put", ["lamp"])).rows).toEqual([encode(["lamp"])])
     expect((await run("count", [], "query")).rows).toEqual([undefined])
   })
 
-  it("undoes what is no data, and what queries do", async () => {
+  it("discards non-serializable state and changes made by queries", async () => {
     const [spoilt, greedy] = [await run("spoil", []), await run("greedy", [], "query")]
     expect([spoilt.rows, greedy.rows]).toEqual([[undefined], [undefined]])
     const outcomes = [spoilt, greedy].flatMap((executed) => decodeOutcomes(executed.outcomes, 1))

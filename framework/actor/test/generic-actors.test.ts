@@ -5,7 +5,7 @@ import { describe, expect, expectTypeOf, it } from "vitest"
 import { z } from "zod"
 import { mode, returned, Stage } from "./stage.ts"
 
-// Checked by the compiler, as decorators.test.ts is.
+// Type tests, checked by the compiler like decorators.test.ts.
 
 const everywhere = {
   kind: "test",
@@ -13,7 +13,7 @@ const everywhere = {
   traits: { executes: "all", decides: "votes", reads: ["linearizable"] },
 } as const
 
-describe("a class that a generic function makes", () => {
+describe("a class created by a generic function", () => {
   function registry<Item>(name: string, schema: StandardSchemaV1<Item>) {
     @Replicated({ name, version: 1, mode: everywhere })
     class Registry {
@@ -40,7 +40,7 @@ describe("a class that a generic function makes", () => {
     return Registry
   }
 
-  it("may be a state machine, and its client knows what it is about", () => {
+  it("may be a state machine, and its client has the concrete types", () => {
     const Prices = registry("Prices", z.object({ cents: z.number() }))
     type Prices = ActorClient<InstanceType<typeof Prices>>
     expectTypeOf<Prices["get"]>().toEqualTypeOf<(key: string) => Promise<{ cents: number } | undefined>>()
@@ -50,7 +50,7 @@ describe("a class that a generic function makes", () => {
     expect(stage.call(Prices, "get", "tea")).toEqual(returned({ cents: 250 }))
   })
 
-  it("may take its type from a schema of Zod or Effect", () => {
+  it("may take its type from a Zod or Effect schema", () => {
     function zod<Item extends z.ZodType>(schema: Item) {
       @Replicated({ name: "Zod", version: 1, mode: everywhere })
       class Shelf {
@@ -79,7 +79,7 @@ describe("a class that a generic function makes", () => {
     expect(stage.actors.find("Effect", "put")).toBeTypeOf("object")
   })
 
-  it("is still refused for what is wrong whatever the type parameter is", () => {
+  it("still fails to compile for errors that do not depend on the type parameter", () => {
     function shelf<Item>(schema: StandardSchemaV1<Item>) {
       // @ts-expect-error "a command or query of this mode must be synchronous: later"
       @Replicated({ name: "Shelf", version: 1, mode: everywhere })
@@ -102,7 +102,7 @@ describe("a class that a generic function makes", () => {
     expect(shelf(z.string())).toBeTypeOf("function")
   })
 
-  it("may extend the class that it is given", () => {
+  it("may extend a class passed as an argument", () => {
     function audited<Base extends new (...args: ReadonlyArray<never>) => { balance: number }>(base: Base) {
       class Audited extends (base as new () => { balance: number }) {
         lines: Array<string> = []
@@ -151,7 +151,7 @@ describe("an overloaded method", () => {
     }
   }
 
-  it("has all its overloads in the client, each without the context", () => {
+  it("keeps every overload in the client, without the context parameter", () => {
     type Client = ActorClient<Settings>
     const get = {} as { readonly client: Client }
     const calls = () => {
@@ -165,7 +165,7 @@ describe("an overloaded method", () => {
     expect(calls).toBeTypeOf("function")
   })
 
-  it("has schemas that take what any of them takes", () => {
+  it("has schemas that accept the arguments of every overload", () => {
     const stage = new Stage("checked", Settings)
     expect(stage.call(Settings, "get", "limit", undefined)).toEqual(returned(7))
     expect(stage.call(Settings, "get", "owner", "nobody")).toEqual(returned("ada"))
@@ -186,7 +186,7 @@ describe("a generic method", () => {
     }
   }
 
-  it("keeps its type parameter where the client's method is the same; elsewhere it is what it extends", () => {
+  it("keeps its type parameter in the client if it is async, and is widened to the constraint otherwise", () => {
     const { client } = {} as { readonly client: ActorClient<Pair> }
     const calls = () => {
       expectTypeOf(client.pick("a")).toEqualTypeOf<Promise<number>>()
@@ -210,7 +210,7 @@ describe("an optional argument", () => {
     }
   }
 
-  it("may stand before a context that is declared as optional, too", () => {
+  it("may precede an optional context parameter", () => {
     expectTypeOf<ActorClient<Diary>["write"]>().toEqualTypeOf<
       (line: string, mood?: string) => Promise<string>
     >()

@@ -7,10 +7,11 @@ import { promisify } from "node:util"
 import { determinismGuard, guardProcess, Nondeterminism } from "@lockstep/actor"
 import { beforeEach, describe, expect, it } from "vitest"
 
-// as the replica program does it: before the module of the classes is loaded
+// Like the replica program, install the guard before the actor module loads.
 guardProcess()
 const guarded = Object.getOwnPropertyDescriptor(process, "nextTick") ?? {}
-// vitest puts its own in place whenever it reports; where it reports twice in one turn, that one stays (seen on a busy machine)
+// Vitest swaps in its own `nextTick` while it reports. If it reports twice in one tick (seen on a busy
+// machine), the replacement stays.
 beforeEach(() => {
   Object.defineProperty(process, "nextTick", guarded)
 })
@@ -18,7 +19,7 @@ beforeEach(() => {
 const date = new Date(Date.UTC(2020, 5, 1, 12))
 const en = new Intl.NumberFormat("en")
 const { now } = Date
-/** What a module makes beside its classes, as one is advised to. */
+/** Objects created at module scope, as is usually recommended. */
 const beside = {
   numbers: new Intl.NumberFormat(undefined, { minimumFractionDigits: 2 }),
   collator: Intl.Collator(),
@@ -27,7 +28,7 @@ const beside = {
   plurals: new Intl.PluralRules(),
 }
 
-/** What a command may not call, and how it is called. All of it works outside of a command. */
+/** Calls that are forbidden in a command, by reported name. All of them work outside a command. */
 const forbidden: ReadonlyArray<readonly [call: string, run: () => unknown]> = [
   // clocks
   ["Date.now", () => Date.now()],
@@ -41,7 +42,7 @@ const forbidden: ReadonlyArray<readonly [call: string, run: () => unknown]> = [
   ["process.hrtime", () => process.hrtime()],
   ["process.hrtime.bigint", () => process.hrtime.bigint()],
   ["process.uptime", () => process.uptime()],
-  // chance
+  // randomness
   ["Math.random", () => Math.random()],
   ["crypto.getRandomValues", () => crypto.getRandomValues(new Uint8Array(1))],
   ["crypto.getRandomValues", () => nodeCrypto.webcrypto.getRandomValues(new Uint8Array(1))],
@@ -56,7 +57,7 @@ const forbidden: ReadonlyArray<readonly [call: string, run: () => unknown]> = [
   ["crypto.generateKeySync", () => nodeCrypto.generateKeySync("hmac", { length: 64 })],
   ["crypto.generatePrimeSync", () => nodeCrypto.generatePrimeSync(16)],
   ["crypto.subtle", () => crypto.subtle],
-  // later, and the outside
+  // timers and I/O
   ["setTimeout", () => clearTimeout(setTimeout(() => 0))],
   ["setInterval", () => clearInterval(setInterval(() => 0))],
   ["setImmediate", () => clearImmediate(setImmediate(() => 0))],
@@ -67,7 +68,7 @@ const forbidden: ReadonlyArray<readonly [call: string, run: () => unknown]> = [
   ["AbortSignal.timeout", () => AbortSignal.timeout(1)],
   ["Atomics.wait", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 0)],
   ["fetch", () => fetch("data:,x")],
-  // the machine
+  // process and host
   ["process.pid", () => process.pid],
   ["process.memoryUsage", () => process.memoryUsage()],
   ["process.memoryUsage.rss", () => process.memoryUsage.rss()],
@@ -76,7 +77,7 @@ const forbidden: ReadonlyArray<readonly [call: string, run: () => unknown]> = [
   ["os.cpus", () => os.cpus()],
   ["WeakRef.deref", () => new WeakRef(date).deref()],
   ["FinalizationRegistry.register", () => new FinalizationRegistry(() => 0).register({}, 0)],
-  // its time zone
+  // the host's time zone
   ["new Date(local time)", () => new Date(2020, 1, 1)],
   ["new Date(local time)", () => new Date("2020-01-01T10:00")],
   ["new Date(local time)", () => new Date("January 1, 2020")],
@@ -94,9 +95,9 @@ const forbidden: ReadonlyArray<readonly [call: string, run: () => unknown]> = [
   ["Date.toLocaleTimeString", () => date.toLocaleTimeString([], { timeZone: "UTC" })],
   ["Intl.DateTimeFormat", () => new Intl.DateTimeFormat("en")],
   ["Intl.DateTimeFormat", () => Intl.DateTimeFormat(undefined, { timeZone: "UTC" })],
-  // its language
+  // the host's locale
   ["Number.toLocaleString", () => (1.5).toLocaleString()],
-  ["Number.toLocaleString", () => (1.5).toLocaleString("xx")], // nobody's language: Intl takes the machine's
+  ["Number.toLocaleString", () => (1.5).toLocaleString("xx")], // unknown locale: Intl uses the host's
   ["Number.toLocaleString", () => new Float64Array([1.5]).toLocaleString()],
   ["BigInt.toLocaleString", () => 1n.toLocaleString([])],
   ["Array.toLocaleString", () => [1.5].toLocaleString()],
@@ -110,20 +111,20 @@ const forbidden: ReadonlyArray<readonly [call: string, run: () => unknown]> = [
   ["Intl.RelativeTimeFormat", () => new Intl.RelativeTimeFormat()],
   ["Intl.Segmenter", () => new Intl.Segmenter()],
   ["Intl.DisplayNames", () => new Intl.DisplayNames([], { type: "region" })],
-  // what was made beside the class, or saved there
+  // objects and references saved at module scope
   ["Date.now", now],
   ["Intl.NumberFormat.format", () => beside.numbers.format(1.5)],
   ["Intl.NumberFormat.formatToParts", () => beside.numbers.formatToParts(1.5)],
   ["Intl.Collator.compare", () => ["b", "a"].toSorted(beside.collator.compare)],
   ["Intl.DateTimeFormat.format", () => beside.dates.format(date)],
   ["Intl.PluralRules.select", () => beside.plurals.select(1)],
-  // a date that is not there yet is the present to Intl
+  // Intl formats an undefined date as the current time
   ["Intl.DateTimeFormat.format without a date", () => beside.zoned.format(undefined)],
   ["Intl.DateTimeFormat.formatToParts without a date", () => beside.zoned.formatToParts()],
 ]
 
 describe("during a command", () => {
-  it.each(forbidden)("%s is refused, and says what called it, where", (call, run) => {
+  it.each(forbidden)("%s throws an error that names the call and the command", (call, run) => {
     const { thrown, violation } = during(run)
     expect(thrown).toBeInstanceOf(Nondeterminism)
     expect(thrown).toBe(violation)
@@ -133,13 +134,13 @@ describe("during a command", () => {
     )
   })
 
-  it("an error that the command swallowed is told nevertheless, the first one of several", () => {
+  it("the first violation is reported even if the command catches it", () => {
     const { thrown, violation } = during(() => {
       for (const run of [() => Math.random(), () => Date.now()]) {
         try {
           run()
         } catch {
-          // as a command might
+          // swallowed, as a command might do
         }
       }
     })
@@ -179,13 +180,13 @@ describe("during a command", () => {
       () => [Math.max(1, 2), 2n ** 64n, Number.parseFloat("1.5")],
       [2, 18_446_744_073_709_551_616n, 1.5],
     ],
-  ])("%s is as always", (_, run, expected) => {
+  ])("%s works as usual", (_, run, expected) => {
     const { thrown, violation, value } = during(run)
     expect([thrown, violation]).toEqual([undefined, undefined])
     expect(value).toEqual(expected)
   })
 
-  it("a console may be used, and warnings be given: what they do to print is not the command's doing", () => {
+  it("console output and process warnings are not violations", () => {
     const program = `
       import { determinismGuard as guard } from "@lockstep/actor"
       guard.install()
@@ -203,12 +204,12 @@ describe("during a command", () => {
   })
 })
 
-describe("outside of a command", () => {
+describe("outside a command", () => {
   it.each(forbidden)("%s works", async (_, run) => {
     await expect(Promise.resolve(run()).then(() => "works")).resolves.toBe("works")
   })
 
-  it("nothing remains of a command that is over, also when it threw", () => {
+  it("no guard state remains from a finished command, even one that threw", () => {
     during(() => {
       throw new Error("out of money")
     })
@@ -217,7 +218,7 @@ describe("outside of a command", () => {
     expect(Math.random()).toBeLessThan(1)
   })
 
-  it("what is patched looks as before: names, prototypes, instances, statics", async () => {
+  it("patched globals keep their names, prototypes, instances and statics", async () => {
     expect([Date.name, Date.length, Math.random.name, fetch.name]).toEqual(["Date", 7, "random", "fetch"])
     expect([date instanceof Date, new Date().constructor === Date]).toEqual([true, true])
     expect(Object.getPrototypeOf(new Date())).toBe(Date.prototype)
@@ -229,7 +230,7 @@ describe("outside of a command", () => {
     expect(structuredClone(new Date(5))).toEqual(new Date(5))
   })
 
-  it("what could be assigned still can be", () => {
+  it("writable properties stay writable", () => {
     const { ppid } = process
     Object.assign(process, { ppid: 1 })
     expect(process.ppid).toBe(1)
@@ -237,7 +238,7 @@ describe("outside of a command", () => {
     expect(process.ppid).toBe(ppid)
   })
 
-  it("patching again changes nothing", () => {
+  it("installing the guard again changes nothing", () => {
     const before = [Date, Math.random, globalThis.setTimeout, nodeCrypto.randomBytes]
     determinismGuard.install()
     expect([Date, Math.random, globalThis.setTimeout, nodeCrypto.randomBytes]).toEqual(before)

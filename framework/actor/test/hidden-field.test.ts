@@ -2,7 +2,7 @@ import { Command, Replicated } from "@lockstep/actor"
 import { expect, it } from "vitest"
 import { mode, Stage } from "./stage.ts"
 
-it("a migration that keeps a field which is a getter now is refused, and says which", () => {
+it("refuses a migration that keeps a field which would shadow a getter, and names the field", () => {
   @Replicated({ name: "Order", version: 1, mode })
   class Order1 {
     total = 0

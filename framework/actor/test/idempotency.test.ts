@@ -60,7 +60,7 @@ const accountOf = (mode: Mode) => {
   return Account
 }
 
-/** The next version of the class. Its migration looks at everything that it is given. */
+/** The next version of the class. Its migration records the name of every field it receives. */
 const nextOf = (mode: Mode) => {
   @Replicated({
     name: "Account",
@@ -85,11 +85,11 @@ const nextOf = (mode: Mode) => {
   return Next
 }
 
-/** One actor, wherever it is executed. */
+/** One actor, behind either execution model. */
 interface Bench {
-  /** With a key, where one is given. */
+  /** Sends a call, with an idempotency key if `key` is given. */
   send(key: string | undefined, member: string, ...args: ReadonlyArray<unknown>): Promise<Outcome>
-  /** Its row, as a checkpoint would have it, in a process that is new and has the next version of the class. */
+  /** Restores the actor's checkpoint row in a new process that has the next version of the class. */
   upgraded(): Bench
   pass(ms: number): void
   readonly row: Uint8Array
@@ -165,8 +165,8 @@ describe.each<[string, () => Bench]>([
   ["all replicas execute", () => voted("guarded")],
   ["all replicas execute, and check", () => voted("checked")],
   ["one replica executes", () => executed()],
-])("a call with an idempotency key, where %s", (_name, start) => {
-  it("is executed once, and answered with the first answer", async () => {
+])("when %s, a call with an idempotency key", (_name, start) => {
+  it("is executed once, and repeats return the first result", async () => {
     const ann = start()
     expect(await ann.send("order-17", "deposit", 5)).toEqual(returned(5))
     expect(await ann.send(undefined, "deposit", 1)).toEqual(returned(6))
@@ -175,7 +175,7 @@ describe.each<[string, () => Bench]>([
     expect(await ann.send(undefined, "balance")).toEqual(returned(11))
   })
 
-  it("is answered with the error that the command threw", async () => {
+  it("returns the same error when repeated", async () => {
     const ann = start()
     const threw = { _tag: "Threw", code: "Refused", data: { euros: 1 } }
     expect(await ann.send("order-17", "refuse")).toEqual(threw)
@@ -183,7 +183,7 @@ describe.each<[string, () => Bench]>([
     expect(await ann.send(undefined, "balance")).toEqual(returned(1))
   })
 
-  it("is refused where the key was used for something else, which is not executed", async () => {
+  it("is refused without executing if the key was used for a different call", async () => {
     const ann = start()
     await ann.send("order-17", "deposit", 5)
     const refused = {
@@ -196,13 +196,13 @@ describe.each<[string, () => Bench]>([
     expect(await ann.send(undefined, "balance")).toEqual(returned(5))
   })
 
-  it("is executed where it was refused before", async () => {
+  it("is executed if an earlier call with the key was refused", async () => {
     const ann = start()
     expect(await ann.send("order-17", "deposit")).toMatchObject({ reason: "InvalidArgument" })
     expect(await ann.send("order-17", "deposit", 5)).toEqual(returned(5))
   })
 
-  it("is not executed again where its answer was too large to be remembered", async () => {
+  it("is not executed again if its result was too large to store", async () => {
     const ann = start()
     expect(await ann.send("order-17", "print", 65_000)).toEqual(returned("x".repeat(65_000)))
     expect(await ann.send("order-17", "print", 65_000)).toEqual(returned("x".repeat(65_000)))
@@ -216,7 +216,7 @@ describe.each<[string, () => Bench]>([
     expect(await ann.send(undefined, "balance")).toEqual(returned(3))
   })
 
-  it("is forgotten a day after it was executed", async () => {
+  it("expires one day after execution", async () => {
     const ann = start()
     await ann.send("order-17", "deposit", 5)
     ann.pass(DAY_MS - 60_000)
@@ -226,7 +226,7 @@ describe.each<[string, () => Bench]>([
     expect(await ann.send("order-17", "deposit", 5)).toEqual(returned(10))
   })
 
-  it("is forgotten after a thousand others, or a mebibyte of answers", async () => {
+  it("is evicted after 1,000 other keys or 1 MiB of results", async () => {
     const ann = start()
     for (let i = 0; i <= 1000; i++) await ann.send(`order-${i}`, "deposit", 1)
     expect(await ann.send("order-1", "deposit", 1)).toEqual(returned(2))
@@ -238,7 +238,7 @@ describe.each<[string, () => Bench]>([
     expect(await ann.send(undefined, "balance")).toEqual(returned(1023))
   })
 
-  it("leaves nothing that the class's own methods see, nor its migrations", async () => {
+  it("stores nothing visible to the class's methods or migrations", async () => {
     const ann = start()
     await ann.send(undefined, "deposit", 1)
     const { length } = ann.row
@@ -252,14 +252,14 @@ describe.each<[string, () => Bench]>([
     expect(await next.send("order-17", "deposit", 5)).toEqual(returned(6))
   })
 
-  it("asks anew where it is a query", async () => {
+  it("is executed every time if it is a query", async () => {
     const ann = start()
     expect(await ann.send("order-17", "balance")).toEqual(returned(0))
     expect(await ann.send("order-17", "deposit", 5)).toEqual(returned(5))
     expect(await ann.send("order-17", "balance")).toEqual(returned(5))
   })
 
-  it("is refused where the key is none", async () => {
+  it("is refused if the key is empty or too long", async () => {
     const ann = start()
     for (const key of ["", "x".repeat(256)])
       expect(await ann.send(key, "deposit", 5)).toMatchObject({ reason: "InvalidArgument" })

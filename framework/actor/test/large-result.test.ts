@@ -3,7 +3,7 @@ import { ActorError } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { mode, Stage } from "./stage.ts"
 
-/** Small in memory, and twice as long with each level where it is written. */
+/** Returns a value that is small in memory, but whose encoding doubles with each level. */
 function doubled(levels: number): unknown {
   let value: unknown = 1
   for (let i = 0; i < levels; i++) value = [value, value]
@@ -23,21 +23,16 @@ class Twins {
   }
 }
 
-it.each(["give", "refuse"])(
-  "what a command comes to is not written to its end where that is far: %s",
-  (member) => {
-    const stage = new Stage("guarded", Twins)
-    expect(stage.call(Twins, member, 10)).toMatchObject({ _tag: member === "give" ? "Returned" : "Threw" })
-    expect(stage.call(Twins, member, 25)).toEqual({
-      _tag: "Refused",
-      reason: "ResultTooLarge",
-      detail: expect.stringMatching(
-        /its result of more than 4194304 bytes is over the limit of 1048576 bytes/,
-      ),
-    })
-    expect(stage.call(Twins, member, 10)).toMatchObject({ _tag: member === "give" ? "Returned" : "Threw" })
-  },
-)
+it.each(["give", "refuse"])("stops encoding an outcome that is far over the size limit: %s", (member) => {
+  const stage = new Stage("guarded", Twins)
+  expect(stage.call(Twins, member, 10)).toMatchObject({ _tag: member === "give" ? "Returned" : "Threw" })
+  expect(stage.call(Twins, member, 25)).toEqual({
+    _tag: "Refused",
+    reason: "ResultTooLarge",
+    detail: expect.stringMatching(/its result of more than 4194304 bytes is over the limit of 1048576 bytes/),
+  })
+  expect(stage.call(Twins, member, 10)).toMatchObject({ _tag: member === "give" ? "Returned" : "Threw" })
+})
 
 @Replicated({ name: "test/Notes", version: 1, mode })
 class Notes {
@@ -49,7 +44,7 @@ class Notes {
   }
 }
 
-it("an actor whose state is no data refuses commands in a few words, whatever its state holds", () => {
+it("keeps the refusal for non-serializable state short, however large the state is", () => {
   const stage = new Stage("guarded", Notes)
   stage.noteChanges()
   stage.call(Notes, "add", "x".repeat(500_000))

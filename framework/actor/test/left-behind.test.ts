@@ -3,7 +3,7 @@ import { decodeOutcomes, encode, type Mode } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { returned } from "./stage.ts"
 
-it("what goes on after an asynchronous command does not change the actor", async () => {
+it("work that outlives an asynchronous command does not change the actor", async () => {
   const once = {
     kind: "test",
     replicas: 1,

@@ -18,7 +18,7 @@ class Queue {
     return this.jobs.push({ id, tries: 0 })
   }
 
-  /** The job is in `jobs`, too. */
+  /** Aliases a job that is also in `jobs`. */
   @Command()
   fail(id: number): void {
     this.failed = this.jobs.find((job) => job.id === id) ?? null
@@ -51,9 +51,9 @@ class Tree {
   }
 }
 
-describe("where commands are not checked, an actor that could not be restored as it is", () => {
+describe("in guarded mode, an actor whose state would not survive a restore unchanged", () => {
   it.each([["fail"], ["sign"]] as const)(
-    "goes on with all that it had, and as one that was restored: %s",
+    "is repaired without data loss and then behaves like a restored actor: %s",
     (member) => {
       const stage = new Stage("guarded", Queue)
       stage.noteChanges()
@@ -77,7 +77,7 @@ describe("where commands are not checked, an actor that could not be restored as
     },
   )
 
-  it("is frozen where that would be too much: what doubles at each level", () => {
+  it("is frozen if the repaired state would be exponentially large", () => {
     const stage = new Stage("guarded", Tree)
     stage.noteChanges()
     for (let level = 0; level < 50; level++) stage.call(Tree, "grow")

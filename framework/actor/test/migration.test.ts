@@ -23,7 +23,7 @@ class AccountV1 {
   }
 }
 
-/** In cents, from version 2; with a currency, from version 3. */
+/** Version 2 stores cents; version 3 adds a currency. */
 function accountV3(migrations: Migrations): ActorClass {
   @Replicated({ name: "bank/Account", version: 3, mode, migrations })
   class AccountV3 {
@@ -49,8 +49,8 @@ const toCents = ({ euros }: { readonly euros: number }) => ({ cents: BigInt(euro
 const toCurrency: Migration = (state) => ({ history: [state["cents"]], ...state, currency: "EUR" })
 const CHAIN: Migrations = { 1: toCents, 2: toCurrency }
 
-describe.each(["guarded", "checked"] as const)("an actor of an older version, %s,", (determinism) => {
-  it("goes through each version to the class's own when a command needs it", () => {
+describe.each(["guarded", "checked"] as const)("in %s mode, an actor of an older version", (determinism) => {
+  it("is migrated through every version on first use", () => {
     const Account = accountV3(CHAIN)
     const stage = restored(determinism, Account, depositedV1(5, 7))
     expect(stage.callKey(Account, "alice", "look")).toEqual(returned([500n, "EUR", [500n]]))
@@ -58,14 +58,14 @@ describe.each(["guarded", "checked"] as const)("an actor of an older version, %s
     expect(stage.callKey(Account, "carol", "look")).toEqual(returned([0n, "EUR", []]))
   })
 
-  it("begins at its own version, not at the oldest that has a migration", () => {
+  it("starts migrating from its stored version, not from the oldest migration", () => {
     const Account = accountV3({ 1: () => raise(new Error("of version 2")), 2: toCurrency })
     const row: ActorRow = { type: "bank/Account", key: "alice", bytes: rowOf(2, { cents: 9n }) }
     const stage = restored(determinism, Account, [row])
     expect(stage.callKey(Account, "alice", "look")).toEqual(returned([9n, "EUR", [9n]]))
   })
 
-  it("keeps its row until then; the next checkpoint has the new version, as of an actor that began with it", () => {
+  it("keeps its row until first use, then is checkpointed like an actor created at the new version", () => {
     const Account = accountV3(CHAIN)
     const rows = depositedV1(5, 7)
     const stage = restored(determinism, Account, rows)
@@ -79,7 +79,7 @@ describe.each(["guarded", "checked"] as const)("an actor of an older version, %s
     expect(migrated[0]?.bytes[0]).toBe(3)
   })
 
-  it("has one digest on all replicas, wherever they began", () => {
+  it("has the same digest on all replicas, whichever checkpoint they started from", () => {
     const Account = accountV3(CHAIN)
     const one = restored(determinism, Account, depositedV1(5, 7))
     const before = one.digest
@@ -92,7 +92,7 @@ describe.each(["guarded", "checked"] as const)("an actor of an older version, %s
     expect(other.digest).toBe(one.digest)
   })
 
-  it("gives its migration fields of its own, to change and to keep", () => {
+  it("passes its migration a copy of the fields, which it may mutate and retain", () => {
     const kept: Array<unknown> = []
     const Account = accountV3({
       1: toCents,
@@ -111,7 +111,7 @@ describe.each(["guarded", "checked"] as const)("an actor of an older version, %s
 
 const proxy = new Proxy({}, { getPrototypeOf: () => raise(new Error("getPrototypeOf")) })
 
-/** What a migration must not do, and what is said of it. */
+/** Invalid migration behaviours, each with the expected message. */
 const MISDEEDS: ReadonlyArray<readonly [what: string, misdeed: () => unknown, said: string | RegExp]> = [
   ["throws", () => raise(new RangeError("for the operator's eyes")), "threw RangeError. The actor"],
   ["throws a text", () => raise("text"), "threw something that is no Error. The actor"],
@@ -131,61 +131,67 @@ const MISDEEDS: ReadonlyArray<readonly [what: string, misdeed: () => unknown, sa
   ],
 ]
 
-describe.each(["guarded", "checked"] as const)("an actor whose migration fails, %s,", (determinism) => {
-  it.each(MISDEEDS)("because it %s, is frozen, with the reason", (_, misdeed, said) => {
-    const Account = accountV3(failing(misdeed))
-    const stage = restored(determinism, Account, depositedV1(5, 7))
-    const detail = refused(stage.callKey(Account, "alice", "deposit", 1n))
-    expect(detail).toContain("bank/Account: its migration from version 2 to 3 ")
-    expect(detail).toContain(said)
-    expect(detail).toMatch(
-      /The actor stays as it was, of version 1, .*: correct the migration, give the class its next version/,
-    )
-    expect(refused(stage.callKey(Account, "alice", "look"))).toBe(detail)
-    expect(stage.actors.takeUncaught()).toMatchObject([{ target: "bank/Account/migrations", seq: 1 }])
-  })
+describe.each(["guarded", "checked"] as const)(
+  "in %s mode, an actor whose migration fails",
+  (determinism) => {
+    it.each(MISDEEDS)("because it %s is frozen, with the reason", (_, misdeed, said) => {
+      const Account = accountV3(failing(misdeed))
+      const stage = restored(determinism, Account, depositedV1(5, 7))
+      const detail = refused(stage.callKey(Account, "alice", "deposit", 1n))
+      expect(detail).toContain("bank/Account: its migration from version 2 to 3 ")
+      expect(detail).toContain(said)
+      expect(detail).toMatch(
+        /The actor stays as it was, of version 1, .*: correct the migration, give the class its next version/,
+      )
+      expect(refused(stage.callKey(Account, "alice", "look"))).toBe(detail)
+      expect(stage.actors.takeUncaught()).toMatchObject([{ target: "bank/Account/migrations", seq: 1 }])
+    })
 
-  it.each(MISDEEDS)("because it %s, keeps its row, which a corrected build reads", (_, misdeed) => {
-    const rows = depositedV1(5, 7)
-    const Account = accountV3(failing(misdeed))
-    const stage = restored(determinism, Account, rows)
-    const { digest } = stage
-    stage.callKey(Account, "alice", "deposit", 1n)
-    expect(stage.digest).toBe(digest)
-    expect(stage.takeChanges(1)).toEqual(rows.slice(0, 1))
-    const Corrected = accountV3(CHAIN)
-    const corrected = restored(determinism, Corrected, rows)
-    expect(corrected.callKey(Corrected, "alice", "look")).toEqual(returned([500n, "EUR", [500n]]))
-  })
+    it.each(MISDEEDS)("because it %s keeps its row for a corrected build", (_, misdeed) => {
+      const rows = depositedV1(5, 7)
+      const Account = accountV3(failing(misdeed))
+      const stage = restored(determinism, Account, rows)
+      const { digest } = stage
+      stage.callKey(Account, "alice", "deposit", 1n)
+      expect(stage.digest).toBe(digest)
+      expect(stage.takeChanges(1)).toEqual(rows.slice(0, 1))
+      const Corrected = accountV3(CHAIN)
+      const corrected = restored(determinism, Corrected, rows)
+      expect(corrected.callKey(Corrected, "alice", "look")).toEqual(returned([500n, "EUR", [500n]]))
+    })
 
-  it("answers alike on a replica that began later: the reason has no position in it", () => {
-    const Account = accountV3(failing(() => Date.now()))
-    const [one, other] = [restored(determinism, Account, depositedV1(5, 7)), new Stage(determinism, Account)]
-    one.callKey(Account, "alice", "look")
-    for (let i = 0; i < 3; i++) other.callKey(Account, "carol", "look")
-    restore(other.actors, depositedV1(5, 7))
-    expect(other.callKey(Account, "alice", "look")).toEqual(one.callKey(Account, "alice", "look"))
-  })
+    it("gives the same refusal on a replica that started later: the reason contains no position", () => {
+      const Account = accountV3(failing(() => Date.now()))
+      const [one, other] = [
+        restored(determinism, Account, depositedV1(5, 7)),
+        new Stage(determinism, Account),
+      ]
+      one.callKey(Account, "alice", "look")
+      for (let i = 0; i < 3; i++) other.callKey(Account, "carol", "look")
+      restore(other.actors, depositedV1(5, 7))
+      expect(other.callKey(Account, "alice", "look")).toEqual(one.callKey(Account, "alice", "look"))
+    })
 
-  it("is told to the operator, with the error, once", () => {
-    const error = new RangeError("for the operator's eyes")
-    const Account = accountV3(failing(() => raise(error)))
-    const stage = restored(determinism, Account, depositedV1(5, 7))
-    for (let i = 0; i < 2; i++) stage.callKey(Account, "alice", "look")
-    expect(stage.actors.takeUncaught()).toEqual([{ target: "bank/Account/migrations", seq: 1, error }])
-  })
+    it("is reported to the operator once, with the error", () => {
+      const error = new RangeError("for the operator's eyes")
+      const Account = accountV3(failing(() => raise(error)))
+      const stage = restored(determinism, Account, depositedV1(5, 7))
+      for (let i = 0; i < 2; i++) stage.callKey(Account, "alice", "look")
+      expect(stage.actors.takeUncaught()).toEqual([{ target: "bank/Account/migrations", seq: 1, error }])
+    })
 
-  it("leaves the others alone", () => {
-    const migrations: Migrations = {
-      ...CHAIN,
-      1: ({ euros }) => (euros === 5 ? raise(new Error()) : toCents({ euros: Number(euros) })),
-    }
-    const Account = accountV3(migrations)
-    const stage = restored(determinism, Account, depositedV1(5, 7))
-    expect(refused(stage.callKey(Account, "alice", "look"))).toContain("from version 1 to 2 threw Error.")
-    expect(stage.callKey(Account, "bob", "look")).toEqual(returned([700n, "EUR", [700n]]))
-  })
-})
+    it("does not affect other actors", () => {
+      const migrations: Migrations = {
+        ...CHAIN,
+        1: ({ euros }) => (euros === 5 ? raise(new Error()) : toCents({ euros: Number(euros) })),
+      }
+      const Account = accountV3(migrations)
+      const stage = restored(determinism, Account, depositedV1(5, 7))
+      expect(refused(stage.callKey(Account, "alice", "look"))).toContain("from version 1 to 2 threw Error.")
+      expect(stage.callKey(Account, "bob", "look")).toEqual(returned([700n, "EUR", [700n]]))
+    })
+  },
+)
 
 describe("a migration that runs twice", () => {
   it("freezes the actor when its results differ", () => {
@@ -208,8 +214,8 @@ describe("a migration that runs twice", () => {
   })
 })
 
-describe("a checkpoint is refused by a build", () => {
-  it("that is older than it: nothing is read, and nothing guessed", () => {
+describe("a build rejects a checkpoint", () => {
+  it("written by a newer class version", () => {
     const stage = new Stage("guarded", AccountV1)
     const newer: ActorRow = { type: "bank/Account", key: "alice", bytes: rowOf(3, { cents: 5n }) }
     expect(() => restore(stage.actors, [newer])).toThrow(
@@ -225,13 +231,13 @@ describe("a checkpoint is refused by a build", () => {
   it.each([
     [accountV3({}), 3],
     [accountV3({ 2: toCurrency }), 2],
-  ])("whose migrations begin after it", (Account, oldest) => {
+  ])("older than its oldest migration", (Account, oldest) => {
     expect(() => restore(new Stage("guarded", Account).actors, depositedV1(5, 7))).toThrow(
       `bank/Account and version 1, and the oldest that this build can read is ${oldest}. Nothing was executed, and the checkpoint is as it was; start a build of its class with a migration from version 1.`,
     )
   })
 
-  it("that does not have the class", () => {
+  it("with an actor type that it does not host", () => {
     const stage = new Stage("guarded", account())
     expect(() => restore(stage.actors, depositedV1(5, 7))).toThrow(
       "the checkpoint has an actor of type bank/Account which is not hosted here. Nothing was executed",
@@ -239,14 +245,14 @@ describe("a checkpoint is refused by a build", () => {
   })
 })
 
-describe("an actor that was frozen because its state was no data", () => {
+describe("an actor frozen because of non-serializable state", () => {
   const frozen: ActorRow = {
     type: "bank/Account",
     key: "alice",
     bytes: frozenRow(1, "state.x is a function"),
   }
 
-  it("stays so in a later version, whatever that can read: there is no state to migrate", () => {
+  it("stays frozen in any later version, as there is no state to migrate", () => {
     const Account = accountV3({})
     const stage = restored("guarded", Account, [frozen])
     expect(refused(stage.callKey(Account, "alice", "look"))).toBe("state.x is a function")
@@ -254,7 +260,7 @@ describe("an actor that was frozen because its state was no data", () => {
     expect(stage.actors.takeUncaught()).toEqual([])
   })
 
-  it("is not read by an older build", () => {
+  it("is rejected by an older build", () => {
     const newer = { ...frozen, bytes: frozenRow(4, "state.x is a function") }
     expect(() => restore(new Stage("guarded", accountV3({})).actors, [newer])).toThrow(
       "and version 4, and this",
@@ -262,7 +268,7 @@ describe("an actor that was frozen because its state was no data", () => {
   })
 })
 
-describe("a class is refused, with its name and the remedy, when its", () => {
+describe("a class is rejected, with its name and a remedy, when its", () => {
   const one = (): object => ({})
   it.each([
     [
@@ -311,14 +317,14 @@ describe("a class is refused, with its name and the remedy, when its", () => {
     expect(complaint(account({ version, migrations }))).toMatch(expected)
   })
 
-  it("not when they are whole, or there are none", () => {
+  it("migrations are invalid, but not when they are complete or absent", () => {
     for (const migrations of [undefined, {}, { 3: one }, { 3: one, 2: one }, { 1: one, 2: one, 3: one }])
       expect(complaint(account({ version: 4, migrations }))).toBe("accepted")
   })
 })
 
-describe("the type of migrations", () => {
-  it("takes the shape of the earlier version, and data alone is returned", () => {
+describe("the Migrations type", () => {
+  it("accepts the earlier version's shape and requires serializable results", () => {
     expectTypeOf<{ 1: (state: { readonly euros: number }) => { cents: bigint } }>().toExtend<Migrations>()
     expectTypeOf<{ 1: () => { list: ReadonlyArray<Map<string, Date>> } }>().toExtend<Migrations>()
     expectTypeOf<{ 1: () => Promise<{ cents: bigint }> }>().not.toExtend<Migrations>()
@@ -326,7 +332,7 @@ describe("the type of migrations", () => {
     expectTypeOf<{ 1: () => void }>().not.toExtend<Migrations>()
   })
 
-  it("may have interfaces in it, before and after", () => {
+  it("accepts interfaces in parameters and results", () => {
     interface Line {
       readonly pieces: number
     }
@@ -338,12 +344,12 @@ describe("the type of migrations", () => {
   })
 })
 
-/** A second step that misbehaves. */
+/** Returns migrations whose second step misbehaves. */
 function failing(misdeed: () => unknown): Migrations {
   return { ...CHAIN, 2: misdeed as () => object } as unknown as Migrations
 }
 
-/** The rows of a checkpoint in which version 1 left alice and bob with so many euros. */
+/** Returns version 1 checkpoint rows for alice and bob, with the given balances in euros. */
 function depositedV1(alice: number, bob: number): ReadonlyArray<ActorRow> {
   const stage = new Stage("guarded", AccountV1)
   stage.noteChanges()

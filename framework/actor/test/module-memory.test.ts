@@ -2,7 +2,7 @@ import { Command, Query, Replicated } from "@lockstep/actor"
 import { describe, expect, it } from "vitest"
 import { mode, returned, Stage } from "./stage.ts"
 
-/** Beside the class, as it is often done: what was computed once need not be computed again. */
+/** A module-level cache, as is common in application code. */
 const totals = new Map<string, number>()
 const rates = { eur: 1, usd: 2 }
 const squares = new Map<number, number>()
@@ -30,8 +30,8 @@ class Order {
   }
 }
 
-describe("what a module remembers beside a class", () => {
-  it("is refused where a replica that was just started would answer something else", () => {
+describe("module-level state", () => {
+  it("makes a call fail if a freshly started replica would return a different result", () => {
     const stage = new Stage("checked", Order)
     stage.call(Order, "add", 1)
     expect(stage.call(Order, "total")).toEqual(returned(2))
@@ -39,13 +39,13 @@ describe("what a module remembers beside a class", () => {
     expect(stage.call(Order, "total")).toMatchObject({ _tag: "Refused", reason: "Nondeterminism" })
   })
 
-  it("may be what would come to the same if it were not there", () => {
+  it("is allowed as a cache that does not affect results", () => {
     const stage = new Stage("checked", Order)
     for (const n of [2, 3, 2]) expect(stage.call(Order, "squared", n)).toEqual(returned(n * n))
     expect(squares.size).toBe(2)
   })
 
-  it("is not there yet where a program hosts its classes while it is loaded", () => {
+  it("may be initialized after its module has started hosting the class", () => {
     @Replicated({ name: "Early", version: 1, mode })
     class Early {
       @Query()

@@ -21,7 +21,7 @@ class Notes {
   }
 }
 
-/** A stage whose actors leave memory as soon as they may. */
+/** A stage that evicts actors as early as possible. */
 class Forgetful {
   readonly stage = new Stage("guarded", Notes)
   readonly rows = new Map<string, Uint8Array>()
@@ -58,8 +58,8 @@ const step = fc.oneof(
   fc.constant({ do: "rest" as const }),
 )
 
-describe("an actor that left memory", () => {
-  it("answers like one that stayed, after any sequence of commands and checkpoints", () => {
+describe("an evicted actor", () => {
+  it("behaves like a resident one, for any sequence of commands and checkpoints", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), fc.constantFrom(0, 1500, 1e9), (steps, bytesMax) => {
         const forgetful = new Forgetful(bytesMax)
@@ -76,7 +76,7 @@ describe("an actor that left memory", () => {
     )
   })
 
-  it("is really gone, and comes back when a command needs it", () => {
+  it("leaves memory, and is reloaded when a command needs it", () => {
     const forgetful = new Forgetful(0)
     for (let i = 0; i < 50; i++) forgetful.stage.callKey(Notes, `key ${i}`, "add", "line")
     expect(forgetful.stage.actors.resident).toBe(50)
@@ -86,7 +86,7 @@ describe("an actor that left memory", () => {
     expect([forgetful.stage.actors.resident, forgetful.stage.actors.size]).toEqual([1, 50])
   })
 
-  it("stays while it has changes that no checkpoint holds", () => {
+  it("loses no changes made after the checkpoint", () => {
     const forgetful = new Forgetful(0)
     forgetful.stage.callKey(Notes, "a", "add", "one")
     for (const { type, key: name, bytes } of forgetful.stage.takeChanges(1))
@@ -99,7 +99,7 @@ describe("an actor that left memory", () => {
     })
   })
 
-  it("is in the next checkpoint as it is, where it went to sleep before that", () => {
+  it("is in the next checkpoint unchanged if it was deactivated earlier", () => {
     const [forgetful, plain] = [new Forgetful(0), new Forgetful(0)]
     for (const { stage } of [forgetful, plain]) stage.callKey(Notes, "a", "add", "one")
     forgetful.rest()
@@ -107,7 +107,7 @@ describe("an actor that left memory", () => {
     expect(forgetful.rows).toEqual(plain.rows)
   })
 
-  it("is not begun anew where its row is damaged: the command is not executed", () => {
+  it("is not recreated empty if its row is damaged: the command is not executed", () => {
     const stage = new Stage("guarded", Notes)
     const read = (): never => {
       throw new Malformed("damaged")

@@ -2,7 +2,7 @@ import { runInThisContext } from "node:vm"
 import { describe, expect, it } from "vitest"
 import { findPrivateField } from "../src/private-field.ts"
 
-/** A class as it is written here, seen by no compiler. */
+/** Evaluates class source text without a compiler. */
 function parse(text: string): new () => object {
   return runInThisContext(`(${text})`) as new () => object
 }
@@ -32,7 +32,7 @@ describe("a #private field is found", () => {
     expect(findPrivateField(parse(text))).toBe(name)
   })
 
-  it("in a class that is extended", () => {
+  it("in a base class", () => {
     class Base {
       #secret = 1
       read(): number {
@@ -43,7 +43,7 @@ describe("a #private field is found", () => {
     expect(findPrivateField(Extended)).toBe("#secret")
   })
 
-  it("in what compilers make of it for older targets", () => {
+  it("in compiler output for older targets", () => {
     const typescript = "class A { constructor() { _A_instances.add(this); _A_balance.set(this, 0) } }"
     const esbuild =
       "class A { constructor() { __privateAdd(this, _A_instances); __privateAdd(this, _b, 0) } }"

@@ -75,14 +75,14 @@ class Shop {
   }
 }
 
-describe("an argument of which its schema makes an instance", () => {
-  it("arrives as one, made of its fields by the same schema: of Effect, and of Zod", () => {
+describe("an argument whose schema builds a class instance", () => {
+  it("is rebuilt from its fields by the same Effect or Zod schema", () => {
     expect(call(Shop, "pay", new Money({ cents: 250 }), 2)).toEqual(returned(5))
     expect(call(Shop, "pay", { cents: 250 })).toEqual(returned(2.5))
     expect(call(Shop, "distance", new Point({ x: 3, y: 4 }))).toEqual(returned(5))
   })
 
-  it("arrives as one where one replica executes, too", () => {
+  it("is also rebuilt when a single replica executes", () => {
     const encoded = encodeArguments(memberOf(Shop, "pay"), [new Money({ cents: 250 }), 2])
     const executor = new Executor({
       definitions: defineActors([Shop]),
@@ -105,12 +105,12 @@ describe("an argument of which its schema makes an instance", () => {
     expect.assertions(1)
   })
 
-  it("may have it anywhere inside, beside other arguments and the context", () => {
+  it("may hold nested instances, alongside other arguments and the context", () => {
     const prices = [new Money({ cents: 100 }), new Money({ cents: 50 })]
     expect(call(Shop, "order", { prices, at: new Date(7) }, "alice")).toEqual(returned("1+0.5 7 true"))
   })
 
-  it("is refused by the caller where the schema would not make it again", () => {
+  it("is rejected by the caller if the schema would not rebuild it", () => {
     for (const value of [new Money({ cents: 1 }), Option.some(1), Promise.resolve(1), new Error("x")])
       expect(() => call(Shop, "anything", value)).toThrow(InvalidArgument)
     const cyclic: { price: Money; left?: unknown; right?: unknown } = { price: new Money({ cents: 1 }) }
@@ -118,7 +118,7 @@ describe("an argument of which its schema makes an instance", () => {
     expect(() => call(Shop, "anything", cyclic)).toThrow(InvalidArgument)
   })
 
-  it("is refused where its schema has to wait, or throws, and nothing is left behind that rejects", async () => {
+  it("is refused without an unhandled rejection if its schema is asynchronous and throws", async () => {
     const fail = async (): Promise<boolean> => {
       throw new Error("nobody waits")
     }
@@ -132,10 +132,10 @@ describe("an argument of which its schema makes an instance", () => {
     }
     const forged = new Stage("checked", Later).send(Later, "alice", "take", encode([{ cents: 1 }, [0]]))
     expect(forged).toMatchObject({ _tag: "Refused", reason: "InvalidArgument" })
-    await new Promise((resolve) => setImmediate(resolve)) // a rejection that nobody handles fails the run
+    await new Promise((resolve) => setImmediate(resolve)) // an unhandled rejection fails the run
   })
 
-  it("is refused by a replica where it was forged", () => {
+  it("is refused by a replica if its encoding is invalid", () => {
     const send = (...args: ReadonlyArray<unknown>) =>
       new Stage("checked", Shop).send(Shop, "alice", "pay", encode(args))
     expect(send({ cents: 100 }, 1, [0])).toEqual(returned(1))
@@ -145,7 +145,7 @@ describe("an argument of which its schema makes an instance", () => {
   })
 })
 
-describe("a result of which its schema makes an instance", () => {
+describe("a result whose schema builds a class instance", () => {
   const Price = Schema.toStandardSchemaV1(Money)
   const price = new Money({ cents: 250 })
 
@@ -179,23 +179,23 @@ describe("a result of which its schema makes an instance", () => {
     }
   }
 
-  it("arrives as one", () => {
+  it("is rebuilt for the caller", () => {
     expect(call(Prices, "tea")).toEqual(returned({ cents: 250 }))
     expect(call(Prices, "all")).toEqual(returned([{ cents: 250 }, { cents: 250 }]))
     expect(decodeResult(memberOf(Prices, "tea"), { cents: 250 })).toEqual(price)
   })
 
-  it.each(["anything", "twice", "without"])("is refused where no schema would make it again: %s", (name) => {
+  it.each(["anything", "twice", "without"])("is refused if no schema would rebuild it: %s", (name) => {
     expect(call(Prices, name)).toMatchObject({ _tag: "Refused", reason: "ResultUnsupported" })
   })
 })
 
-describe("a schema that takes what cannot be sent", () => {
+describe("the definition check for schemas", () => {
   it.each([
     ["Option", Schema.toStandardSchemaV1(Schema.Option(Schema.String))],
     ["Duration", Schema.toStandardSchemaV1(Schema.Duration)],
     ["Point", z.instanceof(Point)],
-  ])("is refused with its class: %s", (name, schema) => {
+  ])("rejects a schema that takes a non-serializable instance: %s", (name, schema) => {
     class Actor {
       take(value: unknown): boolean {
         return value === null
@@ -212,7 +212,7 @@ describe("a schema that takes what cannot be sent", () => {
     z.instanceof(Uint8Array),
     z.instanceof(Map),
     z.custom<string>(),
-  ])("is none that takes data", (schema) => {
+  ])("accepts a schema that takes serializable data", (schema) => {
     class Actor {
       take(value: unknown): boolean {
         return value === null
@@ -222,7 +222,7 @@ describe("a schema that takes what cannot be sent", () => {
   })
 })
 
-/** As a client encodes it, and a replica executes it. */
+/** Encodes a call as a client does, then executes it as a replica does. */
 function call(actorClass: ActorClass, name: string, ...args: ReadonlyArray<unknown>) {
   const encoded = encodeArguments(memberOf(actorClass, name), args) as ByteSlice // no schema is asynchronous
   return new Stage("checked", actorClass).send(actorClass, "alice", name, bytesOf(encoded))

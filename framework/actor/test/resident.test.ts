@@ -5,10 +5,10 @@ import { describe, expect, it } from "vitest"
 import { Command, defineActor, Replicated } from "@lockstep/actor"
 import { mode, Stage } from "./stage.ts"
 
-describe("an actor in memory", () => {
-  it("does not keep the entry that its first command came in", () => {
+describe("a resident actor", () => {
+  it("does not retain the log entry of its first command", () => {
     setFlagsFromString("--expose-gc")
-    const collect = runInNewContext("gc") as () => void // what that flag adds
+    const collect = runInNewContext("gc") as () => void // exposed by the flag above
     const { actors } = new Stage("guarded", Account)
     const target = actors.find(defineActor(Account).type, "deposit")
     if (typeof target === "string") throw new Error(target)
@@ -45,7 +45,7 @@ class Account {
 
 const FILLER = "f".repeat(50_000)
 
-/** A batch of many commands, the first of which is for this actor. */
+/** Returns the commands of a large batch. The first one targets the actor `key`. */
 function batchOf(key: string) {
   const writer = new BatchWriter()
   writer.add("bank/Account", "deposit", key, encodeShared([1]), undefined)

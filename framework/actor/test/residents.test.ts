@@ -5,7 +5,7 @@ import { RESIDENT_OVERHEAD_BYTES, EvictionQueue } from "../src/eviction-queue.ts
 
 const actors = new Map<string, ResidentActor>()
 
-/** The same one for the same key. */
+/** Returns the same instance for the same key. */
 function actor(key: string): ResidentActor {
   let found = actors.get(key)
   if (found === undefined) actors.set(key, (found = new ResidentActor(actors, key, {})))
@@ -14,7 +14,7 @@ function actor(key: string): ResidentActor {
 
 beforeEach(() => actors.clear())
 
-/** Which of these leave, in which order. */
+/** Evicts, and returns the evicted keys in order. */
 function leaving(residents: EvictionQueue, seq: number, stays: ReadonlyArray<string> = []): Array<string> {
   const left: Array<string> = []
   residents.evict(seq, ({ key }) => {
@@ -25,8 +25,8 @@ function leaving(residents: EvictionQueue, seq: number, stays: ReadonlyArray<str
   return left
 }
 
-describe("the actors in memory", () => {
-  it("leave when there are too many bytes of them, the one that a checkpoint held first going first", () => {
+describe("the eviction queue", () => {
+  it("evicts actors over the byte limit, oldest checkpoint first", () => {
     const residents = new EvictionQueue(2 * (1000 + RESIDENT_OVERHEAD_BYTES))
     for (const [seq, key] of ["a", "b", "c", "d"].entries())
       residents.recordCheckpointed(actor(key), 1000, seq)
@@ -34,7 +34,7 @@ describe("the actors in memory", () => {
     expect(leaving(residents, 9)).toEqual([])
   })
 
-  it("stay while the checkpoint that holds them is not on the disk", () => {
+  it("keeps an actor until its checkpoint is on disk", () => {
     const residents = new EvictionQueue(0)
     residents.recordCheckpointed(actor("a"), 1, 3)
     residents.recordCheckpointed(actor("b"), 1, 5)
@@ -42,7 +42,7 @@ describe("the actors in memory", () => {
     expect(leaving(residents, 5)).toEqual(["b"])
   })
 
-  it("are as old as the last checkpoint that held them", () => {
+  it("orders an actor by its latest checkpoint", () => {
     const residents = new EvictionQueue(0)
     residents.recordCheckpointed(actor("a"), 1, 1)
     residents.recordCheckpointed(actor("b"), 1, 1)
@@ -50,14 +50,14 @@ describe("the actors in memory", () => {
     expect(leaving(residents, 1)).toEqual(["b"])
   })
 
-  it("stay as long as they are needed, and others go", () => {
+  it("skips actors that are in use and evicts the others", () => {
     const residents = new EvictionQueue(0)
     for (const key of ["a", "b", "c"]) residents.recordCheckpointed(actor(key), 1, 1)
     expect(leaving(residents, 1, ["a", "c"])).toEqual(["b"])
     expect(leaving(residents, 1)).toEqual(["a", "c"])
   })
 
-  it("never need more than they may, once their checkpoints are on the disk", () => {
+  it("stays within the byte limit once all checkpoints are on disk", () => {
     const kept = fc.array(fc.tuple(fc.constantFrom("a", "b", "c", "d", "e", "f"), fc.nat(2000)), {
       maxLength: 40,
     })

@@ -41,7 +41,7 @@ class Plain extends Items {}
 
 describe("rollback", () => {
   it.each(["guarded", "checked"] as const)(
-    "leaves the state of a replica that never saw the failed commands, %s",
+    "leaves the same state as if the failed commands had never run (%s)",
     (determinism) => {
       const step = fc.oneof(
         { arbitrary: fc.nat(30), weight: 30 },
@@ -71,7 +71,7 @@ describe("rollback", () => {
     },
   )
 
-  it("uses outcome format 2 only for clients that read it, also in a remembered answer", () => {
+  it("uses outcome format 2 only for clients that support it, also for a stored idempotent outcome", () => {
     const stage = new Stage("guarded", Atomic)
     const calls = () => [
       stage.send(Atomic, "a", "add", encode({ args: [0], key: "k" })),
@@ -87,8 +87,8 @@ describe("rollback", () => {
   })
 })
 
-describe("an entry of an earlier release", () => {
-  it("is executed by the rules that it was answered under", () => {
+describe("a log entry from an earlier release", () => {
+  it("is replayed with the semantics of that release", () => {
     const stage = new Stage("guarded", Plain)
     stage.semantics = LEGACY_SEMANTICS_VERSION
     stage.callKey(Plain, "read", "count")
@@ -114,7 +114,7 @@ describe("a primary's savepoint", () => {
     expect(typeof restore === "function" && restore()).toEqual(stateOf())
   })
 
-  it("names state that is not data, and bounds the copying of one batch", () => {
+  it("reports the path of non-serializable state, and limits the bytes copied per batch", () => {
     const savepoints = new Savepoints(undefined, undefined)
     expect(savepoints.take(defineActor(Atomic), { pattern: /a/ }, undefined)).toMatchObject({
       path: "state.pattern",

@@ -2,8 +2,8 @@ import { type ActorRowSource, Command, defineActor, Query, Replicated } from "@l
 import { describe, expect, it } from "vitest"
 import { mode, Stage } from "./stage.ts"
 
-describe("an actor that has something in common with others", () => {
-  it("is refused where that is what its fields begin with", () => {
+describe("an actor that shares state with other code", () => {
+  it("is rejected if a field initializer is a shared object", () => {
     const DEFAULTS = { currency: "EUR", tags: new Array<string>() }
     @Replicated({ name: "Shop", version: 1, mode })
     class Shop {
@@ -16,7 +16,7 @@ describe("an actor that has something in common with others", () => {
     expect(() => defineActor(Shop)).toThrow(/^Shop: all its instances share what state\.settings is\./)
   })
 
-  it("is refused however deep that stands", () => {
+  it("is rejected if the shared object is nested", () => {
     const TAGS = new Array<string>()
     @Replicated({ name: "Shelf", version: 1, mode })
     class Shelf {
@@ -31,7 +31,7 @@ describe("an actor that has something in common with others", () => {
     )
   })
 
-  it("answers alike whether it has left memory or not, or its command is refused", () => {
+  it("returns the same outcome whether or not it was evicted", () => {
     const EMPTY: Array<string> = []
     @Replicated({ name: "Cart", version: 1, mode })
     class Cart {
@@ -46,7 +46,7 @@ describe("an actor that has something in common with others", () => {
       }
     }
     const play = (bytesMax: number) => {
-      EMPTY.length = 0 // each replica is a process of its own
+      EMPTY.length = 0 // each replica is a separate process
       const rows = new Map<string, Uint8Array>()
       const shelf: ActorRowSource = { read: (_, key) => rows.get(key), rows: () => [] }
       const stage = new Stage("checked", Cart)
@@ -61,7 +61,7 @@ describe("an actor that has something in common with others", () => {
     expect(play(0)).toEqual(play(1e9))
   })
 
-  it("is not changed in silence by what a synchronous command has left behind", async () => {
+  it("detects a mutation by a callback that outlived a synchronous command", async () => {
     const rate = async () => 2
     @Replicated({ name: "Basket", version: 1, mode })
     class Basket {
@@ -81,7 +81,7 @@ describe("an actor that has something in common with others", () => {
     const revived = new Stage("checked", Basket)
     for (const row of stage.takeChanges(1)) revived.actors.restore(row)
     await new Promise((resolve) => setTimeout(resolve, 5))
-    // one that was revived would answer 0
+    // A restored actor would return 0.
     expect(stage.call(Basket, "sum")).toMatchObject({
       reason: "Nondeterminism",
       detail: expect.stringContaining("has changed since its last command"),

@@ -24,10 +24,10 @@ export const mode: Mode = {
   traits: { executes: "all", decides: "votes", reads: ["linearizable"] },
 }
 
-/** The time of the first command, milliseconds; each command is one later. */
+/** Base of the log time, in ms. Each command adds 1 ms. */
 export const START_MS = 1_700_000_000_000
 
-/** The actors of one replica, called one command at a time, without a log. */
+/** One replica's actors, called one command at a time without a log. */
 export class Stage {
   readonly actors: ActorTable
   client = "client"
@@ -44,13 +44,13 @@ export class Stage {
     return (this.#changes = this.actors.trackChanges(...how))
   }
 
-  /** All rows of a checkpoint at this position. */
+  /** Returns the changed rows for a checkpoint at `seq`. */
   takeChanges(seq: number): ReadonlyArray<ActorRow> {
     this.#changes?.mark(seq)
     return this.#changes?.take() ?? []
   }
 
-  /** The log's clock goes on. */
+  /** Advances the log time. */
   pass(ms: number): void {
     this.#passedMs += ms
   }
@@ -67,7 +67,7 @@ export class Stage {
     return this.send(actorClass, key, member, encode(args))
   }
 
-  /** As `callKey`, with whatever bytes the envelope held. */
+  /** Like `callKey`, but takes the raw argument bytes. */
   send(actorClass: ActorClass, key: string, member: string, args: Buffer): Outcome {
     const target = this.actors.find(defineActor(actorClass).type, member, this.semantics)
     if (typeof target === "string") throw new Error(target)

@@ -1,9 +1,9 @@
 import { type ActorClass, Command, defineActor, DefinitionError, Replicated } from "@lockstep/actor"
 import { mode } from "./stage.ts"
 
-// Classes as they come from a compiler that checks nothing.
+// Helpers that build actor classes without type checking.
 
-/** What `define` has to say. */
+/** Returns the error message of `defineActor`, or "accepted". */
 export function complaint(actorClass: ActorClass): string {
   let error: unknown
   try {
@@ -36,7 +36,7 @@ export interface Options {
   readonly returns?: unknown
 }
 
-/** The class, decorated, and one of its methods. */
+/** Decorates the class and, optionally, one of its methods. */
 export function asActor(
   actorClass: abstract new (...args: Array<never>) => object,
   member?: string,
@@ -54,7 +54,7 @@ export function asActor(
   return unchecked
 }
 
-/** A class of the same name with just this method, decorated. */
+/** Returns a decorated class with the same name and only the given method. */
 export function only(
   actorClass: new () => object,
   member: string,

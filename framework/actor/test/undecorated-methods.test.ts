@@ -50,13 +50,13 @@ class Account extends Ledger {
 }
 
 describe("a method without a decorator", () => {
-  it("helps the others, also from the class that is extended, and may be overridden", () => {
+  it("can be called by commands, inherited and overridden", () => {
     const stage = new Stage("checked", Account)
     expect(stage.call(Account, "deposit", 5)).toEqual(returned(5))
     expect(stage.call(Account, "last")).toEqual(returned("DEPOSIT"))
   })
 
-  it("is none that a client has, or a replica executes", () => {
+  it("is not listed by the client or executed by a replica", () => {
     const { client, sent } = connect()
     expect(Object.keys(client)).toEqual(["deposit", "last"])
     expect([...defineActor(Account).members.keys()]).toEqual(["deposit", "last"])
@@ -64,7 +64,7 @@ describe("a method without a decorator", () => {
     expect(sent).toEqual([])
   })
 
-  it("tells who calls it that the decorator is missing, and nothing is sent", async () => {
+  it("rejects a client call without sending, and says that the decorator is missing", async () => {
     const { client, sent } = connect()
     const called = client.forgotten()
     await expect(called).rejects.toBeInstanceOf(InvalidArgument)
@@ -74,13 +74,13 @@ describe("a method without a decorator", () => {
     expect(sent).toEqual([])
   })
 
-  it("is not there where the language would call it by itself", () => {
+  it("is absent from the client if JavaScript calls it implicitly, like toJSON", () => {
     const { client } = connect()
     expect(JSON.stringify(client)).toBe("{}")
     expect(Object.getOwnPropertyNames(client)).toEqual(["deposit", "last", "format", "forgotten", "book"])
   })
 
-  it("is in the client's type where it is public: the compiler cannot see decorators", () => {
+  it("is in the client type if it is public, because types cannot see decorators", () => {
     expectTypeOf<keyof ActorClient<Account>>().toEqualTypeOf<"deposit" | "last" | "forgotten" | "toJSON">()
   })
 })

@@ -39,7 +39,7 @@ const Shape = z.discriminatedUnion("is", [
   z.object({ is: z.literal("line"), n: z.int() }),
 ])
 
-describe("a replica's validation", () => {
+describe("replica-side validation", () => {
   it.each<[string, StandardSchemaV1, unknown, unknown]>([
     ["a refinement", z.int().refine((n) => n % 2 === 0), 2, 3],
     ["a custom type", z.custom((n) => n === 1 || undefined), 1, 2],
@@ -116,11 +116,11 @@ describe("a replica's validation", () => {
     expect([send({ at: 1 }), send({}), send()]).toMatchObject([returned({ at: 1 }), refused, refused])
   })
 
-  it("runs the whole schema once for an argument that the caller does not know", () => {
+  it("runs the full schema once for an omitted argument", () => {
     expect(echoOf(double.prefault(2)).send()).toEqual(returned(4))
   })
 
-  it("gives the method a value of its own to change", () => {
+  it("gives the method its own mutable copy", () => {
     const shared: Array<number> = []
     const { send } = echoOf(
       z

@@ -18,15 +18,15 @@ const ask: fc.Arbitrary<VoteRequest> = fc.record({
   wants: fc.constantFrom("bytes", "vote"),
 })
 
-describe("a client's question", () => {
-  it("arrives as it was sent", () => {
+describe("a vote request", () => {
+  it("round-trips", () => {
     const law = fc.property(ask, (asked) => {
       expect(decodeVoteRequest(encodeVoteRequest(asked))).toEqual(asked)
     })
     fc.assert(law)
   })
 
-  it("that nobody sent is malformed, or it asks exactly what its bytes say", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const law = fc.property(forged(ask.map(encodeVoteRequest)), (bytes) => {
       const asked = understood(() => decodeVoteRequest(bytes))
       return asked === undefined || encodeVoteRequest(asked).equals(bytes)
@@ -34,7 +34,7 @@ describe("a client's question", () => {
     fc.assert(law, { numRuns: runs(2000) })
   })
 
-  it("is not taken for one when it is something else", () => {
+  it("is not decoded from another message type or from empty bytes", () => {
     expect(() => decodeVoteRequest(Buffer.from("56016300", "hex"))).toThrow(/not a question of this version/)
     expect(() => decodeVoteRequest(new Uint8Array(0))).toThrow(Malformed)
   })

@@ -16,14 +16,14 @@ function build(parts: Readonly<Record<string, string>>): Build {
   return { digest: code, code, classes, parts: new Map(Object.entries(parts)) }
 }
 
-it("a build arrives as it was sent", () => {
+it("a build round-trips", () => {
   const sent = build({ Node: "24.21.0", "bank/Account.deposit": "3f9c2a1b" })
   const writer = new ByteWriter()
   writeBuild(writer, sent)
   expect(readBuild(new ByteReader(writer.take()))).toEqual(sent)
 })
 
-it("two builds differ in words: digests are left out, versions are not", () => {
+it("build differences show versions but omit digests", () => {
   const before = build({
     Node: "22.19.0",
     "bank/Account.deposit": "3f9c2a1b",

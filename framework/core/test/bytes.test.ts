@@ -5,7 +5,7 @@ import { understood } from "./forgery.ts"
 import { wellFormed } from "./text.ts"
 import { runs } from "./runs.ts"
 
-/** Something to write, and how to read it again. */
+/** A value with the functions that write and read it. */
 const item = fc.oneof(
   fc.nat(255).map((v) => ({ v, write: (w: ByteWriter) => w.byte(v), read: (r: ByteReader) => r.byte() })),
   fc.maxSafeNat().map((v) => ({
@@ -58,8 +58,8 @@ const item = fc.oneof(
   })),
 )
 
-describe("what a ByteWriter wrote", () => {
-  it("a ByteReader reads again, in the same order, to the last byte", () => {
+describe("ByteWriter output", () => {
+  it("is read back by a ByteReader in order, to the last byte", () => {
     const law = fc.property(fc.array(item), fc.constantFrom(1, 7, 4096), (items, capacityBytes) => {
       const writer = new ByteWriter(capacityBytes)
       for (const { write } of items) write(writer)
@@ -71,7 +71,7 @@ describe("what a ByteWriter wrote", () => {
     fc.assert(law, { numRuns: runs(500) })
   })
 
-  it("is found at an offset of another buffer, and not beyond its end", () => {
+  it("is readable at an offset in a larger buffer, but not past its end", () => {
     const law = fc.property(fc.uint8Array(), fc.uint8Array(), fc.uint8Array(), (before, bytes, after) => {
       const all = Uint8Array.from([...before, ...bytes, ...after])
       const view = all.subarray(before.length, before.length + bytes.length)
@@ -84,7 +84,7 @@ describe("what a ByteWriter wrote", () => {
     fc.assert(law)
   })
 
-  it("stays as it was taken, whatever is written next; a view does not", () => {
+  it("survives later writes after take(), but not after view()", () => {
     const writer = new ByteWriter(8)
     writer.string("abc")
     const [taken, view] = [writer.take(), writer.view()]
@@ -93,7 +93,7 @@ describe("what a ByteWriter wrote", () => {
     expect([taken.toString(), view.toString()]).toEqual(["\u0003abc", "\u0003xyz"])
   })
 
-  it("can be taken back, to any length that it had", () => {
+  it("can be truncated to an earlier length", () => {
     const writer = new ByteWriter(2)
     writer.ascii("keep")
     const { length } = writer
@@ -104,7 +104,7 @@ describe("what a ByteWriter wrote", () => {
   })
 })
 
-describe("a number of variable length", () => {
+describe("a varint", () => {
   it.for([
     [0, "00"],
     [127, "7f"],
@@ -113,7 +113,7 @@ describe("a number of variable length", () => {
     [2 ** 31, "8080808008"],
     [2 ** 49, "8080808080808001"],
     [2 ** 53 - 1, "ffffffffffffff0f"],
-  ] as const)("is written in as few bytes as it takes: %i is %s", ([value, hex]) => {
+  ] as const)("uses the fewest bytes: %i is %s", ([value, hex]) => {
     const writer = new ByteWriter()
     writer.varint(value)
     expect(writer.take().toString("hex")).toBe(hex)
@@ -121,7 +121,7 @@ describe("a number of variable length", () => {
   })
 
   it.for(["", "80", "8000", "ffffffffffffff10", "ffffffffffffff8001", "80808080808080808001"])(
-    "is malformed when it is longer, larger or cut off: %s",
+    "is malformed if it is overlong, too large or truncated: %s",
     (hex) => {
       expect(() => new ByteReader(Buffer.from(hex, "hex")).varint()).toThrow(Malformed)
     },
@@ -142,7 +142,7 @@ describe("a ByteReader", () => {
     (reader) => reader.name(ClientId),
   ]
 
-  it("never reads beyond the end, and says nothing but Malformed, whatever the bytes", () => {
+  it("never reads past the end and throws only Malformed, for any bytes", () => {
     const steps = fc.array(fc.nat(reads.length - 1), { minLength: 1, maxLength: 8 })
     const law = fc.property(fc.uint8Array({ maxLength: 32 }), steps, (bytes, which) => {
       const reader = new ByteReader(bytes)
@@ -155,7 +155,7 @@ describe("a ByteReader", () => {
     fc.assert(law, { numRuns: runs(2000) })
   })
 
-  it("reads a text only if writing it gives the same bytes", () => {
+  it("accepts a string only if it re-encodes to the same bytes", () => {
     const law = fc.property(fc.uint8Array({ maxLength: 6 }), (bytes) => {
       const written = Buffer.from([bytes.length, ...bytes])
       const text = understood(() => new ByteReader(written).string())
@@ -166,23 +166,23 @@ describe("a ByteReader", () => {
     fc.assert(law, { numRuns: runs(2000) })
   })
 
-  it("reads the shortest text that is not ASCII", () => {
+  it("is given the first non-ASCII character as UTF-8", () => {
     const writer = new ByteWriter()
     writer.string("\u0080")
     expect(writer.view().toString("hex")).toBe("02c280")
   })
 
-  it("refuses a count that the bytes that follow cannot hold", () => {
+  it("rejects a count larger than the remaining bytes", () => {
     expect(new ByteReader(Uint8Array.of(2, 0, 0)).count()).toBe(2)
     expect(() => new ByteReader(Uint8Array.of(3, 0, 0)).count()).toThrow(/larger than the bytes that follow/)
   })
 
-  it("says which name is none", () => {
+  it("quotes an invalid name in its error", () => {
     const reader = new ByteReader(Buffer.from("\u0003a.b"))
     expect(() => reader.name(ClientId)).toThrow(/^"a\.b" is no ClientId$/)
   })
 
-  it("says how much follows where the end should be", () => {
+  it("reports the number of trailing bytes", () => {
     const reader = new ByteReader(new Uint8Array(5))
     reader.skip(3)
     expect(() => reader.end()).toThrow(/^2 bytes follow the end$/)

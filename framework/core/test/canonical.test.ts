@@ -20,7 +20,7 @@ import { fields, record, same, value } from "./canonical/value.ts"
 import { runs } from "./runs.ts"
 
 describe("canonical bytes", () => {
-  it("give every value back", () => {
+  it("round-trip every value", () => {
     const law = fc.property(value, (original) => same(decode(encode(original)), original))
     fc.assert(law, { numRuns: runs(1500) })
   })
@@ -30,7 +30,7 @@ describe("canonical bytes", () => {
     fc.assert(law, { numRuns: runs(1500) })
   })
 
-  it("keep all small values apart: there are thousands, and no two have the same bytes", () => {
+  it("are distinct for thousands of small values", () => {
     const values = smallValues()
     const seen = new Map<string, CanonicalValue>()
     for (const candidate of values) {
@@ -41,7 +41,7 @@ describe("canonical bytes", () => {
     expect(values.length).toBeGreaterThan(5000)
   })
 
-  it("are the same where many values share a buffer, and stay", () => {
+  it("are the same in a shared buffer, and are not overwritten there", () => {
     const [slices, values]: [Array<ByteSlice>, Array<CanonicalValue>] = [[], []]
     const law = fc.property(
       fc.oneof(value, fc.string({ minLength: 5000, maxLength: 40_000 })),
@@ -57,7 +57,7 @@ describe("canonical bytes", () => {
     for (const [i, slice] of slices.entries()) expect(bytesOf(slice)).toEqual(encode(values[i]))
   })
 
-  it("do not depend on the order in which an object got its keys", () => {
+  it("do not depend on an object's key order", () => {
     const law = fc.property(fields, (object) => {
       const reversed = record(Object.entries(object).toReversed())
       expect(encode(reversed)).toEqual(encode(object))
@@ -65,7 +65,7 @@ describe("canonical bytes", () => {
     fc.assert(law, { numRuns: runs(500) })
   })
 
-  it("do not depend on whether an object has a prototype, or bytes are a Buffer", () => {
+  it("do not depend on an object having a prototype, or on bytes being a Buffer", () => {
     const law = fc.property(fields, fc.uint8Array(), (object, bytes) => {
       expect(encode(record(Object.entries(object), null))).toEqual(encode(object))
       expect(encode(Buffer.from(bytes))).toEqual(encode(bytes))
@@ -73,13 +73,13 @@ describe("canonical bytes", () => {
     fc.assert(law, { numRuns: runs(500) })
   })
 
-  it("keep the order of a Map and of a Set, which an actor can observe", () => {
+  it("preserve Map and Set order, which an actor can observe", () => {
     const [a, b] = [[1, "x"] as const, [2, "y"] as const]
     expect(encode(new Map([a, b]))).not.toEqual(encode(new Map([b, a])))
     expect(encode(new Set([1, 2]))).not.toEqual(encode(new Set([2, 1])))
   })
 
-  it("are the same whatever NaN came of the arithmetic", () => {
+  it("are the same for every NaN bit pattern", () => {
     const bits = new BigUint64Array([0xfff8000000000000n, 0x7ff8000000000001n, 0x7ff0000000000001n])
     for (const nan of new Float64Array(bits.buffer)) {
       expect(encode(nan).toString("hex")).toBe("067ff8000000000000")
@@ -87,7 +87,7 @@ describe("canonical bytes", () => {
     }
   })
 
-  it("are these, in this version and every later one", () => {
+  it("match golden values that must never change", () => {
     const known: ReadonlyArray<readonly [CanonicalValue, string]> = [
       [null, "00"],
       [undefined, "01"],
@@ -117,7 +117,7 @@ describe("canonical bytes", () => {
     }
   })
 
-  it("belong to whoever asked for them: a later value does not overwrite them", () => {
+  it("are not aliased by later encodings or by decoded values", () => {
     const first = encode(["first"])
     encode(["another, and a longer one"])
     expect(decode(first)).toEqual(["first"])
@@ -127,7 +127,7 @@ describe("canonical bytes", () => {
     expect(read).toEqual(new Uint8Array([1, 2, 3]))
   })
 
-  it("follow each other in one writer, and a value that is refused leaves no trace there", () => {
+  it("can be appended to one writer, which a rejected value leaves unchanged", () => {
     const writer = new ByteWriter()
     encodeInto(writer, "before")
     expect(() => encodeInto(writer, [1, { deep: [Symbol("no")] }])).toThrow(Unsupported)
@@ -138,7 +138,7 @@ describe("canonical bytes", () => {
 })
 
 describe("the canonical bytes of a state", () => {
-  it("restore it so that an actor could not tell: values, prototypes, and the order of keys", () => {
+  it("restore values, prototypes and key order exactly", () => {
     const law = fc.property(fields, (state) => {
       const restored = decodeState(encodeState(state))
       return same(restored, state, "in order") && isDeepStrictEqual(restored, state)
@@ -146,7 +146,7 @@ describe("the canonical bytes of a state", () => {
     fc.assert(law, { numRuns: runs(1500) })
   })
 
-  it("are equal for states that are equal in everything, the order of keys included", () => {
+  it("are equal only for equal states, including key order", () => {
     const law = fc.property(fields, fields, (a, b) => {
       const shuffled = record(Object.entries(a).toReversed())
       expect(encodeState(a).equals(encodeState(b))).toBe(same(a, b, "in order"))
@@ -155,7 +155,7 @@ describe("the canonical bytes of a state", () => {
     fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("are those of the fields, whatever class they are of", () => {
+  it("cover the fields and ignore the class", () => {
     class Account {
       balance = 100n
       readonly owner = "alice"
@@ -167,7 +167,7 @@ describe("the canonical bytes of a state", () => {
   })
 })
 
-/** Leaves that could be confused with each other, and every container of one or two of them. */
+/** Returns easily confused leaf values, and every container of one or two of them. */
 function smallValues(): ReadonlyArray<CanonicalValue> {
   const leaves = new Array<CanonicalValue>().concat(
     [undefined, null, false, true, new Date(0), new Date(1), new Date(Number.NaN)],

@@ -21,8 +21,8 @@ function textOf(history: ReadonlyArray<Entry>): string {
   )
 }
 
-describe("the chain of a log", () => {
-  it("is what sha256sum makes of the same bytes, in this version and every later one", () => {
+describe("a log's hash chain", () => {
+  it("matches golden values from sha256sum that must never change", () => {
     const start = genesisChain("bank-0")
     const first = extendChain(start, entryAt(1, 1_700_000_000_000_000_000n, "first"))
     const second = extendChain(first, entryAt(2, 1_700_000_000_000_000_001n, ""))
@@ -33,7 +33,7 @@ describe("the chain of a log", () => {
     ])
   })
 
-  it("is equal for equal histories, and for no others", () => {
+  it("is equal only for equal histories", () => {
     const law = fc.property(entries, entries, (a, b) => {
       expect(chainOf(a)).toBe(chainOf(a.map((one) => ({ ...one, payload: Buffer.from(one.payload) }))))
       expect(chainOf(a) === chainOf(b)).toBe(textOf(a) === textOf(b))
@@ -41,7 +41,7 @@ describe("the chain of a log", () => {
     fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("changes with each part of each entry", () => {
+  it("changes with every field of every entry", () => {
     const law = fc.property(fc.array(entry, { minLength: 1, maxLength: 5 }), fc.nat(), (history, at) => {
       const index = at % history.length
       const old = history[index] ?? entryAt(1, 0n, "")
@@ -59,7 +59,7 @@ describe("the chain of a log", () => {
     fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("changes with the order of entries, and when one is left out or comes twice", () => {
+  it("changes when entries are reordered, dropped or duplicated", () => {
     const [a, b, c] = [entryAt(1, 5n, "a"), entryAt(2, 5n, "b"), entryAt(3, 5n, "c")]
     const histories = [
       [a, b, c],
@@ -75,7 +75,7 @@ describe("the chain of a log", () => {
     expect(new Set(histories.map((history) => chainOf(history))).size).toBe(histories.length)
   })
 
-  it("keeps apart what stands next to each other: a byte does not wander from one part to the next", () => {
+  it("changes when a byte moves between adjacent fields or entries", () => {
     const histories = [
       [entryAt(1, 0n, "ab"), entryAt(2, 0n, "c")],
       [entryAt(1, 0n, "a"), entryAt(2, 0n, "bc")],
@@ -87,7 +87,7 @@ describe("the chain of a log", () => {
     expect(new Set(histories.map((history) => chainOf(history))).size).toBe(histories.length)
   })
 
-  it("begins with the log's own id, so that a log that was made again is another log", () => {
+  it("is seeded with the log id, so a recreated log has a different chain", () => {
     const law = fc.property(fc.string(), fc.string(), entries, (one, other, history) => {
       expect(chainOf(history, one) === chainOf(history, other)).toBe(one === other)
     })

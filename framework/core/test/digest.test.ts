@@ -10,7 +10,7 @@ describe("a digest", () => {
     expect(digest("")).toBe("e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855")
   })
 
-  it("of a text is that of its UTF-8, and of a view that of the bytes it shows", () => {
+  it("covers a string's UTF-8 bytes, and only the visible bytes of a view", () => {
     const law = fc.property(wellFormed, fc.uint8Array(), (text, more) => {
       const bytes = Buffer.from(text)
       const view = Buffer.concat([more, bytes, more]).subarray(more.length, more.length + bytes.length)

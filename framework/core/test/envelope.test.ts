@@ -49,7 +49,7 @@ function fill(writer: BatchWriter, sent: ReadonlyArray<CommandToSend>): BatchWri
 }
 
 describe("a batch", () => {
-  it("arrives as it was sent: every command, in order, with its method, key, arguments and trace", () => {
+  it("round-trips every command in order, with its method, key, arguments and trace", () => {
     const writer = new BatchWriter()
     const law = fc.property(header, commands, (head, sent) => {
       const { methods, traces, commands: received, ...rest } = sealAndDecode(writer, head, sent)
@@ -66,7 +66,7 @@ describe("a batch", () => {
     fc.assert(law, { numRuns: runs(500) })
   })
 
-  it("names each method once, and a trace once for all the commands in a row that have it", () => {
+  it("stores each method once, and a trace once for consecutive commands", () => {
     const law = fc.property(header, commands, (head, sent) => {
       const { methods, traces } = sealAndDecode(new BatchWriter(), head, sent)
       expect(methods).toHaveLength(new Set(sent.map((c) => JSON.stringify([c.type, c.member]))).size)
@@ -76,7 +76,7 @@ describe("a batch", () => {
     fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("is never larger than its writer said, whatever the header will be", () => {
+  it("never exceeds its writer's size estimate, for any header", () => {
     const longest = { client: ClientId("c".repeat(64)), session: SessionId(2 ** 53 - 1) }
     const law = fc.property(commands, (sent) => {
       const writer = fill(new BatchWriter(), sent)
@@ -88,7 +88,7 @@ describe("a batch", () => {
     fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("leaves its writer as new once it is sealed", () => {
+  it("resets its writer when it is sealed", () => {
     const law = fc.property(header, commands, commands, (head, first, second) => {
       const used = fill(new BatchWriter(), first)
       used.seal(head)
@@ -99,8 +99,8 @@ describe("a batch", () => {
   })
 })
 
-describe("the opening of a session", () => {
-  it("arrives as it was sent", () => {
+describe("a session opening", () => {
+  it("round-trips", () => {
     const law = fc.property(header, ({ client, number }) => {
       const opening = decodeEnvelope(encodeSessionOpening({ client, number }))
       expect(opening).toEqual({ _tag: "Opening", client, number })
@@ -109,13 +109,13 @@ describe("the opening of a session", () => {
   })
 })
 
-describe("an envelope that nobody sealed", () => {
+describe("a corrupted envelope", () => {
   const genuine = fc.oneof(
     fc.tuple(header, commands).map(([head, sent]) => fill(new BatchWriter(), sent).seal(head)),
     header.map(encodeSessionOpening),
   )
 
-  it("is malformed, or it says exactly what its bytes say", () => {
+  it("is malformed or re-encodes to the same bytes", () => {
     const counts = { understood: 0, malformed: 0 }
     const law = fc.property(forged(genuine), (bytes) => {
       const envelope = understood(() => decodeEnvelope(bytes))
@@ -126,7 +126,7 @@ describe("an envelope that nobody sealed", () => {
     expect(Math.min(counts.understood, counts.malformed)).toBeGreaterThan(runs(4000) / 10)
   })
 
-  it("is malformed if it is a part of one, or one with something behind it", () => {
+  it("is malformed if it is truncated or has trailing bytes", () => {
     const law = fc.property(genuine, (bytes) => {
       const others: Array<Uint8Array> = [Buffer.concat([bytes, Uint8Array.of(0)])]
       for (let end = 0; end < bytes.length; end++) others.push(bytes.subarray(0, end))
@@ -157,7 +157,7 @@ describe("an envelope that nobody sealed", () => {
     ["a command names a trace that is not there", { commands: [{ ...first, trace: 1 }] }],
   ]
 
-  it.for(broken)("is malformed where %s", ([, change]) => {
+  it.for(broken)("is malformed if %s", ([, change]) => {
     expect(plain(decodeEnvelope(rewritten(valid)))).toEqual(valid)
     expect(() => decodeEnvelope(rewritten({ ...valid, ...change }))).toThrow(Malformed)
   })
@@ -166,7 +166,7 @@ describe("an envelope that nobody sealed", () => {
     expect(() => decodeEnvelope(Buffer.from(hex, "hex"))).toThrow(Malformed)
   })
 
-  it("cannot claim more than it holds: no count is believed beyond the bytes that follow", () => {
+  it("is malformed if a count exceeds the remaining bytes", () => {
     const lie = Buffer.from("ffffffffffffff0f", "hex")
     const start = Buffer.from("4c010163010000", "hex") // client "c", session 1, number 0, settled below 0
     for (const before of ["", "00", "0000"]) {
@@ -186,8 +186,7 @@ function sealAndDecode(
   return envelope
 }
 
-/** The envelope's bytes by the letter of the format, in no other way than field after field. */
-/** A batch whose commands are plain objects: what it is made of, and nothing else. */
+/** A batch whose commands are plain objects with only their encoded fields. */
 type PlainBatch = Omit<Batch, "commands"> & {
   readonly commands: ReadonlyArray<Pick<BatchCommand, "method" | "key" | "args" | "trace">>
 }

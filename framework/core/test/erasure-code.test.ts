@@ -11,13 +11,14 @@ const code = fc
   .map((options) => new ErasureCode(options))
 const bytes = fc.oneof(
   fc.uint8Array({ maxLength: 200 }),
-  // what the end of the bytes could be taken for
+  // bytes that could be mistaken for the end marker and padding
   fc.array(fc.constantFrom(0, END), { maxLength: 40 }).map((array) => Uint8Array.from(array)),
 )
 
 describe("the shards of an erasure code", () => {
-  // testOneEncode of Backblaze's library, and of Klaus Post's; a third column holds the end mark
-  it("have the parity that other libraries compute", () => {
+  // The vectors of testOneEncode in Backblaze's and Klaus Post's libraries. A third column holds the end
+  // marker.
+  it("have the same parity as in other libraries", () => {
     const written = [
       [0, 1, 0],
       [4, 5, 0],
@@ -41,7 +42,7 @@ describe("the shards of an erasure code", () => {
     expect(shards.slice(0, 5).map(([, , third]) => third)).toEqual([0, 0, 0, 0, END])
   })
 
-  it("are the bytes themselves, cut into pieces of one length, and parity", () => {
+  it("are the input split into equal pieces, followed by parity", () => {
     const shards = new ErasureCode({ data: 3, parity: 2 }).encode(Buffer.from("abcdefgh"))
     expect(shards.slice(0, 3).map((shard) => shard.toString("latin1"))).toEqual(["abc", "def", "gh\x80"])
     const law = fc.property(code, bytes, (some, written) => {
@@ -56,7 +57,7 @@ describe("the shards of an erasure code", () => {
     fc.assert(law)
   })
 
-  it("are copies of the bytes where one is enough", () => {
+  it("are copies of the input if there is one data shard", () => {
     const written = Buffer.from("copied")
     const shards = new ErasureCode({ data: 1, parity: 2 }).encode(written)
     expect(shards.map(String)).toEqual(["copied", "copied", "copied"])
@@ -65,8 +66,8 @@ describe("the shards of an erasure code", () => {
   })
 })
 
-describe("any shards that are enough", () => {
-  it("restore the bytes: every choice of every code of up to eight shards", () => {
+describe("decoding from enough shards", () => {
+  it("restores the input for every subset of every code with up to eight shards", () => {
     const written = Buffer.from("a pinch of salt")
     const offending: Array<unknown> = []
     for (let data = 1; data <= 8; data++)
@@ -79,7 +80,7 @@ describe("any shards that are enough", () => {
     expect(offending).toEqual([])
   })
 
-  it("restore the bytes, in whatever order they come, with more than enough too", () => {
+  it("restores the input in any shard order, also with extra shards", () => {
     const law = fc.property(code, bytes, fc.gen(), (some, written, any) => {
       const shards = some.encode(written)
       const indices = shards.map((_, i) => i)
@@ -94,7 +95,7 @@ describe("any shards that are enough", () => {
     [128, 127],
     [2, 253],
     [SHARDS_MAX, 0],
-  ] as const)("restore the bytes of the largest codes: %i and %i", ([data, parity]) => {
+  ] as const)("restores the input for the largest codes: %i data and %i parity shards", ([data, parity]) => {
     const large = new ErasureCode({ data, parity })
     const written = Buffer.from(Uint8Array.from({ length: 1000 }, (_, i) => i * i))
     const shards = large.encode(written)
@@ -102,7 +103,7 @@ describe("any shards that are enough", () => {
     expect(large.decode(pick(shards, last)).equals(written)).toBe(true)
   })
 
-  it("restore something else, or nothing, when one that is used is wrong: its digest is for others to check", () => {
+  it("fails or returns other bytes if a used shard is corrupt, so callers must check a digest", () => {
     const law = fc.property(code, bytes, fc.nat(), (some, written, bit) => {
       const shards = some.encode(written)
       const wrong = bit % some.data
@@ -117,11 +118,11 @@ describe("any shards that are enough", () => {
   })
 })
 
-describe("shards that nobody encoded are malformed", () => {
+describe("shards are malformed", () => {
   const some = new ErasureCode({ data: 3, parity: 2 })
   const shards = some.encode(Buffer.from("abcdefgh"))
 
-  it("when they are too few", () => {
+  it("when there are too few", () => {
     expect(() => some.decode(pick(shards, [0, 4]))).toThrow(
       "2 shards are there, and it takes 3 to restore the bytes",
     )
@@ -139,14 +140,14 @@ describe("shards that nobody encoded are malformed", () => {
   })
 
   it.for(["000000 000000 000000", "800000 000000 000000", "616263 646566 676801", "  "])(
-    "when the bytes do not end where they may: %s",
+    "when the end marker is missing or misplaced: %s",
     (hex) => {
       const given = new Map(hex.split(" ").map((shard, i) => [i, Buffer.from(shard, "hex")]))
       expect(() => some.decode(given)).toThrow("the restored bytes have no end mark: a shard is wrong")
     },
   )
 
-  it("and whatever they are, nothing but Malformed is said; what is read would be written alike", () => {
+  it("unless they re-encode identically, and no other error is thrown", () => {
     const lengths = fc.nat(4).chain((length) => {
       const shard = fc.oneof(
         fc.uint8Array({ minLength: length, maxLength: length }),
@@ -166,7 +167,7 @@ describe("shards that nobody encoded are malformed", () => {
   })
 })
 
-describe("a code is refused, with the number that is wrong,", () => {
+describe("an invalid code is rejected, naming the wrong number,", () => {
   it.for([
     [0, 1, "data must be a whole number from 1, not 0"],
     [1.5, 1, "data must be a whole number from 1, not 1.5"],
@@ -174,12 +175,12 @@ describe("a code is refused, with the number that is wrong,", () => {
     [1, -1, "parity must be a whole number from 0, not -1"],
     [1, undefined as never, "parity must be a whole number from 0, not undefined"],
     [254, 2, "a code has at most 255 shards, not 254 of data and 2 of parity"],
-  ] as const)("with %d and %d", ([data, parity, message]) => {
+  ] as const)("with %d data and %d parity shards", ([data, parity, message]) => {
     expect(() => new ErasureCode({ data, parity })).toThrow(new RangeError(message))
   })
 })
 
-/** All choices of so many of the first `size` indices. */
+/** Returns all combinations of `count` indices below `size`. */
 function choices(count: number, size: number): ReadonlyArray<ReadonlyArray<number>> {
   if (count === 0) return [[]]
   if (size < count) return []

@@ -34,7 +34,7 @@ const undecided = {
   command: { partition: 3, session: 5, number: 8 },
 }
 
-/** Every error, whether the command took effect, and how its message says what happened, that, and what to do. */
+/** Each error with its `tookEffect`, and patterns for the cause, the effect and the remedy in its message. */
 const errors: ReadonlyArray<readonly [string, LockstepError, Effect, ReadonlyArray<RegExp>]> = [
   [
     "InvalidArgument",
@@ -88,9 +88,9 @@ const errors: ReadonlyArray<readonly [string, LockstepError, Effect, ReadonlyArr
   ],
 ]
 
-describe("an error that a call ends with", () => {
+describe("a call error", () => {
   it.for(errors)(
-    "says what happened, whether it took effect, and what to do: %s",
+    "states the cause, whether the command took effect, and the remedy: %s",
     ([tag, error, effect, says]) => {
       expect([error._tag, error.name, error.constructor.name, error.tookEffect]).toEqual([
         tag,
@@ -104,7 +104,7 @@ describe("an error that a call ends with", () => {
     },
   )
 
-  it.for(errors)("speaks of nothing that its reader does not know: %s", ([, error]) => {
+  it.for(errors)("is a clean sentence without implementation details: %s", ([, error]) => {
     expect(error.message).not.toMatch(
       /undefined|null|NaN|\[object|nats|jetstream|effect\/|fiber|\bat .*:\d+/i,
     )
@@ -112,7 +112,7 @@ describe("an error that a call ends with", () => {
     expect(error.message).not.toMatch(/\.\.|\s{2}|\n/)
   })
 
-  it("is told from the others by its tag, with the fields that go with it", () => {
+  it("narrows to its own fields by `_tag`", () => {
     const told = (error: Diverged | InvalidArgument | Overloaded): string => {
       switch (error._tag) {
         case "Diverged":
@@ -130,7 +130,7 @@ describe("an error that a call ends with", () => {
 })
 
 describe("an undecided command", () => {
-  it("keeps who said what, who was silent, and the command that can be retried", () => {
+  it("records the votes, the missing replicas and the command to retry", () => {
     const error = new NoQuorum({ ...undecided, seq: 7 })
     const { needed, testimonies, missing, command, seq } = error
     expect({ detail: undecided.detail, needed, testimonies, missing, command }).toEqual(undecided)
@@ -143,7 +143,7 @@ describe("an undecided command", () => {
     )
   })
 
-  it("of which nobody said anything says so", () => {
+  it("reports when no replica replied", () => {
     const error = new OutcomeUnknown({ ...undecided, testimonies: [], missing: [] })
     expect(error.message).toContain("2 equal votes are needed: no replica was heard.")
   })
@@ -159,12 +159,12 @@ describe("an undecided command", () => {
     [`"${"x".repeat(56)}…`, { _tag: "Returned", value: "x".repeat(1000) }],
     ["error InsufficientFunds", { _tag: "Threw", code: "InsufficientFunds", data: null }],
     ["refused: UnknownMethod", { _tag: "Refused", reason: "UnknownMethod", detail: "" }],
-  ])("shows an outcome in a few words: %s", ([shown, outcome]) => {
+  ])("abbreviates an outcome: %s", ([shown, outcome]) => {
     const error = new Diverged({ ...undecided, testimonies: [testimony(r0, outcome)] })
     expect(error.message).toContain(`r0 answered ${shown} (digest`)
   })
 
-  it("tells answers apart even where they read alike: replicas vote on a whole batch", () => {
+  it("shows digests for outcomes that look equal, because votes cover a whole batch", () => {
     const error = new Diverged({ ...undecided, testimonies: [returned(r0, 1), returned(r1, 1)] })
     const [first, second] = [...error.message.matchAll(/answered 1 \(digest ([0-9a-f]{12})\)/g)].map(
       ([, hex]) => hex,
@@ -173,8 +173,8 @@ describe("an undecided command", () => {
   })
 })
 
-describe("an actor's own error", () => {
-  it("has a code, and data of any kind; its message is the code where nobody wrote one", () => {
+describe("an ActorError", () => {
+  it("has a code and arbitrary data, and its message defaults to the code", () => {
     const short = new ActorError("InsufficientFunds", { balance: 5n })
     expect([short.code, short.data, short.message]).toEqual([
       "InsufficientFunds",

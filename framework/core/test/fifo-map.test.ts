@@ -17,8 +17,8 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   fc.record({ _tag: fc.constant("clear" as const) }),
 )
 
-describe("a map for what comes and goes", () => {
-  it("holds what a Map would", () => {
+describe("a FifoMap", () => {
+  it("behaves like a Map", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
         const fifo = new FifoMap<number>()
@@ -34,7 +34,7 @@ describe("a map for what comes and goes", () => {
     )
   })
 
-  it("lets entries go while it is walked over", () => {
+  it("allows deletion during iteration", () => {
     const fifo = new FifoMap<string>()
     for (const number of [1, 2, 3]) fifo.set(number, `value ${number}`)
     const seen: Array<number> = []
@@ -46,14 +46,14 @@ describe("a map for what comes and goes", () => {
     expect(fifo.size).toBe(0)
   })
 
-  // the second half is why there is such a class: where it fails, V8 has learned, and a Map will do
-  it("keeps nothing of what has left it, where a Map keeps all of it until all of memory is collected", () => {
+  // The second assertion is the reason for this class. If it fails, V8 has improved and a Map will do.
+  it("frees deleted entries in minor collections, whereas a Map retains them until a full one", () => {
     expect(keptBy(new FifoMap<unknown>())).toBeLessThan(0.1)
     expect(keptBy(new Map<number, unknown>())).toBeGreaterThan(0.3)
   })
 })
 
-/** Does it, and yields what it yields. */
+/** Applies a step and returns its result. */
 function taken(fifo: FifoMap<number>, one: Step): unknown {
   switch (one._tag) {
     case "set":
@@ -67,7 +67,7 @@ function taken(fifo: FifoMap<number>, one: Step): unknown {
   }
 }
 
-/** The same with a Map. */
+/** Applies a step to a Map, the reference model. */
 function takenOfMap(map: Map<number, number>, one: Step): unknown {
   switch (one._tag) {
     case "set":
@@ -84,7 +84,7 @@ function takenOfMap(map: Map<number, number>, one: Step): unknown {
   }
 }
 
-/** The share of all bytes that have left it which collections of young objects alone leave behind. */
+/** Returns the fraction of deleted bytes that survive when only minor collections run. */
 function keptBy(map: {
   set(number: number, value: unknown): unknown
   delete(number: number): boolean
@@ -105,7 +105,7 @@ function keptBy(map: {
 }
 
 const ENTRIES = 2048
-/** As many are in it at a time. */
+/** Number of entries in the map at a time. */
 const OPEN = 8
 
 function oldBytes(): number {

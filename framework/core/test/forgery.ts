@@ -1,7 +1,7 @@
 import { Malformed } from "@lockstep/core"
 import fc from "fast-check"
 
-/** Bytes that nobody wrote: made up, or genuine ones that were cut off, lengthened, put together or changed in places. */
+/** Generates corrupted bytes: random, or valid ones that are truncated, extended, spliced or bit-flipped. */
 export function forged(genuine: fc.Arbitrary<Uint8Array>): fc.Arbitrary<Uint8Array> {
   const some = fc.uint8Array({ minLength: 1, maxLength: 8 })
   const at = fc.nat().map((position) => (bytes: Uint8Array) => position % (bytes.length + 1))
@@ -27,7 +27,7 @@ export function forged(genuine: fc.Arbitrary<Uint8Array>): fc.Arbitrary<Uint8Arr
   )
 }
 
-/** The same bytes with one bit changed. */
+/** Returns a copy with one bit flipped. */
 export function flip(bytes: Uint8Array, bit: number): Uint8Array {
   const flipped = Uint8Array.from(bytes)
   const index = (bit >> 3) % Math.max(1, bytes.length)
@@ -35,7 +35,7 @@ export function flip(bytes: Uint8Array, bit: number): Uint8Array {
   return flipped
 }
 
-/** What was read, or undefined where it was malformed. Any other error is a bug, and fails the test. */
+/** Returns the decoded value, or undefined if the input is malformed. Any other error fails the test. */
 export function understood<Value>(read: () => Value): Value | undefined {
   try {
     return read()

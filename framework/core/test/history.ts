@@ -4,7 +4,7 @@ import { expect } from "vitest"
 interface Past {
   readonly id: SessionId
   readonly client: ClientId
-  /** Every batch that was ever executed, in order. */
+  /** Every executed batch, in order. */
   readonly executed: Array<StoredBatchResult>
   floor: number
 }
@@ -15,13 +15,13 @@ interface Range {
 }
 
 /**
- * All that ever happened, forgotten by nobody: the judge of what a session table, which must forget, may say. It knows no
- * more of the table than its documentation says.
+ * Reference model for the session table. It keeps the full history, which the table must trim, and checks the
+ * table against its documented behaviour only.
  */
 export class History {
   readonly #limits: SessionLimits
   readonly opened: Array<Past> = []
-  /** The sessions that must still be there, the longest idle one first. */
+  /** Sessions that the table must still hold, least recently used first. */
   kept: Array<Past> = []
 
   constructor(limits: SessionLimits) {
@@ -47,7 +47,7 @@ export class History {
     if (past?.client === batch.client) past.floor = Math.max(past.floor, batch.settledBelow)
   }
 
-  /** Fails unless this is a right thing to say of this batch. */
+  /** Asserts that `admission` is a valid decision for the batch. */
   judge(
     batch: {
       readonly client: ClientId
@@ -72,7 +72,10 @@ export class History {
     expect(allowed).toContain(admission._tag)
   }
 
-  /** How many bytes of outcomes there is room for, beside those that are found and that the client has not settled. */
+  /**
+   * Returns the remaining capacity for outcomes, in bytes, given the stored results that the client has not
+   * settled.
+   */
   roomFor(
     { session, settledBelow }: { readonly session: SessionId; readonly settledBelow: number },
     find: (number: number) => StoredBatchResult | undefined,
@@ -82,7 +85,7 @@ export class History {
     return Math.max(0, this.#limits.answerBytesMax - bytesOf(unsettled))
   }
 
-  /** What is wrong with what is found, if anything: more than the limits allow, or something that was not answered. */
+  /** Describes a stored result that exceeds the limits or was never recorded. Undefined if there is none. */
   violation(find: (of: Past, number: number) => StoredBatchResult | undefined): string | undefined {
     const { answersMax } = this.#limits
     for (const past of this.opened) {
@@ -101,12 +104,14 @@ export class History {
   #judgeRepeated(past: Past, first: StoredBatchResult, admission: BatchAdmission): void {
     if (admission._tag === "Answered") return expect(admission.answer).toBe(first)
     expect(admission._tag).toBe("Expired")
-    // The newest answers fit: only an older one may have had to go.
+    // The newest results always fit, so only an older one may have been dropped.
     const since = past.executed.slice(past.executed.indexOf(first))
     expect(since.length).toBeGreaterThan(this.#limits.answersMax)
   }
 
-  /** Only after more batches than answers are kept, and only below one that was executed, may it not know any more. */
+  /**
+   * The table may forget a range only after more than `answersMax` batches, and only below an executed one.
+   */
   #hasForgotten(past: Past, range: Range): boolean {
     const { executed } = past
     return (

@@ -7,12 +7,12 @@ const names = { GroupName, ReplicaId, ClientId }
 const numbers = { Partition, SessionId, Epoch }
 
 describe.for(Object.entries(names))("a %s", ([, make]) => {
-  it("is a token of a NATS subject, and stays the text that it was", () => {
+  it("accepts a NATS subject token unchanged", () => {
     const law = fc.property(fc.stringMatching(/^[A-Za-z0-9_-]{1,64}$/), (text) => make(text) === text)
     fc.assert(law)
   })
 
-  it("is no text with any other character, which would change where a message goes", () => {
+  it("rejects any other character, which could reroute a message", () => {
     const token = fc.stringMatching(/^[A-Za-z0-9_-]{0,20}$/)
     const wrong = character.filter((one) => !/[A-Za-z0-9_-]/.test(one))
     const law = fc.property(token, wrong, token, (head, one, tail) => {
@@ -23,14 +23,14 @@ describe.for(Object.entries(names))("a %s", ([, make]) => {
       expect(() => make(text)).toThrow(TypeError)
   })
 
-  it("is not what only reads like a name", () => {
+  it("rejects values that are not strings", () => {
     for (const value of [undefined, null, 7, true, ["a"]])
       expect(() => make(value as never)).toThrow(TypeError)
   })
 })
 
-describe.for(Object.entries(numbers))("a number that is a %s", ([, make]) => {
-  it("is whole and not negative", () => {
+describe.for(Object.entries(numbers))("a numeric %s", ([, make]) => {
+  it("must be a non-negative integer", () => {
     const law = fc.property(fc.maxSafeNat(), (value) => make(value) === value)
     fc.assert(law)
     for (const value of [-1, 0.5, NaN, Infinity, 2 ** 53, "1", 1n, undefined])
@@ -39,7 +39,7 @@ describe.for(Object.entries(numbers))("a number that is a %s", ([, make]) => {
 })
 
 describe("ids", () => {
-  it("of one kind are not accepted where another is wanted", () => {
+  it("of one kind are not assignable to another kind", () => {
     expectTypeOf<ReplicaId>().not.toExtend<ClientId>()
     expectTypeOf<SessionId>().not.toExtend<Partition>()
     expectTypeOf<string>().not.toExtend<GroupName>()

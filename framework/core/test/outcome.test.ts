@@ -63,7 +63,7 @@ function written(outcomes: ReadonlyArray<Outcome>): Buffer {
 }
 
 describe("the outcomes of a batch", () => {
-  it("are the bytes of each of them, one after the other", () => {
+  it("are encoded by concatenation", () => {
     const law = fc.property(fc.array(outcome, { maxLength: 6 }), (outcomes) => {
       const parts = splitOutcomes(written(outcomes), outcomes.length)
       expect(parts).toEqual(outcomes.map((one) => written([one])))
@@ -71,19 +71,19 @@ describe("the outcomes of a batch", () => {
     fc.assert(law)
   })
 
-  it("arrive as they were written, in order", () => {
+  it("round-trip in order", () => {
     const law = fc.property(fc.array(outcome, { maxLength: 6 }), (outcomes) => {
       return same(decodeOutcomes(written(outcomes), outcomes.length), outcomes)
     })
     fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("are equal in bytes only if they are equal: replicas vote on a digest of these", () => {
+  it("have equal bytes only if they are equal, because replicas vote on their digest", () => {
     const law = fc.property(outcome, outcome, (a, b) => written([a]).equals(written([b])) === same(a, b))
     fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("are malformed when their number is another one", () => {
+  it("are malformed if the count is wrong", () => {
     const law = fc.property(fc.array(outcome, { maxLength: 4 }), fc.nat(8), (outcomes, count) => {
       const read = understood(() => decodeOutcomes(written(outcomes), count))
       return (read !== undefined) === (count === outcomes.length)
@@ -91,7 +91,7 @@ describe("the outcomes of a batch", () => {
     fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("that no replica wrote are malformed, or they say exactly what their bytes say", () => {
+  it("with corrupted bytes are malformed or re-encode to the same bytes", () => {
     const counts = { understood: 0, malformed: 0 }
     const genuine = fc.array(outcome, { minLength: 2, maxLength: 2 }).map(written)
     const law = fc.property(forged(genuine), (bytes) => {
@@ -113,7 +113,7 @@ describe("the outcomes of a batch", () => {
     expect(understood(() => decodeOutcomes(Buffer.from(hex, "hex"), 1))).toBe(undefined)
   })
 
-  it("are these bytes, in this version and every later one", () => {
+  it("match golden values that must never change", () => {
     expect(written([{ _tag: "Returned", value: null }]).toString("hex")).toBe("0000")
     expect(written([{ _tag: "Threw", code: "No", data: 1 }]).toString("hex")).toBe("010b024e6f0401")
     for (const [index, reason] of refusals.entries())
@@ -121,14 +121,14 @@ describe("the outcomes of a batch", () => {
   })
 })
 
-describe("an outcome that cannot be written", () => {
+describe("an outcome that cannot be encoded", () => {
   const writing: ReadonlyArray<readonly [string, (writer: ByteWriter) => void, string]> = [
     ["a result", (writer) => writeReturned(writer, [1, Symbol("s")]), "result[1]"],
     ["data of an error", (writer) => writeThrew(writer, "Code", { a: Symbol("s") }), "data.a"],
     ["a code that is no text", (writer) => writeThrew(writer, 404 as never, null), "code"],
   ]
 
-  it.for(writing)("leaves no trace, and the error names the place: %s", ([, write, path]) => {
+  it.for(writing)("leaves the writer unchanged, and the error has the path: %s", ([, write, path]) => {
     const writer = new ByteWriter()
     writeReturned(writer, "before")
     const { length } = writer
@@ -137,7 +137,7 @@ describe("an outcome that cannot be written", () => {
     expect(writer.length).toBe(length)
   })
 
-  it("may have a detail that is not well-formed text: that is mended, as nobody votes against it", () => {
+  it("because of a lone surrogate in a refusal's detail gets a replacement character instead", () => {
     const writer = new ByteWriter()
     writeRefused(writer, "UnknownActor", "no \uD800 here")
     expect(decodeOutcomes(writer.take(), 1)).toEqual([

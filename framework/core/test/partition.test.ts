@@ -12,11 +12,11 @@ describe("the partition of an actor", () => {
     ["Counter", "k0", [1, 0, 5, 61, 445]],
     ["Counter", "ключ", [1, 0, 3, 27, 243]],
     ["a", "\0b", [1, 1, 5, 29, 645]],
-  ] as const)("never changes, as actors would be left behind: %s %j", ([type, key, known]) => {
+  ] as const)("matches golden values, because a change would strand actors: %s %j", ([type, key, known]) => {
     expect([2, 3, 8, 64, 1000].map((partitions) => partitionOf({ type, key }, partitions))).toEqual(known)
   })
 
-  it("is one that there is, and the only one where there is one", () => {
+  it("is in range, and is 0 if there is one partition", () => {
     const law = fc.property(actor, fc.integer({ min: 1, max: 2 ** 20 }), (one, partitions) => {
       const partition = partitionOf(one, partitions)
       expect(Number.isInteger(partition) && partition >= 0 && partition < partitions).toBe(true)
@@ -25,24 +25,24 @@ describe("the partition of an actor", () => {
     fc.assert(law)
   })
 
-  it("depends on the type and on the key", () => {
+  it("depends on both the type and the key", () => {
     const all = ["a", "b"].flatMap((type) => ["a", "b"].map((key) => partitionOf({ type, key }, 2 ** 20)))
     expect(new Set(all).size).toBe(4)
   })
 
-  it.for([2, 3, 16])("is as likely as any other: %i partitions, keys that are counted up", (partitions) => {
+  it.for([2, 3, 16])("is uniform for sequential keys over %i partitions", (partitions) => {
     const actors = 20_000
     const sizes = Array.from({ length: partitions }, () => 0)
     for (let i = 0; i < actors; i++) {
       const partition = partitionOf({ type: "bank/Account", key: `user-${i}` }, partitions)
       sizes[partition] = (sizes[partition] ?? 0) + 1
     }
-    // five standard deviations of a fair draw; the keys are fixed, so this holds or it does not
+    // Five standard deviations of a uniform distribution. The keys are fixed, so the test is deterministic.
     const fair = actors / partitions
     for (const size of sizes) expect(Math.abs(size - fair)).toBeLessThan(5 * Math.sqrt(fair))
   })
 
-  it.for([0, NaN])("of %d partitions is nowhere", (partitions) => {
+  it.for([0, NaN])("cannot be computed for %d partitions", (partitions) => {
     expect(() => partitionOf({ type: "a", key: "b" }, partitions)).toThrow()
   })
 })

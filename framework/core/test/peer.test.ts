@@ -35,15 +35,15 @@ const report: fc.Arbitrary<PeerReport> = fc.record({
   }),
 })
 
-describe("a replica's report to its peers", () => {
-  it("arrives as it was sent", () => {
+describe("a peer report", () => {
+  it("round-trips", () => {
     const law = fc.property(report, (told) => {
       expect(decodePeerReport(encodePeerReport(told))).toEqual(told)
     })
     fc.assert(law)
   })
 
-  it("that nobody sent is malformed, or it says exactly what its bytes say", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const law = fc.property(forged(report.map(encodePeerReport)), (bytes) => {
       const told = understood(() => decodePeerReport(bytes))
       return told === undefined || encodePeerReport(told).equals(bytes)
@@ -51,7 +51,7 @@ describe("a replica's report to its peers", () => {
     fc.assert(law, { numRuns: runs(2000) })
   })
 
-  it("is not taken for one when it is something else", () => {
+  it("is not decoded from another message type or from empty bytes", () => {
     expect(() => decodePeerReport(Buffer.from("41016300", "hex"))).toThrow(/not a peer's report/)
     expect(() => decodePeerReport(new Uint8Array(0))).toThrow(Malformed)
   })

@@ -11,11 +11,11 @@ describe("a quorum", () => {
     [1, "crash", 2, 1],
     [2, "crash", 3, 1],
     [10, "crash", 11, 1],
-  ] as const)("for %i faults of kind %s is %i replicas and %i votes", ([faults, model, replicas, votes]) => {
+  ] as const)("for %i %s faults is %i replicas and %i votes", ([faults, model, replicas, votes]) => {
     expect(voteRequirementFor(faults, model)).toEqual({ replicas, votes })
   })
 
-  it("is reached by correct replicas alone, and never by liars alone", () => {
+  it("can be reached by the correct replicas alone, and never by the faulty ones alone", () => {
     for (let faults = 0; faults <= 10; faults++) {
       const { replicas, votes } = voteRequirementFor(faults, "byzantine")
       expect(replicas - faults).toBeGreaterThanOrEqual(votes)
@@ -25,14 +25,14 @@ describe("a quorum", () => {
   })
 
   it.for([-1, 0.5, 11, NaN, Infinity, "1" as never, 1n as never, undefined as never])(
-    "for %s faults is refused, with the range that is allowed",
+    "for %s faults is rejected with the allowed range",
     (faults) => {
       expect(() => voteRequirementFor(faults, "byzantine")).toThrow(RangeError)
       expect(() => voteRequirementFor(faults, "crash")).toThrow(/whole number from 0 to 10, not /)
     },
   )
 
-  it.for(["omission", "", undefined])("for faults of kind %s is refused", (model) => {
+  it.for(["omission", "", undefined])("for the fault model %s is rejected", (model) => {
     expect(() => voteRequirementFor(1, model as FaultModel)).toThrow(
       /faultModel must be "byzantine" or "crash", not/,
     )

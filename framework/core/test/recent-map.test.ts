@@ -14,13 +14,13 @@ const step = fc.record({
   isRead: fc.boolean(),
 })
 
-describe("a map that forgets what was not used for longest", () => {
-  it("never yields what was not set last, and never forgets what was used within half of its weight", () => {
+describe("a RecentMap", () => {
+  it("never returns a stale value, and keeps entries used within the last half of its capacity", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 200, size: "max" }), (steps) => {
         const recent = new RecentMap<number, Weighed>(100, weigh)
         const all = new Map<number, Weighed>()
-        /** By key: the weight of what was used after it, at most. */
+        /** Per key: an upper bound on the weight used since that key's last use. */
         const usedSince = new Map<number, number>()
         for (const { key, weight, isRead } of steps) {
           const found = recent.get(key)
@@ -39,7 +39,7 @@ describe("a map that forgets what was not used for longest", () => {
     )
   })
 
-  it("holds no more than its weight, and what was used again and again through all of it", () => {
+  it("stays within its capacity and keeps a frequently used entry", () => {
     const recent = new RecentMap<number, Weighed>(100, weigh)
     recent.set(0, { weight: 1 })
     for (let key = 1; key < 10_000; key++) {
@@ -53,7 +53,7 @@ describe("a map that forgets what was not used for longest", () => {
     expect(recent.get(9_999)).toBeDefined()
   })
 
-  it("keeps the last one alone where it may weigh nothing", () => {
+  it("keeps only the last entry if its capacity is 0", () => {
     const recent = new RecentMap<number, Weighed>(0, weigh)
     recent.set(1, { weight: 1 })
     recent.set(2, { weight: 1 })

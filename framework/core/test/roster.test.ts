@@ -23,7 +23,7 @@ const anyRoster: fc.Arbitrary<Roster> = fc.record({
   standbys: fc.array(token, { maxLength: 8 }),
 })
 
-/** Three voters in epoch 1, of which two decide. */
+/** Epoch 1: three voters, with a quorum of two. */
 const current = genesisRoster(names("r0", "r1", "r2"))
 const next: Roster = { epoch: Epoch(2), voters: names("r0", "r1", "r3"), standbys: names("r2") }
 
@@ -32,14 +32,14 @@ function objection(change: Partial<Roster>, source = OPERATOR): string | undefin
 }
 
 describe("a roster in the log", () => {
-  it("arrives as it was stated", () => {
+  it("round-trips", () => {
     const law = fc.property(anyRoster, (roster) => {
       expect(decodeEnvelope(encodeReconfiguration(roster))).toEqual({ _tag: "Reconfiguration", roster })
     })
     fc.assert(law)
   })
 
-  it("that nobody stated is malformed, or it says exactly what its bytes say", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const law = fc.property(forged(anyRoster.map(encodeReconfiguration)), (bytes) => {
       const envelope = understood(() => decodeEnvelope(bytes))
       return envelope?._tag !== "Reconfiguration" || encodeReconfiguration(envelope.roster).equals(bytes)
@@ -47,7 +47,7 @@ describe("a roster in the log", () => {
     fc.assert(law, { numRuns: runs(2000) })
   })
 
-  it("takes effect where an operator states the next epoch", () => {
+  it("is accepted from an operator for the next epoch", () => {
     expect(objection({})).toBeUndefined()
   })
 
@@ -64,15 +64,15 @@ describe("a roster in the log", () => {
     ],
   ]
 
-  it.each(refused)("is refused where it states %s", (_, change, why) => {
+  it.each(refused)("is rejected if it has %s", (_, change, why) => {
     expect(objection(change)).toMatch(why)
   })
 
-  it.each(["client.c", "replica.r0", "operator.x", ""])("is refused where %j states it", (source) => {
+  it.each(["client.c", "replica.r0", "operator.x", ""])("is rejected from the source %j", (source) => {
     expect(objection({}, source)).toMatch(/is not an operator/)
   })
 
-  it("lets only the first of two operators succeed who saw the same one", () => {
+  it("is accepted only from the first of two operators who change the same epoch", () => {
     const first = { ...next, voters: names("r0", "r1", "r4") }
     expect(rosterRejectionReason(first, { source: OPERATOR, current, quorum: 2 })).toBeUndefined()
     expect(rosterRejectionReason(next, { source: OPERATOR, current: first, quorum: 2 })).toMatch(
@@ -81,8 +81,8 @@ describe("a roster in the log", () => {
   })
 })
 
-describe("the same membership", () => {
-  it("is one with the same names in the same places, in any order", () => {
+describe("isSameMembership", () => {
+  it("compares voters and standbys separately, ignoring order", () => {
     const { voters, standbys } = next
     expect(isSameMembership(next, { voters: voters.toReversed(), standbys })).toBe(true)
     expect(isSameMembership(next, { voters: standbys, standbys: voters })).toBe(false)

@@ -3,7 +3,10 @@ import { glob } from "node:fs/promises"
 import { join } from "node:path"
 import { expect } from "vitest"
 
-/** How often a property is tried: so many times in a file named `*.long.test.ts`, and in any other less, a tenth of that if nothing is said. */
+/**
+ * Returns the number of runs for a property test: `thorough` in a `*.long.test.ts` file, otherwise `quick`
+ * (default: a tenth).
+ */
 export function runs(thorough: number, quick = Math.max(thorough / 10, RUNS_MIN)): number {
   const isLong = expect.getState().testPath?.endsWith(".long.test.ts") === true
   return isLong ? thorough : Math.min(Math.ceil(quick), thorough)
@@ -11,7 +14,10 @@ export function runs(thorough: number, quick = Math.max(thorough / 10, RUNS_MIN)
 
 const RUNS_MIN = 10
 
-/** The files in this folder that say how often they try a property become a part of the one that calls this. */
+/**
+ * Imports every test file under `folder` that calls `runs`, so that its tests run as part of the calling
+ * file.
+ */
 export async function importProperties(folder: string): Promise<void> {
   for await (const file of glob("**/*.test.ts", { cwd: folder })) {
     const path = join(folder, file)

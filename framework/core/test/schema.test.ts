@@ -32,7 +32,7 @@ function objection(next: Schema, source = OPERATOR): string | undefined {
 }
 
 describe("a schema in the log", () => {
-  it("arrives as it was stated, in whatever order its classes were named", () => {
+  it("round-trips, and its bytes do not depend on class order", () => {
     const law = fc.property(anySchema, ({ number, versions }) => {
       const bytes = encodeUpgrade({ number, versions })
       expect(decodeEnvelope(bytes)).toEqual({ _tag: "Upgrade", schema: { number, versions } })
@@ -41,7 +41,7 @@ describe("a schema in the log", () => {
     fc.assert(law)
   })
 
-  it("that nobody stated is malformed, or it says exactly what its bytes say", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const law = fc.property(forged(anySchema.map(encodeUpgrade)), (bytes) => {
       const envelope = understood(() => decodeEnvelope(bytes))
       return envelope?._tag !== "Upgrade" || encodeUpgrade(envelope.schema).equals(bytes)
@@ -49,14 +49,14 @@ describe("a schema in the log", () => {
     fc.assert(law, { numRuns: runs(2000) })
   })
 
-  it("has a bound: in classes, and in the length of their names", () => {
+  it("has limits on the number of classes and the length of their names", () => {
     const many = new Map(Array.from({ length: SCHEMA_TYPES_MAX + 1 }, (_, i) => [`T${i}`, 1]))
     expect(() => decodeEnvelope(encodeUpgrade({ number: 1, versions: many }))).toThrow(/more than 1024/)
     const long = encodeUpgrade(schema(1, { ["T".repeat(129)]: 1 }))
     expect(() => decodeEnvelope(long)).toThrow(Malformed)
   })
 
-  it("takes effect where an operator states the next number, and a later version or a new class", () => {
+  it("is accepted from an operator with the next number and a newer version or a new class", () => {
     expect(objection(schema(4, { Account: 3, Bank: 1 }))).toBeUndefined()
     expect(objection(schema(4, { Account: 2, Bank: 1, Clerk: 7 }))).toBeUndefined()
   })
@@ -71,23 +71,23 @@ describe("a schema in the log", () => {
     ["nothing new", schema(4, { Bank: 1, Account: 2 }), /changes nothing/],
   ]
 
-  it.each(refused)("is refused where it states %s", (_, next, why) => {
+  it.each(refused)("is rejected if it has %s", (_, next, why) => {
     expect(objection(next)).toMatch(why)
   })
 
-  it.each(["client.c", "replica.r0", "operator.x", ""])("is refused where %j states it", (source) => {
+  it.each(["client.c", "replica.r0", "operator.x", ""])("is rejected from the source %j", (source) => {
     expect(objection(schema(4, { Account: 3, Bank: 1 }), source)).toMatch(/is not an operator/)
   })
 
-  it("may state anything first: what was before only the replicas know, and they do not agree on it in the log", () => {
+  it("may have any versions if it is the first, because the log does not record the earlier ones", () => {
     const unstated = schema(0, { Account: 5 })
     const first = schema(1, { Account: 1 })
     expect(schemaRejectionReason(first, { source: OPERATOR, current: unstated })).toBeUndefined()
   })
 })
 
-describe("the same versions", () => {
-  it("are of the same classes, in any order", () => {
+describe("isSameVersions", () => {
+  it("compares classes and versions, ignoring order", () => {
     expect(isSameVersions(current.versions, new Map([...current.versions].toReversed()))).toBe(true)
     expect(isSameVersions(current.versions, new Map([["Account", 2]]))).toBe(false)
     expect(isSameVersions(current.versions, schema(3, { Account: 2, Bank: 2 }).versions)).toBe(false)

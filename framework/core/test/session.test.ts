@@ -19,7 +19,7 @@ const limits: fc.Arbitrary<SessionLimits> = fc.record({
   answerBytesTotalMax: fc.constant(1_000_000),
 })
 
-/** Anything that a log may bring: of honest clients, of broken ones, late, repeated, in any order. */
+/** Any log entry: from a correct or a faulty client, late, duplicated or reordered. */
 const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant("open" as const), client: fc.nat(2) }) },
   {
@@ -36,8 +36,8 @@ const step = fc.oneof(
   },
 )
 
-describe("a session table, whatever the log brings", () => {
-  it("never has a number executed twice, and answers a repeated batch as it was answered first", () => {
+describe("for any log, a session table", () => {
+  it("never executes a command number twice, and returns the first result for a duplicate batch", () => {
     const seen = new Set<string>()
     const law = fc.property(limits, fc.array(step, { maxLength: 120, size: "max" }), (bounds, steps) => {
       const history = new History(bounds)
@@ -82,8 +82,8 @@ describe("a session table, whatever the log brings", () => {
   })
 })
 
-describe("an honest client's batches, doubled and in any order", () => {
-  it("are each executed once, and each repetition hears the first answer unless the client has it", () => {
+describe("a correct client's duplicated and reordered batches", () => {
+  it("are each executed once, and duplicates get the first result until it is settled", () => {
     const counts = fc.array(fc.integer({ min: 1, max: 5 }), { minLength: 1, maxLength: 30 })
     const deliveries = fc.array(fc.tuple(fc.nat(), fc.nat(3)), { maxLength: 150 })
     const law = fc.property(counts, deliveries, fc.boolean(), (sizes, order, settles) => {
@@ -94,7 +94,7 @@ describe("an honest client's batches, doubled and in any order", () => {
       const everything = [...order.map(([at]) => at % batches.length), ...batches.keys()]
       for (const [i, at] of everything.entries()) {
         const batch = batches[at] ?? raise()
-        // sealed when all before it was unanswered, or after the client has heard what was executed so far
+        // The batch was sealed either before any earlier result arrived, or after all results so far.
         const floor = settles ? Math.min(batch.number, unansweredFrom(batches, executed)) : 0
         const answer = executed.get(batch.number)
         const heard = batch.number < settledBelow ? { _tag: "Settled" } : { _tag: "Answered", answer }
@@ -112,7 +112,7 @@ describe("an honest client's batches, doubled and in any order", () => {
 })
 
 describe("a session", () => {
-  it("answers until the client says that it knows the answer", () => {
+  it("returns a stored result until the client settles it", () => {
     const table = open(SESSION, alice)
     const first = run(table, batchAt(0, 2))
     expect(table.admit(batchAt(0, 2))).toEqual({ _tag: "Answered", answer: first })
@@ -121,7 +121,7 @@ describe("a session", () => {
     expect(table.find(alice, SESSION, 0)).toBe(undefined)
   })
 
-  it("keeps an answer that the client has settled only in part", () => {
+  it("keeps a partly settled result", () => {
     const table = open(SESSION, alice)
     const first = run(table, batchAt(0, 3))
     run(table, { ...batchAt(3, 1), settledBelow: 2 })
@@ -129,7 +129,7 @@ describe("a session", () => {
     expect(table.admit(batchAt(2, 1))._tag).toBe("Overlapping")
   })
 
-  it("admits a batch that comes late, after others with larger numbers", () => {
+  it("admits a late batch after higher-numbered ones", () => {
     const table = open(SESSION, alice)
     run(table, batchAt(10, 5))
     expect(table.admit(batchAt(5, 5))._tag).toBe("Fresh")
@@ -138,7 +138,7 @@ describe("a session", () => {
     expect(table.admit(batchAt(10, 4))._tag).toBe("Overlapping")
   })
 
-  it("drops its oldest answer at the limit, and still knows that the batch was executed", () => {
+  it("drops its oldest result at the limit, but remembers that the batch was executed", () => {
     const table = open(SESSION, alice, { answersMax: 2 })
     for (const number of [4, 2, 0]) run(table, batchAt(number, 1))
     expect([4, 2, 0].map((number) => table.admit(batchAt(number, 1))._tag)).toEqual([
@@ -150,7 +150,7 @@ describe("a session", () => {
     expect(table.admit(batchAt(3, 1))._tag).toBe("Fresh")
   })
 
-  it("has room for more answers as long as those that its client has not settled are few bytes", () => {
+  it("counts only unsettled results against its byte capacity", () => {
     const table = open(SESSION, alice, { answerBytesMax: 10 })
     const next = { ...batchAt(2, 1), settledBelow: 1 }
     expect(table.outcomeCapacityBytes(next)).toBe(10)
@@ -161,7 +161,7 @@ describe("a session", () => {
     expect([0, 1].map((number) => table.find(alice, SESSION, number)?.number)).toEqual([0, 1])
   })
 
-  it("drops the answers of the session that was idle the longest, when all together are too many bytes", () => {
+  it("loses its results first if it is the least recently used and the total byte limit is exceeded", () => {
     const table = open(SESSION, alice, { answerBytesTotalMax: 500 })
     const [other, mine] = [SessionId(2), batchAt(0, 1)]
     table.open(other, bob)
@@ -174,7 +174,7 @@ describe("a session", () => {
     expect(table.admit(mine)._tag).toBe("Expired")
   })
 
-  it("counts what answers take beside their bytes: many small ones fill memory, too", () => {
+  it("counts a per-result overhead, so many small results also reach the limit", () => {
     const table = open(SESSION, alice, { answerBytesTotalMax: 10_000 })
     const numbers = Array.from({ length: 100 }, (_, number) => number)
     for (const number of numbers) run(table, batchAt(number, 1), 1)
@@ -183,7 +183,7 @@ describe("a session", () => {
     expect(kept.at(-1)).toBe(99)
   })
 
-  it("admits nothing below what it has forgotten, as that may have been executed", () => {
+  it("rejects numbers below a forgotten batch, which may have been executed", () => {
     const table = open(SESSION, alice, { answersMax: 1 })
     for (const number of [8, 10, 12]) run(table, batchAt(number, 1))
     expect([0, 7, 8].map((number) => table.admit(batchAt(number, 1))._tag)).toEqual([
@@ -198,7 +198,7 @@ describe("a session", () => {
     ])
   })
 
-  it("belongs to one client: another one's batches and questions find nothing", () => {
+  it("is invisible to other clients' batches and lookups", () => {
     const table = open(SESSION, alice)
     run(table, batchAt(0, 1))
     expect(table.admit({ ...batchAt(0, 1), client: bob })._tag).toBe("Expired")
@@ -207,8 +207,8 @@ describe("a session", () => {
   })
 })
 
-describe("sessions that are too many", () => {
-  it("go in the order of their last batch; a question, or a stranger's batch, is no use of them", () => {
+describe("sessions over the limit", () => {
+  it("are evicted in order of their last batch, ignoring lookups and other clients' batches", () => {
     const table = open(SESSION, alice, { sessionsMax: 2 })
     run(table, batchAt(0, 1))
     table.open(SessionId(2), bob)
@@ -228,8 +228,8 @@ describe("sessions that are too many", () => {
   })
 })
 
-describe("a table that is made of a checkpoint", () => {
-  it("is the one that it was taken of, whatever that had to let go", () => {
+describe("a session table restored from a checkpoint", () => {
+  it("equals the original, including its evictions", () => {
     const batch = fc.record({ session: fc.integer({ min: 1, max: 3 }), bytes: fc.nat(12) })
     fc.assert(
       fc.property(fc.array(batch, { minLength: 1, maxLength: 30 }), fc.nat(30), (batches, takenAt) => {
@@ -241,7 +241,7 @@ describe("a table that is made of a checkpoint", () => {
         for (const [index, { session, bytes }] of batches.entries()) {
           const next = { ...batchAt(index, 1), session: SessionId(session) }
           if (table.admit(next, index + 4)._tag === "Fresh") table.record(answerTo(next, index + 4, bytes))
-          // one checkpoint in the middle, and one at the end
+          // One checkpoint in the middle and one at the end.
           if (index === takenAt || index === batches.length - 1)
             for (const [id, row] of table.takeChanges()) kept.set(id, row)
         }
@@ -256,8 +256,8 @@ describe("a table that is made of a checkpoint", () => {
   })
 })
 
-describe("a table that is used wrongly", () => {
-  it("crashes: a position opens one session, and an answer is of a session that is there", () => {
+describe("a misused session table", () => {
+  it("throws on opening a session twice or recording a result for an unknown session", () => {
     const table = open(SESSION, alice)
     expect(() => table.open(SESSION, bob)).toThrow(InvariantViolated)
     expect(() => table.record(answerTo({ ...batchAt(0, 1), session: SessionId(9) }, 1, 0))).toThrow(
@@ -321,7 +321,7 @@ function raise(): never {
   throw new Error("there is a batch")
 }
 
-describe("what two replicas know of one session", () => {
+describe("merging another replica's copy of a session", () => {
   const answered = (numbers: ReadonlyArray<number>, settledBelow = 0) => {
     const table = new SessionTable()
     table.trackChanges()
@@ -334,12 +334,12 @@ describe("what two replicas know of one session", () => {
       const of = { seq: number, chain: digest(""), session: SessionId(1), number, count: 1 }
       table.record({ ...of, outcomes: Buffer.of(number) })
     }
-    return { table, bytes: table.takeChanges().get(SessionId(1)) as Buffer } // it has changed
+    return { table, bytes: table.takeChanges().get(SessionId(1)) as Buffer } // the session has changed, so it has a row
   }
   const look = (table: SessionTable, number: number): string =>
     table.peek({ client: ClientId("c"), session: SessionId(1), number, commands: [0] })._tag
 
-  it("joins: each knows the answers of both, but for those that the client has", () => {
+  it("keeps the results of both copies, except settled ones", () => {
     const [one, other] = [answered([1, 2, 3]), answered([4, 5], 2)]
     for (const { table, bytes } of [
       { table: one.table, bytes: other.bytes },
@@ -355,7 +355,7 @@ describe("what two replicas know of one session", () => {
     }
   })
 
-  it("is taken over by one that knows nothing of it", () => {
+  it("creates the session if it is unknown", () => {
     const table = new SessionTable()
     table.join(SessionId(1), answered([1]).bytes)
     expect([table.size, look(table, 1)]).toEqual([1, "Answered"])

@@ -29,7 +29,7 @@ function signer(holder: string, { logId = "log", by = authority } = {}): Message
 }
 
 describe("a signed entry", () => {
-  it.each(Object.entries(SOURCES))("of %s counts as %s only", (holder, own) => {
+  it.each(Object.entries(SOURCES))("from %s is valid only for the source %s", (holder, own) => {
     const sources = [...Object.values(SOURCES), "client.a", "operator.a", ""]
     const taken = sources.filter((source) =>
       PAYLOAD.equals(verifier.verifyEntry(source, signer(holder).signEntry(source, PAYLOAD))),
@@ -37,7 +37,7 @@ describe("a signed entry", () => {
     expect(taken).toEqual([own])
   })
 
-  it("is garbage with any byte changed, or cut anywhere", () => {
+  it("is invalid if any byte changes or it is truncated", () => {
     const bytes = signer("operator").signEntry("operator", PAYLOAD)
     expect(verifier.verifyEntry("operator", bytes)).toEqual(PAYLOAD)
     for (const [at, byte] of bytes.entries()) {
@@ -52,13 +52,13 @@ describe("a signed entry", () => {
       authority: signer("caller-a", { by: newKey() }).signEntry("client.a--1", PAYLOAD),
       client: signer("caller-a").signEntry("client.a--2", PAYLOAD),
     }),
-  )("of another %s is garbage", (_, bytes) => {
+  )("signed for another %s is invalid", (_, bytes) => {
     expect(verifier.verifyEntry("client.a--1", bytes)).toHaveLength(0)
   })
 })
 
-describe("a signed question", () => {
-  it("counts at the replica that was asked, in the signer's own name", () => {
+describe("a signed request", () => {
+  it("is valid only at the addressed replica and for the signer's own client id", () => {
     const [r0, r1] = [ReplicaId("r0"), ReplicaId("r1")]
     const ask = encodeVoteRequest({
       client: ClientId("a--1"),

@@ -13,8 +13,8 @@ function treeOf(rows: Iterable<readonly [string, Uint8Array]>): StateTree {
   return tree
 }
 
-describe("the digest of a state", () => {
-  it("is that of its rows, however and in whatever order they came to be", () => {
+describe("a state digest", () => {
+  it("depends only on the rows, not on the order of changes", () => {
     const law = fc.property(changes, fc.nat(5), (given, every) => {
       const tree = new StateTree()
       const rows = new Map<string, Uint8Array>()
@@ -32,7 +32,7 @@ describe("the digest of a state", () => {
     fc.assert(law, { numRuns: runs(200) })
   })
 
-  it("differs where a row, an id or a byte does", () => {
+  it("changes when a row is added or modified", () => {
     const rows = fc.array(fc.tuple(id, fc.uint8Array({ maxLength: 4 })), { maxLength: 20 })
     const law = fc.property(rows, id, (given, other) => {
       const old = new Map(given).get(other)
@@ -47,7 +47,7 @@ describe("the digest of a state", () => {
     fc.assert(law, { numRuns: runs(200) })
   })
 
-  it("can be taken a few buckets at a time", () => {
+  it("can be computed a few buckets at a time", () => {
     const tree = new StateTree()
     const rows = Array.from({ length: 20 }, (_, i) => [`row ${i}`, Buffer.from("bytes")] as const)
     for (const [row, bytes] of rows) tree.set(row, bytes)
@@ -60,7 +60,7 @@ describe("the digest of a state", () => {
     expect(tree.takeChanges().size).toBe(0)
   })
 
-  it("can be checked bucket by bucket", () => {
+  it("can be verified bucket by bucket", () => {
     const rows = Array.from({ length: 500 }, (_, i) => [`row ${i}`, Buffer.from(`bytes ${i}`)] as const)
     const tree = treeOf(rows)
     const byBucket = Map.groupBy(rows, ([row]) => bucketOf(row))

@@ -11,7 +11,9 @@ interface Vote {
   readonly position: number
 }
 
-/** What is said of a position names it, as statements do: so what is said of two positions is never the same. */
+/**
+ * Like a real statement, this one includes its position, so statements for different positions never match.
+ */
 function vote(replica: ReplicaId, said: string, position: number): Vote {
   return { replica, statement: `${said} at ${position}`, position }
 }
@@ -20,7 +22,10 @@ function cast(tally: Tally, { replica, statement, position }: Vote): ReturnType<
   return tally.add(replica, statement, position)
 }
 
-/** Groups of any size and quorum, and votes of members and strangers in any order, with repetitions and second thoughts. */
+/**
+ * Any group size and quorum, with votes from members and non-members in any order, including duplicate and
+ * conflicting votes.
+ */
 const ballot = fc.integer({ min: 1, max: 4 }).chain((size) =>
   fc.record({
     replicas: fc.constant(names.slice(0, size)),
@@ -35,7 +40,10 @@ const ballot = fc.integer({ min: 1, max: 4 }).chain((size) =>
 )
 
 describe("a tally of 2f+1 replicas that needs f+1 votes", () => {
-  /** A batch stands at one position or at several; every correct replica says the same of each, some of it lost. */
+  /**
+   * A batch is at one or more log positions. Correct replicas vote alike for each position, and some votes
+   * are lost.
+   */
   const election = fc.integer({ min: 0, max: 3 }).chain((faults) =>
     fc.record({
       faults: fc.constant(faults),
@@ -49,7 +57,7 @@ describe("a tally of 2f+1 replicas that needs f+1 votes", () => {
     }),
   )
 
-  it("decides nothing but a truth, and does decide, whatever f liars say and in whatever order", () => {
+  it("always decides, and only on a correct statement, for any votes of f faulty replicas in any order", () => {
     const law = fc.property(election, ({ faults, liars, lies, positions, lost, order }) => {
       const { replicas, votes: needed } = voteRequirementFor(faults, "byzantine")
       const members = names.slice(0, replicas)
@@ -75,7 +83,7 @@ describe("a tally of 2f+1 replicas that needs f+1 votes", () => {
 })
 
 describe("a tally", () => {
-  it("is Impossible exactly when nothing that can still be said could decide it", () => {
+  it("is Impossible exactly when no future votes could decide it", () => {
     const seen = new Set<string>()
     const law = fc.property(ballot, ({ needed, replicas, votes }) => {
       const tally = new Tally({ needed, replicas })
@@ -87,7 +95,7 @@ describe("a tally", () => {
     expect([...seen].toSorted()).toEqual(["Decided", "Impossible", "Waiting"])
   })
 
-  it("is Decided from the vote on that makes so many equal ones, and never changes its mind", () => {
+  it("is Decided as soon as enough votes match, and never changes its decision", () => {
     const law = fc.property(ballot, ({ needed, replicas, votes }) => {
       const tally = new Tally({ needed, replicas })
       const holders = (statement: string | undefined): number =>
@@ -103,7 +111,7 @@ describe("a tally", () => {
     fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("counts what each member said first of the latest position, and tells the rest apart", () => {
+  it("counts each member's first vote for its latest position, and classifies the other votes", () => {
     const law = fc.property(ballot, ({ replicas, votes }) => {
       const tally = new Tally({ needed: 99, replicas })
       const counted = new Map<ReplicaId, Vote>()
@@ -118,12 +126,12 @@ describe("a tally", () => {
     fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("waits before the first vote", () => {
+  it("is Waiting before the first vote", () => {
     const tally = new Tally({ needed: 2, replicas: names.slice(0, 3) })
     expect([tally.status, tally.missing]).toEqual([{ _tag: "Waiting" }, names.slice(0, 3)])
   })
 
-  it("does not decide on one replica's word, however often it is given", () => {
+  it("is not decided by repeated votes from one replica", () => {
     const tally = new Tally({ needed: 2, replicas: names.slice(0, 3) })
     for (const position of [1, 1, 2, 3, 1]) cast(tally, vote(ReplicaId("r0"), "a", position))
     expect(tally.status).toEqual({ _tag: "Waiting" })
@@ -138,8 +146,8 @@ function verdictOn(next: Vote, before: Vote | undefined, replicas: ReadonlyArray
 }
 
 /**
- * By trying every way in which it could go on: who was silent may still say anything that was said, or something new; who
- * spoke may still say what was said of a later position.
+ * Computes the expected status by trying every continuation. A silent replica may still cast any known or new
+ * statement. A replica that has voted may still cast a known statement for a later position.
  */
 function prospect(
   tally: Tally,

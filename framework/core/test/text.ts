@@ -1,6 +1,6 @@
 import fc from "fast-check"
 
-/** One character of Unicode, of any plane. (fast-check's own unit for it takes a second to prepare.) */
+/** One Unicode code point from any plane. fast-check's own unit takes a second to initialize. */
 export const character: fc.Arbitrary<string> = fc
   .oneof(
     { weight: 3, arbitrary: fc.integer({ min: 0x20, max: 0x7e }) },
@@ -9,7 +9,7 @@ export const character: fc.Arbitrary<string> = fc
   )
   .map((point) => String.fromCodePoint(point))
 
-/** A text that has UTF-8. Some are longer than what is written by a loop (32 characters). */
+/** A well-formed string. Some exceed the 32 characters up to which the writer uses a loop. */
 export const wellFormed: fc.Arbitrary<string> = fc.oneof(
   { weight: 8, arbitrary: fc.string({ unit: character, maxLength: 40 }) },
   {
@@ -26,7 +26,7 @@ export const wellFormed: fc.Arbitrary<string> = fc.oneof(
   },
 )
 
-/** Any text that JavaScript can hold, also with halves of surrogate pairs. */
+/** Any JavaScript string, including lone surrogates. */
 export const text: fc.Arbitrary<string> = fc.oneof(
   { weight: 2, arbitrary: wellFormed },
   {

@@ -39,7 +39,7 @@ const statement: fc.Arbitrary<VoteStatement> = fc.record({
   outcomes: fc.string().map(digest),
 })
 
-/** In the order of the commands, as replicas name them. */
+/** Span ids in command order, as replicas send them. */
 const spans: fc.Arbitrary<VoteSpans> = fc
   .dictionary(
     fc.nat({ max: 5000 }).map(String),
@@ -53,15 +53,15 @@ const spans: fc.Arbitrary<VoteSpans> = fc
 
 const text = (said: VoteStatement): string => encodeStatement(said).toString("latin1")
 
-describe("a statement", () => {
-  it("says what it was made of", () => {
+describe("a vote statement", () => {
+  it("round-trips", () => {
     const law = fc.property(statement, (said) => {
       expect(decodeStatement(text(said))).toEqual(said)
     })
     fc.assert(law)
   })
 
-  it("equals another only if they agree on everything: no part of it is left out of the bytes", () => {
+  it("encodes every field, so equal bytes mean equal statements", () => {
     const law = fc.property(statement, statement, (said, other) => {
       for (const part of Object.keys(said) as ReadonlyArray<keyof VoteStatement>) {
         const changed: VoteStatement = { ...said, [part]: other[part] }
@@ -71,7 +71,7 @@ describe("a statement", () => {
     fc.assert(law)
   })
 
-  it("that nobody made is malformed, or it says exactly what its bytes say", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const law = fc.property(forged(statement.map(encodeStatement)), (bytes) => {
       const said = understood(() => decodeStatement(Buffer.from(bytes).toString("latin1")))
       return said === undefined || encodeStatement(said).equals(bytes)
@@ -79,7 +79,7 @@ describe("a statement", () => {
     fc.assert(law, { numRuns: runs(3000) })
   })
 
-  it("has digests in lower-case hexadecimal, and nothing else in their place", () => {
+  it("accepts only lower-case hexadecimal digests", () => {
     for (const part of ["chain", "outcomes"] as const)
       for (const wrong of ["A", "g", " ", "\0", "é"]) {
         const forgery = text(fixed).replace(fixed[part], fixed[part].replace(/[a-f]/, wrong))
@@ -89,7 +89,7 @@ describe("a statement", () => {
 })
 
 describe("a vote", () => {
-  it("carries the statement, whatever its bytes, and the outcomes", () => {
+  it("carries any statement bytes and the outcomes", () => {
     const bytes = fc.uint8Array({ maxLength: 300 })
     const law = fc.property(replica, bytes, bytes, (by, said, outcomes) => {
       const [message, ...more] = encodeVote(by, said, outcomes)
@@ -106,7 +106,7 @@ describe("a vote", () => {
     fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("without outcomes is one message that has no parts; empty outcomes are one part", () => {
+  it("has no parts without outcomes, and one part with empty outcomes", () => {
     const votes = [undefined, new Uint8Array(0)].map((none) => encodeVote(fixedReplica, Buffer.of(1), none))
     const read = votes.map((messages) => messages.map(decodeVote))
     expect(read.map((all) => all.map(({ parts, part, bytes }) => [parts, part, bytes.length]))).toEqual([
@@ -121,7 +121,7 @@ describe("a vote", () => {
     [VOTE_PART_BYTES_MAX + 1, 2],
     [2 * VOTE_PART_BYTES_MAX, 2],
     [5 * VOTE_PART_BYTES_MAX + 7, 6],
-  ] as const)("of %i bytes of outcomes comes in %i messages, none too large for NATS", ([length, parts]) => {
+  ] as const)("with %i bytes of outcomes is split into %i messages that fit in NATS", ([length, parts]) => {
     const outcomes = Buffer.alloc(length, "lockstep")
     const said = encodeStatement(fixed)
     const messages = encodeVote(fixedReplica, said, outcomes)
@@ -142,12 +142,12 @@ describe("a vote", () => {
     expect(() => decodeVote(voteOf(parts, part, Buffer.of()))).toThrow(/no such part/)
   })
 
-  it("without parts is malformed if there are bytes of outcomes after all", () => {
+  it("without parts is malformed if it has outcome bytes", () => {
     expect(decodeVote(voteOf(0, 0, Buffer.of())).parts).toBe(0)
     expect(() => decodeVote(voteOf(0, 0, Buffer.of(1)))).toThrow(Malformed)
   })
 
-  it("names spans beside what is voted on: the statement and the outcomes are the same bytes without them", () => {
+  it("carries span ids without changing the statement or the outcomes", () => {
     const bytes = fc.option(fc.uint8Array({ maxLength: 300 }), { nil: undefined })
     const law = fc.property(
       replica,
@@ -164,7 +164,7 @@ describe("a vote", () => {
     fc.assert(law, { numRuns: runs(300) })
   })
 
-  it("of many outcomes names spans once, in its first message, and no message is too large for NATS", () => {
+  it("with large outcomes carries span ids only in its first message, and every message fits in NATS", () => {
     const named = new Map(
       Array.from({ length: VOTE_SPANS_MAX }, (_, index) => [index, "f".repeat(SPAN_ID_LENGTH_MAX)]),
     )
@@ -195,11 +195,11 @@ describe("a vote", () => {
     ["one without an id", [[0, ""]]],
     ["one whose id is too long", [[0, "f".repeat(SPAN_ID_LENGTH_MAX + 1)]]],
     ["too many", Array.from({ length: VOTE_SPANS_MAX + 1 }, (_, index) => [index, "a"] as const)],
-  ] as const)("that names spans, but %s, is malformed", ([, named]) => {
+  ] as const)("is malformed if its list of spans has %s", ([, named]) => {
     expect(() => decodeVote(voteOf(1, 0, Buffer.of(), fixedReplica, Buffer.of(9), named))).toThrow(Malformed)
   })
 
-  it("that nobody sent is malformed, or it says exactly what its bytes say", () => {
+  it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const outcomes = fc.option(fc.uint8Array({ maxLength: 20 }), { nil: undefined })
     const named = fc.option(spans, { nil: undefined })
     const genuine = fc
@@ -230,7 +230,7 @@ const fixed: VoteStatement = {
   outcomes: digest("outcomes"),
 }
 
-/** A vote's bytes by the letter of the format. */
+/** Encodes a vote field by field, independently of `encodeVote`. */
 function voteOf(
   parts: number,
   part: number,
@@ -272,7 +272,7 @@ describe("a vote that is split for a small max_payload", () => {
     }
   })
 
-  it("stays within the 64 parts that earlier releases accept, from 64 KiB", () => {
+  it("stays within the 64 parts that earlier releases accept, at a limit of 64 KiB", () => {
     expect(split(outcomes.length, 64 * 1024)).toHaveLength(64)
   })
 })

@@ -26,7 +26,7 @@ export class Counter {
   }
 }
 
-/** The same actor in a build that answers wrongly; its state is right. */
+/** A faulty build of `Counter` that returns wrong results. Its state is correct. */
 @Replicated({ name: "Counter", version: 1, mode: byzantine })
 export class LyingCounter extends Counter {
   @Command()
@@ -45,7 +45,7 @@ export class LyingCounter extends Counter {
   }
 }
 
-/** Another liar, who lies otherwise. */
+/** A second faulty build, which throws instead. */
 @Replicated({ name: "Counter", version: 1, mode: byzantine })
 export class ThrowingCounter extends Counter {
   @Command()

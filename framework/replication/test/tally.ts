@@ -8,7 +8,7 @@ export const sharded = stateMachine({
   checkpoints: erasureCoded({ data: 2, parity: 1 }),
 })
 
-/** Counts. */
+/** Version 1: a plain counter. */
 @Replicated({ name: "Tally", version: 1, mode })
 export class Tally {
   count = 0
@@ -20,7 +20,7 @@ export class Tally {
   }
 }
 
-/** Counts in tenths: whatever is executed by the wrong one of the two shows. */
+/** Version 2: counts in tenths, so a command executed by the wrong version gives a different result. */
 @Replicated({
   name: "Tally",
   version: 2,
@@ -39,7 +39,7 @@ export class TallyOfTenths {
   }
 }
 
-/** The third version. */
+/** Version 3: counts in hundredths. */
 @Replicated({
   name: "Tally",
   version: 3,

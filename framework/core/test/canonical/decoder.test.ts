@@ -13,7 +13,7 @@ import { flip, understood } from "../forgery.ts"
 import { fields, value } from "./value.ts"
 import { runs } from "../runs.ts"
 
-/** One byte string, one value: what is not refused as malformed is written as exactly these bytes again. */
+/** Checks that the encoding is unique: accepted bytes must re-encode to exactly the same bytes. */
 function obeys(bytes: Uint8Array): "accepted" | "malformed" {
   const read = understood(() => ({ value: decode(bytes) }))
   if (read === undefined) return "malformed"
@@ -29,7 +29,7 @@ function stateObeys(bytes: Uint8Array): "accepted" | "malformed" {
   return "accepted"
 }
 
-/** Bytes that look like a value most of the time: tags, small counts, and now and then a whole value. */
+/** Near-valid bytes: tags, small counts and occasionally a whole value. */
 const plausible: fc.Arbitrary<Uint8Array> = fc
   .array(
     fc.oneof(
@@ -47,24 +47,25 @@ const plausible: fc.Arbitrary<Uint8Array> = fc
   .map((pieces) => Uint8Array.from(pieces.flat()))
 
 describe("decoding", () => {
-  it("has one value for one byte string: all of up to two bytes", () => {
+  it("accepts only canonical encodings among all inputs of up to two bytes", () => {
     const counts = { accepted: 0, malformed: 0 }
     for (let first = 0; first < 256; first++) {
       counts[obeys(Uint8Array.of(first))]++
       for (let second = 0; second < 256; second++) counts[obeys(Uint8Array.of(first, second))]++
     }
-    // four constants; 128 of each of natural, negative and both bigints; "", bytes, [], {}, Map and Set that are empty
+    // 4 constants; 128 each of natural, negative and both bigints; empty string, bytes, array, object, Map
+    // and Set.
     expect(counts.accepted).toBe(4 + 4 * 128 + 6)
   })
 
-  it("has one value for one byte string: whatever the bytes", () => {
+  it("accepts only canonical encodings among random bytes", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => void obeys(bytes)),
       { numRuns: runs(3000) },
     )
   })
 
-  it("has one value for one byte string: bytes that look like a value", () => {
+  it("accepts only canonical encodings among near-valid values", () => {
     const counts = { accepted: 0, malformed: 0 }
     fc.assert(
       fc.property(plausible, (bytes) => void counts[obeys(bytes)]++),
@@ -73,7 +74,7 @@ describe("decoding", () => {
     expect(counts.accepted).toBeGreaterThan(runs(3000) / 50)
   })
 
-  it("has one state for one byte string: bytes that look like a state", () => {
+  it("accepts only canonical encodings among near-valid states", () => {
     const counts = { accepted: 0, malformed: 0 }
     const pair = fc.tuple(
       fc.constantFrom("b", "a", "0", "1", "10", "4294967294", "4294967295", "\uD800"),
@@ -92,7 +93,7 @@ describe("decoding", () => {
     expect(counts.malformed).toBeGreaterThan(runs(2000) / 8)
   })
 
-  it("has one value for one byte string: every value with any one bit changed", () => {
+  it("accepts only canonical encodings among values with one bit flipped", () => {
     const law = fc.property(value, (original) => {
       const bytes = encode(original).subarray(0, 60)
       for (let bit = 0; bit < bytes.length * 8; bit++) obeys(flip(bytes, bit))
@@ -100,7 +101,7 @@ describe("decoding", () => {
     fc.assert(law, { numRuns: runs(60) })
   })
 
-  it("has one state for one byte string: every state with any one bit changed", () => {
+  it("accepts only canonical encodings among states with one bit flipped", () => {
     const law = fc.property(fields, (original) => {
       const bytes = encodeState(original).subarray(0, 60)
       for (let bit = 0; bit < bytes.length * 8; bit++) stateObeys(flip(bytes, bit))
@@ -108,7 +109,7 @@ describe("decoding", () => {
     fc.assert(law, { numRuns: runs(60) })
   })
 
-  it("never takes a part of a value for a value, nor a value with something behind it", () => {
+  it("rejects truncated values and trailing bytes", () => {
     const law = fc.property(value, fc.uint8Array({ minLength: 1, maxLength: 3 }), (original, more) => {
       const bytes = encode(original)
       const others: Array<Uint8Array> = [Buffer.concat([bytes, more])]
@@ -119,7 +120,7 @@ describe("decoding", () => {
   })
 })
 
-describe("a second way to write a value", () => {
+describe("a non-canonical encoding", () => {
   const ways: ReadonlyArray<readonly [string, string]> = [
     ["a number with needless zeros", "048000"],
     ["a number that is too large", "04ffffffffffffff1f"],
@@ -157,11 +158,11 @@ describe("a second way to write a value", () => {
   })
 })
 
-describe("bytes that lie", () => {
+describe("the decoder", () => {
   const lie = "ffffffffffffff0f" // 2^53 − 1, as a count
 
   it.for(["09", "0b", "0c", "0d", "0f", "10", "11", "12"])(
-    "about how much follows are refused at once: %s",
+    "rejects an oversized count immediately: %s",
     (tag) => {
       expect(() => decode(Buffer.from(`${tag}${lie}00`, "hex"))).toThrow(Malformed)
       const long = Buffer.concat([Buffer.from(`${tag}${lie}`, "hex"), Buffer.alloc(1024 * 1024)])
@@ -169,7 +170,7 @@ describe("bytes that lie", () => {
     },
   )
 
-  it("about how deep they go do not exhaust the stack", () => {
+  it("rejects excessive nesting without exhausting the stack", () => {
     for (const open of ["0f01", "10010b0161", "1201"]) {
       expect(() => decode(Buffer.from(`${open.repeat(NESTING_DEPTH_MAX)}00`, "hex"))).not.toThrow()
       expect(() => decode(Buffer.from(`${open.repeat(NESTING_DEPTH_MAX + 1)}00`, "hex"))).toThrow(
@@ -182,7 +183,7 @@ describe("bytes that lie", () => {
     }
   })
 
-  it("are malformed where a state is wanted and another value is there", () => {
+  it("rejects a state that is not an object", () => {
     for (const other of [[], new Map(), "text", undefined] satisfies ReadonlyArray<CanonicalValue>)
       expect(() => decodeState(encode(other))).toThrow(/a state is an object/)
     expect(() => decodeState(new Uint8Array(0))).toThrow(Malformed)

@@ -11,7 +11,7 @@ class Moment extends Date {}
 class Bits extends Uint8Array {}
 const Nameless = Object.defineProperty(class extends Object {}, "name", { value: "" })
 
-/** What has no canonical bytes: where the refusal says that it is, and what it says. */
+/** Values without a canonical encoding, each with the expected error path and reason. */
 const refused: ReadonlyArray<readonly [string, unknown, string, RegExp]> = [
   ["a function", { a: [() => 1] }, ".a[0]", /is a function: only data/],
   ["a symbol", new Map([["k", Symbol("s")]]), '.get("k")', /is a symbol: only data/],
@@ -47,32 +47,32 @@ const refused: ReadonlyArray<readonly [string, unknown, string, RegExp]> = [
   ],
 ]
 
-/** What only a state may not hold, as recovery would change how it behaves. */
+/** Values that are rejected only in a state, because they would behave differently after a restore. */
 const refusedInState: ReadonlyArray<readonly [string, unknown, string, RegExp]> = [
   ["a Buffer, whose toString is not that of a Uint8Array", [Buffer.from("x")], "[0]", /is a Buffer/],
   ["an object without a prototype", [Object.create(null)], "[0]", /has no prototype/],
   ["an array with properties", ["ab".match(/b/)], "[0]", /with properties beside its items/],
 ]
 
-describe("a value that has no canonical bytes", () => {
-  it.for(refused)(
-    "is refused in a value and in a state, and the place is named: %s",
+describe("an unsupported value", () => {
+  it.for(refused)("is rejected in a value and in a state, with its path: %s", ([, bad, path, reason]) => {
+    const { path: where, reason: why } = refusal(() => encode(bad, "result"))
+    expect([where, why]).toEqual([`result${path}`, expect.stringMatching(reason)])
+    const inState = refusal(() => encodeState({ field: bad }, "Account(alice)"))
+    expect([inState.path, inState.reason]).toEqual([`Account(alice).field${path}`, why])
+    expect(inState.message).toBe(`${inState.path} ${inState.reason}`)
+  })
+
+  it.for(refusedInState)(
+    "is rejected only in a state, which must survive a restore: %s",
     ([, bad, path, reason]) => {
-      const { path: where, reason: why } = refusal(() => encode(bad, "result"))
-      expect([where, why]).toEqual([`result${path}`, expect.stringMatching(reason)])
-      const inState = refusal(() => encodeState({ field: bad }, "Account(alice)"))
-      expect([inState.path, inState.reason]).toEqual([`Account(alice).field${path}`, why])
-      expect(inState.message).toBe(`${inState.path} ${inState.reason}`)
+      expect(() => encode(bad)).not.toThrow()
+      const { path: where, reason: why } = refusal(() => encodeState({ field: bad }))
+      expect([where, why]).toEqual([`state.field${path}`, expect.stringMatching(reason)])
     },
   )
 
-  it.for(refusedInState)("is refused in a state, where it goes on living: %s", ([, bad, path, reason]) => {
-    expect(() => encode(bad)).not.toThrow()
-    const { path: where, reason: why } = refusal(() => encodeState({ field: bad }))
-    expect([where, why]).toEqual([`state.field${path}`, expect.stringMatching(reason)])
-  })
-
-  it("is refused without asking it how it wants to be shown", () => {
+  it("is rejected without calling its conversion methods", () => {
     const shy = { toString: raise, valueOf: raise, [Symbol.toPrimitive]: raise }
     const Odd = Object.defineProperty(class extends Object {}, "name", { value: shy })
     const map = (key: unknown) => new Map([[key, Symbol("s")]])
@@ -94,7 +94,7 @@ describe("a value that has no canonical bytes", () => {
     ).toMatch(/is an/)
   })
 
-  it("is refused with the same error when reading it throws, which only a cheat does", () => {
+  it("is rejected as Unsupported even if reading it throws", () => {
     const { proxy, revoke } = Proxy.revocable({}, {})
     revoke()
     const cheats = [Map, Set, Date, Uint8Array, Buffer].map((type) => Object.create(type.prototype))
@@ -106,7 +106,7 @@ describe("a value that has no canonical bytes", () => {
   })
 })
 
-describe("a container that a getter in it changes while it is read", () => {
+describe("a container mutated by a getter during encoding", () => {
   const changing = (change: () => void): Array<unknown> => {
     const get = (): number => {
       change()
@@ -115,7 +115,7 @@ describe("a container that a getter in it changes while it is read", () => {
     return Object.defineProperty([0], 0, { get, enumerable: true, configurable: true })
   }
 
-  it("is written as an array that was so long when it began, and refused as a map or a set", () => {
+  it("keeps its initial length if it is an array, and is rejected if it is a Map or Set", () => {
     const array: Array<unknown> = changing(() => array.length < 9 && array.push(1))
     expect(decode(encode(array))).toEqual([0])
     const map: Map<unknown, unknown> = new Map([[1, changing(() => map.set(2, 2))]])
@@ -125,7 +125,7 @@ describe("a container that a getter in it changes while it is read", () => {
   })
 })
 
-describe("any value at all", () => {
+describe("an arbitrary value", () => {
   const anything = fc.anything({
     withBigInt: true,
     withBoxedValues: true,
@@ -139,7 +139,7 @@ describe("any value at all", () => {
     withUnicodeString: true,
   })
 
-  it("is refused, or it is given back: nothing of it is lost in silence", () => {
+  it("is rejected or round-trips, with no silent loss", () => {
     const law = fc.property(anything, (candidate) => {
       const bytes = attempt(() => encode(candidate))
       return bytes === undefined || same(decode(bytes), candidate)
@@ -147,7 +147,7 @@ describe("any value at all", () => {
     fc.assert(law, { numRuns: runs(3000) })
   })
 
-  it("is refused in a state, or it is restored in every detail", () => {
+  it("in a state is rejected or restored exactly", () => {
     const law = fc.property(anything, (field) => {
       const bytes = attempt(() => encodeState({ field }))
       expect(bytes === undefined ? { field } : decodeState(bytes)).toStrictEqual({ field })
@@ -156,7 +156,7 @@ describe("any value at all", () => {
   })
 })
 
-describe("depth", () => {
+describe("nesting depth", () => {
   const wraps: ReadonlyArray<(inner: unknown) => unknown> = [
     (inner) => [inner],
     (inner) => ({ inner }),
@@ -166,7 +166,7 @@ describe("depth", () => {
   const nested = (wrap: (inner: unknown) => unknown, depth: number): unknown =>
     Array.from({ length: depth }).reduce<unknown>((inner) => wrap(inner), 0)
 
-  it.for(wraps)("is limited, for each kind of container", (wrap) => {
+  it.for(wraps)("is limited for each kind of container", (wrap) => {
     const deepest = nested(wrap, NESTING_DEPTH_MAX)
     expect(same(decode(encode(deepest)), deepest)).toBe(true)
     const { reason } = refusal(() => encode(nested(wrap, NESTING_DEPTH_MAX + 1)))
@@ -175,7 +175,7 @@ describe("depth", () => {
     expect(() => encodeState({ field: nested(wrap, NESTING_DEPTH_MAX) })).toThrow(/nested deeper/)
   })
 
-  it("has no bottom in a cycle, so that is refused as well", () => {
+  it("is unbounded in a cycle, so cycles are rejected", () => {
     const cycle: { next?: unknown } = {}
     cycle.next = cycle
     const { path, reason } = refusal(() => encode(cycle))
@@ -187,8 +187,8 @@ describe("depth", () => {
   })
 })
 
-describe("a part that is shared", () => {
-  it("is written twice in a value, and refused in a state, which is a tree", () => {
+describe("a shared reference", () => {
+  it("is encoded twice in a value, and rejected in a state, which must be a tree", () => {
     const containers = value.filter((part) => typeof part === "object" && part !== null)
     const law = fc.property(containers, (part) => {
       expect(decode(encode([part, part]))).toHaveLength(2)
@@ -198,14 +198,14 @@ describe("a part that is shared", () => {
     fc.assert(law, { numRuns: runs(100) })
   })
 
-  it("may be the buffer under two views, which recovery would part", () => {
+  it("includes a buffer under two views, which a restore would separate", () => {
     const buffer = new ArrayBuffer(8)
     const [head, tail] = [new Uint8Array(buffer, 0, 4), new Uint8Array(buffer, 4)]
     expect(refusal(() => encodeState({ head, tail })).path).toBe("state.tail")
     expect(() => encodeState({ head, tail: tail.slice() })).not.toThrow()
   })
 
-  it("is forgotten once a state is written, or refused: the next may hold it again", () => {
+  it("is tracked per call, so the next state may hold the same object", () => {
     const part = [1]
     expect(() => encodeState({ part, bad: Symbol("s") })).toThrow(Unsupported)
     expect(encodeState({ part })).toEqual(encodeState({ part }))
@@ -213,7 +213,7 @@ describe("a part that is shared", () => {
 })
 
 describe("an actor that is itself a container", () => {
-  it.for([new Money([["CHF", 1]]), new List(1, 2), new Moment(0), new Bits(1)])("is refused", (actor) => {
+  it.for([new Money([["CHF", 1]]), new List(1, 2), new Moment(0), new Bits(1)])("is rejected", (actor) => {
     const { path, reason } = refusal(() => encodeState(actor))
     expect([path, reason]).toEqual(["state", expect.stringMatching(/holds more than its fields/)])
   })
@@ -229,7 +229,7 @@ function refusal(write: () => unknown): Unsupported {
   throw new Error("it was not refused")
 }
 
-/** What was written, or undefined where it was refused. Any other error fails the test. */
+/** Returns the result, or undefined if the value is unsupported. Any other error fails the test. */
 function attempt<Result>(write: () => Result): Result | undefined {
   try {
     return write()
@@ -243,7 +243,7 @@ function raise(): never {
   throw new Error("this was called")
 }
 
-it("takes what another realm made, such as a test runner around the caller, for what it is", () => {
+it("encodes built-in types from another realm, such as a test runner's", () => {
   const made: unknown = runInNewContext(
     `({ list: [1, { deep: true }], map: new Map([["a", 1]]), set: new Set([2]), at: new Date(3), bytes: new Uint8Array([4]) })`,
   )

@@ -40,7 +40,7 @@ const leaf: fc.Arbitrary<CanonicalValue> = fc.oneof(
   fc.uint8Array({ maxLength: 40 }),
 )
 
-/** Any value that has canonical bytes. */
+/** Any value with a canonical encoding. */
 export const value: fc.Arbitrary<CanonicalValue> = fc.letrec<{ any: CanonicalValue }>((tie) => {
   const size = { maxLength: 4 }
   const pairs = fc.array(fc.tuple(tie("any"), tie("any")), size)
@@ -56,12 +56,12 @@ export const value: fc.Arbitrary<CanonicalValue> = fc.letrec<{ any: CanonicalVal
   }
 }).any
 
-/** Any object with text keys. */
+/** Any object with string keys. */
 export const fields: fc.Arbitrary<{ readonly [key: string]: CanonicalValue }> = fc
   .array(fc.tuple(key, value), { maxLength: 5 })
   .map((entries) => record(entries))
 
-/** A plain object with these entries, whatever their keys are called. */
+/** Builds a plain object from entries. Safe for keys such as `__proto__`. */
 export function record(
   entries: Iterable<readonly [string, CanonicalValue]>,
   prototype: object | null = Object.prototype,
@@ -72,7 +72,7 @@ export function record(
   return made
 }
 
-/** Whether two values are the same, as an actor could tell: the judge of what canonical bytes must keep apart. */
+/** Returns whether an actor would find two values identical. The oracle for the canonical encoding. */
 export function same(a: unknown, b: unknown, keys: "in any order" | "in order" = "in any order"): boolean {
   const all = (x: ReadonlyArray<unknown>, y: ReadonlyArray<unknown>): boolean =>
     x.length === y.length && x.every((item, i) => same(item, y[i], keys))

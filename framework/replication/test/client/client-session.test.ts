@@ -19,7 +19,7 @@ import { ClientSession } from "../../src/client/client-session.ts"
 import { CLIENT_LIMITS } from "../../src/protocol/limits.ts"
 import type { SubmittedCall } from "../../src/protocol/mode.ts"
 
-/** What the simplest mode knows of a batch: nothing more. */
+/** The minimal batch that a mode can define. */
 class Sent extends ClientBatch<SubmittedCall> {
   readonly isPrompt = true
 }
@@ -43,7 +43,9 @@ function unknown(): LockstepError {
   return new OutcomeUnknown(said)
 }
 
-/** A session that is open, as one is in a mode whose replicas need no opening: the client answers that itself. */
+/**
+ * Returns an open session. The test acknowledges the opening itself, as in modes whose replicas need none.
+ */
 function opened(): ClientSession<SubmittedCall, Sent> {
   const session = new ClientSession<SubmittedCall, Sent>(
     {
@@ -61,7 +63,7 @@ function opened(): ClientSession<SubmittedCall, Sent> {
   return session
 }
 
-/** Submits calls, and yields the batch that they are in. */
+/** Submits calls and returns their batch. */
 function send(session: ClientSession<SubmittedCall, Sent>, ...calls: ReadonlyArray<SubmittedCall>): Sent {
   for (const each of calls) session.submit(each, 0)
   return next(session)
@@ -80,8 +82,8 @@ function settledBelow({ payload }: Sent): number | undefined {
   return envelope._tag === "Batch" ? envelope.settledBelow : undefined
 }
 
-describe("the session of a client", () => {
-  it("says that answers may be forgotten below all that is in flight or undecided", () => {
+describe("a client session", () => {
+  it("keeps `settledBelow` at the oldest in-flight or undecided batch", () => {
     const session = opened()
     const [first, second] = [send(session, call(), call()), send(session, call())]
     expect([first.number, second.number]).toEqual([2, 4])
@@ -91,7 +93,7 @@ describe("the session of a client", () => {
     expect(settledBelow(send(session, call()))).toBe(first.number)
   })
 
-  it("sends a batch anew if its session has expired, unless it may have been executed", () => {
+  it("resends a batch in a new session after expiry, unless it may have been executed", () => {
     const session = opened()
     const [once, twice] = [send(session, call()), send(session, call())]
     session.settle(twice, { outcomes: [refused("SessionExpired")] }, { isOnlyCopy: false })
@@ -103,7 +105,7 @@ describe("the session of a client", () => {
     expect(again.session).not.toBe(once.session)
   })
 
-  it("sends again what was postponed, and settles the rest", () => {
+  it("resends postponed commands and settles the rest", () => {
     const session = opened()
     const calls = [call(), call()]
     session.settle(send(session, ...calls), { outcomes: [DONE, refused("Postponed")] }, ONCE)
@@ -111,7 +113,7 @@ describe("the session of a client", () => {
     expect(next(session).calls).toEqual(calls.slice(1))
   })
 
-  it("sends what is asked for again under the same number", () => {
+  it("retries a command under its original number", () => {
     const session = opened()
     const batch = send(session, call(), call())
     session.giveUp(batch, unknown)
@@ -120,7 +122,7 @@ describe("the session of a client", () => {
     expect(batch.calls).toEqual([undefined, again])
   })
 
-  it("fails what waits for a session that is refused", () => {
+  it("fails the waiting calls if the session opening is refused", () => {
     const session = opened()
     const last = send(session, call())
     session.settle(last, { outcomes: [refused("SessionExpired")] }, ONCE)

@@ -42,8 +42,8 @@ function sealedOf(box: Outbox<SubmittedCall>): Buffer {
   return box.seal(draft, header)
 }
 
-describe("what waits", () => {
-  it("is bounded by the number of commands, where their arguments are small", () => {
+describe("the outbox", () => {
+  it("limits the number of queued commands", () => {
     const limits = { ...CLIENT_LIMITS, commandsMax: 5000, bytesMax: 5000 * 3 }
     const box = new Outbox<SubmittedCall>(limits)
     for (let i = 0; i < 5000; i++) expect(box.add(submission(3), 0)).toBeUndefined()
@@ -51,7 +51,7 @@ describe("what waits", () => {
     expect(box.counts.waiting).toBe(5000)
   })
 
-  it("is bounded by the bytes of their arguments", () => {
+  it("limits the bytes of queued arguments", () => {
     const box = new Outbox<SubmittedCall>({ ...CLIENT_LIMITS, bytesMax: 1000 })
     expect(box.add(submission(999), 0)).toBeUndefined()
     expect(box.add(submission(2), 0)).toBeInstanceOf(Overloaded)
@@ -61,8 +61,8 @@ describe("what waits", () => {
   })
 })
 
-describe("what waits too long", () => {
-  it("is dropped although what was put back in front of it has more time", () => {
+describe("an expired command", () => {
+  it("is dropped even behind a requeued command with a later deadline", () => {
     const box = new Outbox<SubmittedCall>(CLIENT_LIMITS)
     box.add(submission(3), 0)
     const payload = sealedOf(box)
@@ -74,8 +74,8 @@ describe("what waits too long", () => {
   })
 })
 
-describe("what is put back", () => {
-  it("is what somebody waits for, from one command on", () => {
+describe("a requeued batch", () => {
+  it("keeps only calls that are still awaited, from the given index on", () => {
     const box = new Outbox<SubmittedCall>(CLIENT_LIMITS)
     const calls = [1, 2, 3, 4].map((bytes) => submission(bytes))
     for (const call of calls) box.add(call, 0)
@@ -93,7 +93,7 @@ describe("what is put back", () => {
 })
 
 describe("a batch with traces", () => {
-  it("is within its bound, whatever travels with its commands", () => {
+  it("stays within the size limit, including the traces", () => {
     const { add, sealed } = outbox()
     for (let i = 0; i < 20; i++) expect(add(100, `${i} ${"é".repeat(1000)}`)).toBeUndefined()
     const batches = sealed()
@@ -101,7 +101,7 @@ describe("a batch with traces", () => {
     for (const { bytes } of batches) expect(bytes).toBeLessThanOrEqual(BATCH_BYTES_MAX)
   })
 
-  it("goes without a trace that leaves no room for the command", () => {
+  it("drops a trace that would leave no space for the command", () => {
     const { add, sealed } = outbox()
     expect(add(6000, "t".repeat(200))).toBeUndefined()
     expect(sealed()).toMatchObject([{ traces: 0 }])
@@ -109,8 +109,8 @@ describe("a batch with traces", () => {
   })
 })
 
-describe("a command that waits", () => {
-  it("has its own time to wait, whoever began to gather before it", () => {
+describe("a queued command", () => {
+  it("has its own deadline, independent of earlier queued commands", () => {
     const { deadlineMs } = CLIENT_LIMITS
     const box = new Outbox<SubmittedCall>(CLIENT_LIMITS)
     for (const nowMs of [0, 1, deadlineMs - 1]) box.add(submission(1), nowMs)

@@ -2,7 +2,7 @@ import type { Outcome } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { executedOutcomesOf, SendWindow } from "../../src/client/send-window.ts"
 
-/** A window, and how many batches it admits where the answers of all are to come soon. */
+/** Returns a window, and a function that counts the batches it admits when all replies are expected soon. */
 function windowOf(max: number) {
   const window = new SendWindow(max)
   const size = (): number => {
@@ -16,7 +16,7 @@ function windowOf(max: number) {
 const one = (): number => 1
 const none = (): number => 0
 
-it("halves the batches in flight where nothing of one was executed, and adds one for each that was", () => {
+it("halves the window when a batch is fully postponed, and grows it by one for each executed batch", () => {
   const { window, size } = windowOf(64)
   expect(size()).toBe(64)
   window.handleReply(0, () => 40)
@@ -29,7 +29,7 @@ it("halves the batches in flight where nothing of one was executed, and adds one
   expect(size()).toBe(64)
 })
 
-it("lets others by what is stuck, as many as fit in at all", () => {
+it("lets batches pass stalled ones, up to the maximum", () => {
   const { window } = windowOf(64)
   window.handleReply(0, none)
   expect(window.admits(63, none)).toBe(true)
@@ -37,7 +37,7 @@ it("lets others by what is stuck, as many as fit in at all", () => {
   expect(window.admits(64, none)).toBe(false)
 })
 
-it("tells that a session stays full once nothing is executed although no other answer is to come soon", () => {
+it("reports a full session when batches keep being postponed and no other reply is expected soon", () => {
   const { window } = windowOf(64)
   expect(window.handleReply(0, one)).toBe(false)
   expect(window.handleReply(0, none)).toBe(false)
@@ -47,7 +47,7 @@ it("tells that a session stays full once nothing is executed although no other a
   expect(window.handleReply(0, none)).toBe(false)
 })
 
-it("tells what was executed from what is postponed", () => {
+it("separates executed outcomes from postponed ones", () => {
   const done: Outcome = { _tag: "Returned", value: 1 }
   const postponed: Outcome = { _tag: "Refused", reason: "Postponed", detail: "" }
   expect(executedOutcomesOf([done, done])).toEqual([done, done])

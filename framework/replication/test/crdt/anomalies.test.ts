@@ -4,7 +4,7 @@ import { crdtFields } from "../../src/crdt/index.ts"
 import { Garden } from "./garden.ts"
 import { Peer } from "./group.ts"
 
-// Each of these has happened to others.
+// Each test reproduces a bug reported in another system.
 
 type Replica = Peer<Garden>
 
@@ -13,15 +13,15 @@ const replica = (name: string, life?: string): Replica => new Peer(name, crdtFie
 const put = (garden: Garden): void => garden.sets.at("x").add("y")
 const remove = (garden: Garden): void => garden.sets.remove("x")
 
-/** Everybody joins with everybody, until nothing can be new. */
+/** Merges every replica with every other until all converge. */
 function mingle(...replicas: ReadonlyArray<Replica>): void {
   for (const one of [...replicas, ...replicas])
     for (const other of replicas) if (other !== one) one.join(other)
   expect(new Set(replicas.map(({ row }) => row.toString("hex"))).size).toBe(1)
 }
 
-describe("what was removed", () => {
-  it("stays so when it reached two of three, is long forgotten, and the third one repairs them (scylladb #15243)", () => {
+describe("a removed value", () => {
+  it("stays removed when a replica that missed the removal repairs the other two (scylladb #15243)", () => {
     const [a, b, c] = group()
     const made = a.run(put)
     b.hear(made)
@@ -32,7 +32,7 @@ describe("what was removed", () => {
     expect(c.document.isEmpty).toBe(true)
   })
 
-  it("stays so when an old state, or the record that made it, comes again (scylladb #23712)", () => {
+  it("stays removed when an old state or its original record arrives again (scylladb #23712)", () => {
     const [a, b, c] = group()
     const made = a.run(put)
     b.hear(made)
@@ -43,7 +43,7 @@ describe("what was removed", () => {
     expect(b.document.isEmpty).toBe(true)
   })
 
-  it("can be made again: who tells of the remove later does not remove it once more (riak_kv #1094)", () => {
+  it("can be added again, and a late copy of the removal does not remove it (riak_kv #1094)", () => {
     const [a, b, c] = group()
     a.run(put)
     a.run(remove)
@@ -55,7 +55,7 @@ describe("what was removed", () => {
     expect(a.actor.sets.get("x")?.values).toEqual(["y"])
   })
 
-  it("stays so when a replica returns that was away for longer than anybody remembers", () => {
+  it("stays removed when a replica returns after a long absence", () => {
     const [a, b, c] = group()
     a.run((garden) => ["x", "y", "z"].forEach((key) => garden.counters.at(key).add(1)))
     b.join(a)
@@ -70,7 +70,7 @@ describe("what was removed", () => {
     expect(a.actor.counters.at("z").value).toBe(2)
   })
 
-  it("is gone when it was added at a time in several places, and each was removed elsewhere, in any order (riak_dt #82)", () => {
+  it("is gone once each of its concurrent additions is removed, in any merge order (riak_dt #82)", () => {
     const add = (garden: Garden): void => garden.set.add("x")
     const drop = (garden: Garden): void => garden.set.remove("x")
     for (const order of [
@@ -97,8 +97,8 @@ describe("what was removed", () => {
   })
 })
 
-describe("what was added", () => {
-  it("counts after a crash that lost earlier additions: the replica writes under another name (scylladb #2169)", () => {
+describe("an addition", () => {
+  it("counts after a crash lost earlier ones, because the replica uses a new writer id (scylladb #2169)", () => {
     const [a, b] = group()
     for (let i = 0; i < 3; i++) b.hear(a.run((garden) => garden.counter.add(1)))
     const after = replica("a", "b")
@@ -107,7 +107,7 @@ describe("what was added", () => {
     expect([after.actor.counter.value, b.actor.counter.value]).toEqual([4, 4])
   })
 
-  it("is all there after many quick additions beside a neighbour (delta_crdt_ex #45)", () => {
+  it("is never lost among many rapid additions on two replicas (delta_crdt_ex #45)", () => {
     const [a, b] = group()
     const count = runs(100_000, 5000)
     for (let batch = 0; batch < 10; batch++) {
@@ -122,7 +122,7 @@ describe("what was added", () => {
     expect(b.row.equals(a.row)).toBe(true)
   })
 
-  it("reaches a third replica through the second, while the first is away (akka-projection #1069)", () => {
+  it("reaches a third replica through the second while the first is down (akka-projection #1069)", () => {
     const [a, b, c] = group()
     b.hear(a.run(put))
     c.join(b)

@@ -7,7 +7,7 @@ import { compareStamps, HybridClock, type HlcStamp, WriterId } from "../../src/c
 const [a, b] = [WriterId(ReplicaId("a"), "1"), WriterId(ReplicaId("b"), "1")]
 
 describe("a hybrid clock", () => {
-  it("is ahead of all that it has said and heard, and near the wall clock", () => {
+  it("exceeds every stamp it has issued or observed, and tracks the wall clock", () => {
     const wall = fc.double({ min: 0, max: 20, noNaN: true })
     const heard = fc.record({ ms: fc.nat(20), count: fc.nat(3), writer: fc.constant(b) })
     const law = fc.property(fc.array(fc.tuple(wall, fc.option(heard))), (steps) => {
@@ -27,7 +27,7 @@ describe("a hybrid clock", () => {
     fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("calls too far ahead what no clock within the bound could have said", () => {
+  it("flags a stamp that is further ahead than the clock error bound", () => {
     const clock = new HybridClock(a, { clockErrorMs: 500 })
     const at = (ms: number): HlcStamp => ({ ms, count: 0, writer: b })
     expect(clock.isTooFarAhead(at(1500), 1000)).toBe(false)

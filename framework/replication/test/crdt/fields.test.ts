@@ -10,7 +10,7 @@ function modeOf(state: CrdtAdapter): Mode {
 
 const [crdt, lastWriteWins] = [modeOf(crdtFields), modeOf(lastWriteWinsFields)]
 
-/** What the framework says of a class with this field. */
+/** Returns the definition error for a class with this field, or "none". */
 function complaint(mode: Mode, make: () => unknown): string {
   @Replicated({ name: "Cart", version: 1, mode })
   class Cart {
@@ -33,8 +33,8 @@ function thrownFor(actorClass: ActorClass): string {
   return "none"
 }
 
-describe("a class whose fields converge", () => {
-  it("is refused for a field that does not, and told what to make of it", () => {
+describe("a class under crdt()", () => {
+  it("is rejected for a non-CRDT field, with a suggested type", () => {
     const told = (make: () => unknown): string => complaint(crdt, make)
     expect(told(() => 0)).toBe(
       "DefinitionError: Cart.field: it is a number, and what replicas write to it at a time would not converge. " +
@@ -49,7 +49,7 @@ describe("a class whose fields converge", () => {
     expect(told(() => new ORSet())).toBe("none")
   })
 
-  it("is refused for a field that begins with something, or that its instances share", () => {
+  it("is rejected for a field that starts non-empty or is shared between instances", () => {
     const filled = (): unknown => {
       const tags = new ORSet<string>()
       tags.add("new")
@@ -60,8 +60,8 @@ describe("a class whose fields converge", () => {
     expect(complaint(crdt, () => shared)).toMatch(/is the same object in all instances/)
   })
 
-  it("is refused for a map of what does not converge, or is only one value", () => {
-    const plain = (() => 0) as unknown as () => PNCounter // as JavaScript allows
+  it("is rejected for an ORMap whose factory returns a non-CRDT or a shared value", () => {
+    const plain = (() => 0) as unknown as () => PNCounter // possible in plain JavaScript
     expect(complaint(crdt, () => new ORMap(plain))).toMatch(/an ORMap holds converging values, .*PNCounter/)
     const shared = new PNCounter()
     const map = new ORMap(() => shared)
@@ -70,15 +70,15 @@ describe("a class whose fields converge", () => {
   })
 })
 
-describe("a class of whose fields the last write counts", () => {
-  it("is refused for a field that converges in another way, or that is no data", () => {
+describe("a class under lastWriteWins()", () => {
+  it("is rejected for a CRDT field or a non-serializable field", () => {
     expect(complaint(lastWriteWins, () => new PNCounter())).toMatch(/is of type PNCounter, .*crdt\(\)/)
     expect(complaint(lastWriteWins, () => () => 0)).toMatch(/field is a function: only data/)
     expect(complaint(lastWriteWins, () => new Map([["a", 1]]))).toBe("none")
   })
 })
 
-it("refuses migrations: the earlier version may still write", () => {
+it("rejects migrations, because the earlier version may still write", () => {
   @Replicated({ name: "Cart", version: 2, mode: crdt, migrations: { 1: (fields) => fields } })
   class Cart {
     @Command()

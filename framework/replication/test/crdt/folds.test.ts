@@ -50,7 +50,7 @@ const step = fc.record({
   ),
 })
 
-it("planned folds converge, as operations or as states, whatever their planners take for stable", () => {
+it("planned compactions converge through operations or state merges, for any stable vector", () => {
   const law = fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
     const replicas = [new Replica(), new Replica(), new Replica()] as const
     const records: Array<Made> = []

@@ -9,7 +9,7 @@ import { type Made, Peer } from "./group.ts"
 const writer = WriterId(ReplicaId("c"), "a")
 const origin = { dot: { writer, seq: 1 }, stamp: { ms: 5, count: 0, writer }, after: new VersionVector() }
 
-/** Two replicas with a little of everything, and what one of them did last. */
+/** Writes every field type on two replicas. Returns one replica's row and its last operations. */
 function sown(): { readonly row: Buffer; readonly operations: Uint8Array } {
   const [a, b] = [new Peer("a", crdtFields, Garden), new Peer("b", crdtFields, Garden)]
   const sow = (by: Peer<Garden>, value: number): Made | undefined =>
@@ -30,7 +30,7 @@ function sown(): { readonly row: Buffer; readonly operations: Uint8Array } {
   return { row: a.row, operations: last?.operations ?? new Uint8Array() }
 }
 
-/** What becomes of bytes that were damaged in one place, or cut off. */
+/** Generates copies of `bytes` with one byte changed or with the end cut off. */
 function damaged(bytes: Uint8Array): fc.Arbitrary<Buffer> {
   return fc.tuple(fc.nat(bytes.length - 1), fc.nat(255), fc.boolean()).map(([at, byte, cuts]) => {
     const copy = Buffer.from(bytes)
@@ -39,7 +39,7 @@ function damaged(bytes: Uint8Array): fc.Arbitrary<Buffer> {
   })
 }
 
-/** Undefined where it is refused as it should be. */
+/** Returns undefined if `run` throws Malformed. */
 function unlessMalformed<Result>(run: () => Result): Result | undefined {
   try {
     return run()
@@ -49,8 +49,8 @@ function unlessMalformed<Result>(run: () => Result): Result | undefined {
   }
 }
 
-describe("the bytes of a document", () => {
-  it("are the only ones that it has: others are refused, or are another document", () => {
+describe("a document's encoding", () => {
+  it("is canonical: corrupted bytes are malformed or encode another document", () => {
     const { row } = sown()
     const law = fc.property(damaged(row), (bytes) => {
       const read = unlessMalformed(() => CrdtDocument.decode(bytes))
@@ -59,7 +59,7 @@ describe("the bytes of a document", () => {
     fc.assert(law, { numRuns: runs(20_000) })
   })
 
-  it("are no more than 20 for a register that was overwritten ten times, and none for one that was removed", () => {
+  it("takes under 20 bytes for a register overwritten ten times, and none for a removed one", () => {
     const [a, b] = [new Peer("a", crdtFields, Garden), new Peer("b", crdtFields, Garden)]
     const keys = Array.from({ length: 1000 }, (_, i) => `key-${i + 1000}`)
     for (let value = 0; value <= 10; value++)
@@ -70,8 +70,8 @@ describe("the bytes of a document", () => {
   })
 })
 
-describe("the bytes of operations", () => {
-  it("change nothing where they are malformed", () => {
+describe("encoded operations", () => {
+  it("change nothing if they are malformed", () => {
     const { row, operations } = sown()
     const law = fc.property(damaged(operations), (bytes) => {
       const document = CrdtDocument.decode(row)
@@ -82,7 +82,7 @@ describe("the bytes of operations", () => {
     fc.assert(law, { numRuns: runs(20_000) })
   })
 
-  it("are few: 10 changed keys of 10,000 take less than 170, and 1,000 less than 5,000", () => {
+  it("take under 170 bytes for 10 changed keys of 10,000, and under 5,000 bytes for 1,000", () => {
     const a = new Peer("a", crdtFields, Garden)
     const keys = Array.from({ length: 10_000 }, (_, i) => `key-${i}`)
     a.run((garden) => keys.forEach((key) => garden.lasts.at(key).set(1)))

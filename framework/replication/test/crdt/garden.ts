@@ -1,6 +1,6 @@
 import { EWFlag, LWWRegister, MVRegister, ORMap, ORSet, PNCounter } from "../../src/crdt/index.ts"
 
-/** One of everything, at the top and in maps. */
+/** Has every CRDT type, as a field and inside maps. */
 export class Garden {
   readonly counter = new PNCounter()
   readonly flag = new EWFlag()
@@ -18,7 +18,7 @@ export class Garden {
 
 export type Shape = "counter" | "flag" | "last" | "several" | "set" | { readonly mapOf: Shape }
 
-/** What the fields are. */
+/** The type of each field. */
 export const SHAPES: Readonly<Record<keyof Garden, Shape>> = {
   counter: "counter",
   flag: "flag",
@@ -32,7 +32,7 @@ export const SHAPES: Readonly<Record<keyof Garden, Shape>> = {
   deep: { mapOf: { mapOf: "several" } },
 }
 
-/** Puts a value into a place, or removes the place: of a set, the last step is the element. */
+/** Puts a value at a path, or removes the path. For a set, the last path segment is the element. */
 export interface Step {
   readonly path: readonly [keyof Garden, ...Array<string>]
   readonly does: "put" | "remove"
@@ -44,7 +44,7 @@ type Growths = ORMap<string, Growing>
 
 export function perform(garden: Garden, { path, does, value }: Step): void {
   const [field, ...keys] = path
-  let at = garden[field] as Growing // each is one of them
+  let at = garden[field] as Growing // every field has one of these types
   while (at instanceof ORMap) {
     const key = keys.shift()
     if (key === undefined) throw new Error("a path ends at a value")
@@ -57,7 +57,7 @@ export function perform(garden: Garden, { path, does, value }: Step): void {
   at.set(value)
 }
 
-/** The garden as data. */
+/** Returns the fields as plain data. */
 export function picture(garden: Garden): Record<string, unknown> {
   return Object.fromEntries(Object.keys(SHAPES).map((field) => [field, read(Reflect.get(garden, field))]))
 }

@@ -9,12 +9,12 @@ import {
   WriterId,
 } from "../../src/crdt/index.ts"
 
-/** What one replica did to the actor. */
+/** One replica's change to the actor. */
 export interface Made extends ChangeOrigin {
   readonly operations: Uint8Array
 }
 
-/** A replica of one actor, which is told what others did in whatever order causality allows. */
+/** A replica of one actor. It accepts other replicas' changes in any causal order. */
 export class Peer<Actor extends object> {
   readonly name: WriterId
   readonly seen = new VersionVector()
@@ -27,7 +27,7 @@ export class Peer<Actor extends object> {
   constructor(name: string, state: CrdtAdapter, actorClass: new () => Actor, life = "a") {
     this.name = WriterId(ReplicaId(name), life)
     this.#state = state
-    this.#definition = { actorClass } as unknown as ActorDefinition // nothing else of it is asked for
+    this.#definition = { actorClass } as unknown as ActorDefinition // only `actorClass` is read
     this.#clock = new HybridClock(this.name)
   }
 
@@ -35,12 +35,12 @@ export class Peer<Actor extends object> {
     return this.document.encode()
   }
 
-  /** The actor, as it would wake from its row after a restart. */
+  /** The actor as it would be loaded from its row after a restart. */
   get actor(): Actor {
-    return this.#state.activate(this.#definition, this.row, this.name) as Actor // of the class that was given
+    return this.#state.activate(this.#definition, this.row, this.name) as Actor // an instance of `actorClass`
   }
 
-  /** Runs what a command does. Undefined where it changed nothing. */
+  /** Runs a command. Returns its change, or undefined if it changed nothing. */
   run(command: (actor: Actor) => void, wallMs = 0): Made | undefined {
     const actor = this.#state.activate(this.#definition, this.document.copy(), this.name) as Actor // as above
     command(actor)
@@ -53,7 +53,7 @@ export class Peer<Actor extends object> {
     return made
   }
 
-  /** Applies a record, unless it was seen. Whether all that it builds on was. */
+  /** Applies a record unless it is a duplicate. Returns false if a causal dependency is missing. */
   hear(made: Made | undefined): boolean {
     if (made === undefined || this.seen.has(made.dot)) return true
     const isNext = made.dot.seq === this.seen.last(made.dot.writer) + 1
@@ -64,7 +64,7 @@ export class Peer<Actor extends object> {
     return true
   }
 
-  /** Joins the state of another replica with its own. */
+  /** Merges another replica's state into this one. */
   join(other: Peer<Actor>): void {
     this.document.merge(CrdtDocument.decode(other.row), this.seen, other.seen)
     this.seen.merge(other.seen)

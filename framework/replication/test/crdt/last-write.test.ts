@@ -15,15 +15,15 @@ const FIELDS = ["name", "age"] as const
 const at = fc.nat(NAMES.length - 1)
 const act = fc.record({
   at,
-  /** Assigns to this field; or hears all that it can of another replica. */
+  /** The field to assign. If null, the replica receives the records of `other` instead. */
   field: fc.option(fc.constantFrom(...FIELDS)),
   other: at,
-  /** Clocks differ, and go back. */
+  /** Clocks differ and may go backwards. */
   wallMs: fc.nat(30),
 })
 
 describe("under lastWriteWins()", () => {
-  it("each field is what the assignment with the greatest stamp made it, wherever it was written", () => {
+  it("each field takes the assignment with the greatest stamp, from any replica", () => {
     const law = fc.property(fc.array(act, { maxLength: 40 }), (acts) => {
       const peers = NAMES.map((name) => new Peer(name, lastWriteWinsFields, Profile))
       const made: Array<Made & { readonly field: (typeof FIELDS)[number]; readonly value: number }> = []
@@ -52,7 +52,7 @@ describe("under lastWriteWins()", () => {
     fc.assert(law, { numRuns: runs(2000) })
   })
 
-  it("a later write wins although the clock of its replica is behind, if it has seen the earlier one", () => {
+  it("a causally later write wins even if its replica's clock is behind", () => {
     const [a, b] = [new Peer("a", lastWriteWinsFields, Profile), new Peer("b", lastWriteWinsFields, Profile)]
     b.hear(a.run((profile) => (profile.age = 1), 1000))
     a.hear(b.run((profile) => (profile.age = 2), 600))
@@ -60,7 +60,7 @@ describe("under lastWriteWins()", () => {
     expect([...a.lost, ...b.lost]).toEqual([])
   })
 
-  it("fields that a class did not have come and stay until they are deleted", () => {
+  it("an undeclared field persists until it is deleted", () => {
     const a = new Peer("a", lastWriteWinsFields, Profile)
     a.run((profile) => Object.assign(profile, { nick: "Al" }))
     expect(a.actor).toMatchObject({ nick: "Al" })
@@ -68,7 +68,7 @@ describe("under lastWriteWins()", () => {
     expect(a.actor).not.toHaveProperty("nick")
   })
 
-  it("what is no data is told with its place, and nothing is kept of it", () => {
+  it("a non-serializable value is reported with its path and is not stored", () => {
     const a = new Peer("a", lastWriteWinsFields, Profile)
     const spoil = (profile: Profile): void => void Object.assign(profile.tags, { run: () => 0 })
     expect(() => a.run(spoil)).toThrow("state.tags.run is a function")

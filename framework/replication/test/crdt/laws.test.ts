@@ -15,7 +15,7 @@ const path: fc.Arbitrary<Step["path"]> = fc.oneof(
   fc.tuple(fc.constantFrom("set", "counters", "flags", "lasts", "sets", "deep"), key),
   fc.tuple(fc.constantFrom("sets", "deep"), key, key),
 )
-/** What is possible: only flags and what is in a set or map can be removed, and only leaves can be put. */
+/** A valid step: only flags and members of sets or maps can be removed, and only leaves can be put. */
 const step = fc.record({ path, does, value: fc.integer({ min: -3, max: 3 }) }).map((given): Step => {
   const [field, ...keys] = given.path
   const isMap = ["sets", "deep"].includes(field) && keys.length === 1
@@ -23,7 +23,9 @@ const step = fc.record({ path, does, value: fc.integer({ min: -3, max: 3 }) }).m
   return Object.assign(given, isMap ? { does: "remove" } : isKept ? { does: "put" } : {})
 })
 
-/** Where replicas meet often: what is folded is reset, added to and assigned at the same time. */
+/**
+ * Steps on only two paths, so that compacted values are often reset, incremented and assigned concurrently.
+ */
 const narrowStep = fc.record({
   path: fc.constantFrom<Step["path"]>(["counters", "x"], ["lasts", "x"]),
   does,
@@ -32,7 +34,7 @@ const narrowStep = fc.record({
 
 type Act =
   | { readonly _tag: "Run"; readonly at: number; readonly steps: ReadonlyArray<Step> }
-  /** Hears some of the next records of the other. */
+  /** Receives the next `count` records of `other`. */
   | { readonly _tag: "Hear"; readonly at: number; readonly other: number; readonly count: number }
   | { readonly _tag: "Join" | "SendToReplica"; readonly at: number; readonly other: number }
   | { readonly _tag: "Fold"; readonly at: number }
@@ -62,11 +64,11 @@ function actsOf(steps: fc.Arbitrary<Step>): fc.Arbitrary<ReadonlyArray<Act>> {
   return fc.array(act, { maxLength: 40, size: "max" })
 }
 
-/** Replicas that do such things, and what the model needs to know of it. */
+/** Replicas that perform acts, plus the history that the model needs. */
 class World {
   readonly peers = NAMES.map((name) => new Peer(name, crdtFields, Garden))
   readonly #records: Array<{ readonly made: Made; readonly past: Past }> = []
-  /** What each has been told that the others had seen. */
+  /** Per replica: the last version vector it received from each peer. */
   readonly #told = NAMES.map(() => NAMES.map(() => new VersionVector()))
   readonly #folds: boolean
 
@@ -109,7 +111,7 @@ class World {
     }
   }
 
-  /** What a replica says of itself counts once everything is here that it had written by then. */
+  /** A peer's vector is accepted only once all of that peer's own records have arrived. */
   #ask(at: number, of: number): void {
     const [told, other] = [this.#told[at], this.at(of)]
     if (told !== undefined && this.at(at).seen.last(other.name) === other.seen.last(other.name))
@@ -121,22 +123,22 @@ class World {
     return told.reduce((common, vector) => common.meet(vector), this.at(at).seen.copy())
   }
 
-  /** Everybody is told everything. */
+  /** Delivers every record to every replica. */
   settle(): void {
     for (const each of this.peers)
       for (let left = [...this.#records]; left.length > 0;) left = left.filter(({ made }) => !each.hear(made))
   }
 }
 
-/** Its writer is the last digit. */
+/** Maps a stamp to a number with the same order. The last digit is the writer. */
 function timeOf({ stamp: { ms, count, writer } }: Made): number {
   return (ms * 10_000 + count) * 10 + NAMES.indexOf(writer.slice(0, 1))
 }
 
 const history = fc.oneof(actsOf(step), actsOf(narrowStep))
 
-describe("converging values", () => {
-  it("are at every time what their operations and their causality make of them", () => {
+describe("CRDT values", () => {
+  it("match the causal reference model after every step", () => {
     const law = fc.property(history, fc.boolean(), (acts, folds) => {
       const world = new World({ folds })
       for (const each of acts) {
@@ -148,7 +150,7 @@ describe("converging values", () => {
     fc.assert(law, { numRuns: runs(2000, 50) })
   })
 
-  it("are the same bytes wherever the same was seen, as operations or as states", () => {
+  it("have identical bytes after the same changes, whether received as operations or as states", () => {
     const law = fc.property(history, fc.boolean(), (acts, folds) => {
       const world = new World({ folds })
       for (const each of acts) world.do(each)
@@ -162,7 +164,7 @@ describe("converging values", () => {
     fc.assert(law, { numRuns: runs(2000, 100) })
   })
 
-  it("are read again as they were written", () => {
+  it("round-trip through their encoding", () => {
     const law = fc.property(history, (acts) => {
       const world = new World({ folds: true })
       for (const each of acts) world.do(each)
@@ -173,7 +175,7 @@ describe("converging values", () => {
 })
 
 describe("merging", () => {
-  /** The joined state of two, and what it has seen. */
+  /** A document and its version vector. */
   type State = readonly [CrdtDocument, VersionVector]
   const joined = ([mine, ours]: State, [other, theirs]: State): State => {
     const [document, seen] = [CrdtDocument.decode(mine.encode()), ours.copy()]
@@ -200,7 +202,7 @@ describe("merging", () => {
     })
   })
 
-  it("only ever adds to what was seen: what was joined once changes nothing more", () => {
+  it("only grows the version vector, and merging an input again changes nothing", () => {
     law((a, b) => {
       const both = joined(a, b)
       expect(both[1].covers(a[1]) && both[1].covers(b[1])).toBe(true)

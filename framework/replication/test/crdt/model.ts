@@ -4,19 +4,19 @@ import { SHAPES, type Shape, type Step } from "./garden.ts"
 export interface Past {
   readonly steps: ReadonlyArray<Step>
   readonly after: ReadonlySet<Past>
-  /** Greater than that of every record that it has seen. No two are equal. */
+  /** Unique, and greater than the time of every record in `after`. */
   readonly time: number
 }
 
-/** A step, with the place in its record. */
+/** A step and its index in its record. */
 interface Event extends Step {
   readonly of: Past
   readonly index: number
 }
 
 /**
- * What the fields are after these records, by the definitions of the types alone: a step counts unless another one has cancelled it that saw it. Knows nothing of
- * dots, documents and merging.
+ * Computes the fields after these records from the definitions of the types alone: a step counts unless a
+ * causally later step cancels it. Uses no dots, documents or merging.
  */
 export function pictureOf(records: Iterable<Past>): Record<string, unknown> {
   const events = [...records].flatMap((of) => of.steps.map((step, index): Event => ({ ...step, of, index })))

@@ -27,7 +27,7 @@ function filled(name = "a", n = 1): Peer<Lists> {
 }
 
 describe("under crdt()", () => {
-  it("a change in place to a register's value counts", () => {
+  it("an in-place change to a register's value is recorded", () => {
     const peer = filled()
     const values = ({ last, several, map }: Lists): ReadonlyArray<Array<number> | undefined> => [
       last.value,
@@ -39,7 +39,7 @@ describe("under crdt()", () => {
     expect(values(peer.actor).map(String)).toEqual(["1,2,3", "1,2,3", "1,2,3"])
   })
 
-  it("a later set or remove wins over a change in place", () => {
+  it("a later set or remove overrides an in-place change", () => {
     const peer = filled()
     peer.run(({ last, map, set }) => {
       for (const register of [last, map.at([0])]) register.value?.push(2)
@@ -54,7 +54,7 @@ describe("under crdt()", () => {
     expect([peer.actor.last.value, peer.actor.map.size, peer.actor.set.values]).toEqual([[9], 0, [[1, 2]]])
   })
 
-  it("a query reads a copy of its own", () => {
+  it("a query reads its own copy", () => {
     const made = filled().run((lists) => {
       lists.last.value?.push(2)
       crdtFields.endCall?.(lists, "query")
@@ -69,13 +69,13 @@ describe("under crdt()", () => {
     ["changing one of several values", ({ several }) => several.values[0]?.push(2), "call set()"],
     ["deleting a field", (lists) => Reflect.deleteProperty(lists, "set"), "was deleted"],
     ["assigning a property", ({ map }) => Object.assign(map, { key: 1 }), "not extensible"],
-  ])("%s is refused", (_, command, message) => {
+  ])("%s is rejected", (_, command, message) => {
     const peer = filled()
     peer.join(filled("b", 2))
     expect(() => peer.run(command)).toThrow(message)
   })
 
-  it("a start value from a map's function is refused", () => {
+  it("a map factory that returns a non-empty value is rejected", () => {
     const started = new PNCounter()
     started.add(100)
     expect(() => new ORMap(() => started)).toThrow("must make an empty value")
@@ -96,7 +96,7 @@ describe("under lastWriteWins()", () => {
     expect([a.actor.user, "added" in a.actor]).toEqual([undefined, false])
   })
 
-  it("an assignment after a delete counts", () => {
+  it("an assignment after a delete takes effect", () => {
     const a = new Peer("a", lastWriteWinsFields, Session)
     a.run((session) => delete session.user && (session.user = "ann"))
     expect(a.actor.user).toBe("ann")

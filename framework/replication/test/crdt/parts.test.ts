@@ -10,8 +10,8 @@ function part(writer: WriterId | undefined, seq: number, value: string | bigint)
   return { writer: writer ?? WriterId(ReplicaId("c"), "1"), seq, value, ms: seq, count: 0, isStable: false }
 }
 
-describe("what every replica has", () => {
-  it("is folded where only a sum or the latest counts, and stands as it is elsewhere", () => {
+describe("stable values", () => {
+  it("are compacted in counters and last-write registers, and kept in other node kinds", () => {
     const folded = (
       kind: ConstructorParameters<typeof LeafNode>[0],
       all: Array<DottedValue>,

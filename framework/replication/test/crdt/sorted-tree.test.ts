@@ -36,7 +36,7 @@ it("behaves like a sorted set, and leaves earlier versions unchanged", () => {
   fc.assert(law, { numRuns: runs(10) })
 })
 
-it("summarizes only the changed leaf again", () => {
+it("recomputes the summary of the changed leaf only", () => {
   let visits = 0
   const summary = { ...MAX, of: () => ++visits }
   const tree = SortedTree.of(evens(100_000))

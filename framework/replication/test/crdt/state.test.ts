@@ -12,10 +12,10 @@ class Cart {
   }
 }
 
-describe("an actor whose fields converge", () => {
+describe("an actor under crdt()", () => {
   const pair = () => [new Peer("a", crdtFields, Cart), new Peer("b", crdtFields, Cart)] as const
 
-  it("is what all commands did, wherever they ran", () => {
+  it("reflects the commands of all replicas", () => {
     const [a, b] = pair()
     b.hear(a.run((cart) => cart.lines.at("book").add(2)))
     const [more, removed] = [
@@ -31,7 +31,7 @@ describe("an actor whose fields converge", () => {
     expect(b.document.isEmpty).toBe(true)
   })
 
-  it("keeps what was written at a time side by side, until somebody settles it", () => {
+  it("keeps concurrent MVRegister values until a later write replaces them", () => {
     const [a, b] = pair()
     const [home, work] = [
       a.run((cart) => cart.address.set("home")),
@@ -52,11 +52,11 @@ class Profile {
   tags: Array<string> = []
 }
 
-describe("an actor of whose fields the last write counts", () => {
+describe("an actor under lastWriteWins()", () => {
   const pair = () =>
     [new Peer("a", lastWriteWinsFields, Profile), new Peer("b", lastWriteWinsFields, Profile)] as const
 
-  it("takes the later assignment of each field, and tells which one has lost", () => {
+  it("takes the later assignment of each field, and reports the lost one", () => {
     const [a, b] = pair()
     const early = a.run((profile) => Object.assign(profile, { name: "Ann", age: 3 }), 10)
     const late = b.run((profile) => (profile.name = "Bob"), 20)
@@ -68,7 +68,7 @@ describe("an actor of whose fields the last write counts", () => {
     expect(b.lost).toEqual(a.lost)
   })
 
-  it("sees that an equal value was assigned, and what was changed in place", () => {
+  it("detects the assignment of an equal value, and in-place changes", () => {
     const [a] = pair()
     expect(a.run((profile) => void profile.name)).toBeUndefined()
     expect(a.run((profile) => (profile.name = "nobody"))).toBeDefined()

@@ -3,10 +3,10 @@ import { crdtFields, EWFlag, LWWRegister, MVRegister, ORMap, ORSet, PNCounter } 
 import { Garden } from "./garden.ts"
 import { Peer } from "./group.ts"
 
-// Without an actor they are values like others, so classes can be tested by themselves.
+// CRDTs also work outside an actor, so actor classes can be unit-tested directly.
 
 describe("a PNCounter", () => {
-  it("is exact, however large it grows, and says so where a number would not be", () => {
+  it("is exact at any size, and throws if a number would lose precision", () => {
     const counter = new PNCounter()
     counter.add()
     counter.add(-3)
@@ -19,7 +19,7 @@ describe("a PNCounter", () => {
 })
 
 describe("registers and flags", () => {
-  it("hold what was set last, and nothing before", () => {
+  it("hold only the last value set", () => {
     const [last, several, flag] = [new LWWRegister<Date>(), new MVRegister<string>(), new EWFlag()]
     expect([last.value, several.values, flag.value]).toEqual([undefined, [], false])
     last.set(new Date(5))
@@ -33,7 +33,7 @@ describe("registers and flags", () => {
 })
 
 describe("sets and maps", () => {
-  it("tell elements and keys apart by what they are, not by which object", () => {
+  it("compare elements and keys by value, not by identity", () => {
     const set = new ORSet<{ readonly x: number }>()
     set.add({ x: 1 })
     set.add({ x: 1 })
@@ -42,7 +42,7 @@ describe("sets and maps", () => {
     expect([set.size, set.has({ x: 1 }), [...set]]).toEqual([1, true, [{ x: 1 }]])
   })
 
-  it("have a key as long as there is anything in it", () => {
+  it("contain a key only while its value is non-empty", () => {
     const map = new ORMap<string, ORMap<string, PNCounter>>(() => new ORMap(() => new PNCounter()))
     const [shelf, book] = [map.at("shelf"), map.at("shelf").at("book")]
     expect([map.size, map.get("shelf")]).toEqual([0, undefined])
@@ -55,15 +55,15 @@ describe("sets and maps", () => {
   })
 })
 
-describe("a converging field", () => {
-  it("cannot be assigned: others would not hear of it", () => {
+describe("a CRDT field", () => {
+  it("cannot be reassigned, because the assignment would not replicate", () => {
     const a = new Peer("a", crdtFields, Garden)
     expect(() => a.run((garden) => Object.assign(garden, { set: new ORSet() }))).toThrow(
       "state.set was assigned",
     )
   })
 
-  it("of another type is another field: two versions of a class may write at a time", () => {
+  it("is identified by name and type, so two versions of a class can write concurrently", () => {
     class Older {
       readonly count = new PNCounter()
     }

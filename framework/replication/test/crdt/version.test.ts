@@ -33,7 +33,7 @@ describe("a version vector", () => {
     fc.assert(law, { numRuns: runs(1000) })
   })
 
-  it("has one form in bytes", () => {
+  it("round-trips, and rejects a duplicate writer", () => {
     const law = fc.property(vector, (given) => {
       const writer = new ByteWriter()
       given.encode(writer)
@@ -46,7 +46,7 @@ describe("a version vector", () => {
     expect(() => VersionVector.decode(new ByteReader(twice))).toThrow(Malformed)
   })
 
-  it("takes the records of a writer without gaps", () => {
+  it("rejects a gap in a writer's records, and an invalid incarnation", () => {
     const [writer = WriterId(ReplicaId("a"), "1")] = WRITERS
     expect(() => new VersionVector().advance({ writer, seq: 2 })).toThrow("without gaps")
     expect(() => WriterId(ReplicaId("a"), "no life")).toThrow("letters and digits")

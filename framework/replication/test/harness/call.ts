@@ -1,7 +1,10 @@
 import type { LockstepError, Outcome } from "@lockstep/core"
 import type { ClientOutput, Decision, SubmittedCall } from "@lockstep/replication"
 
-/** A call of a test, and what came of it: that alone is compared, the rest can be read. */
+/**
+ * A test call and its result. Only `outcome` and `error` are own properties, so equality assertions ignore
+ * the rest.
+ */
 export class Call implements SubmittedCall {
   outcome?: Outcome
   error?: LockstepError
@@ -37,11 +40,11 @@ export class Call implements SubmittedCall {
     return this.#submission.isLong ?? false
   }
 
-  /** How often its caller was told something: once, if all is well. */
+  /** How many times the call was settled. Should be exactly 1 once it has ended. */
   get settled(): number {
     return this.#settled
   }
-  /** Where the batch is that it was answered in, how that was decided, and which command of it this was. */
+  /** Log position of the batch that settled the call. `decision` and `index` refer to the same batch. */
   get seq(): number | undefined {
     return this.#batch?.seq
   }
@@ -65,13 +68,13 @@ export class Call implements SubmittedCall {
     this.#settled++
   }
 
-  /** The same call, issued once more. */
+  /** Returns an unsettled copy of this call. */
   again(): Call {
     return new Call(this.#submission)
   }
 }
 
-/** What a call returned; a failed one fails the test that reads it. */
+/** Returns the call's result, or throws if it did not return one. */
 export function value(call: Call): unknown {
   if (call.outcome?._tag === "Returned") return call.outcome.value
   throw new Error(

@@ -18,11 +18,11 @@ interface Kept {
   readonly buckets: ReadonlyMap<number, Digest>
 }
 
-/** The checkpoints on one replica's disk: it begins with the newest, and peers fetch any. */
+/** The checkpoints on one replica's disk. The replica starts from the newest; peers can fetch any. */
 export class Checkpoints implements CheckpointReader, TransferSource {
   readonly #stage = new InMemoryStaging()
   #kept: ReadonlyArray<Kept> = []
-  /** There is no room for another one. */
+  /** If true, the disk drops new checkpoints. */
   isFull = false
 
   copy(): Checkpoints {
@@ -50,7 +50,10 @@ export class Checkpoints implements CheckpointReader, TransferSource {
     this.#stage.add(bucket)
   }
 
-  /** All that was staged for a checkpoint: what the replica begins with. It is kept in place of all others, where replicas keep copies. */
+  /**
+   * Returns the staged checkpoint for the replica to start from. With `copies` storage, it also replaces all
+   * stored checkpoints.
+   */
   install(checkpoint: StagedCheckpoint, storage: ReplicationMode["storage"]): Checkpoint {
     const { seq, header, buckets } = checkpoint
     const rows = this.#stage.take(checkpoint)

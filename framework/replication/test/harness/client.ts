@@ -5,11 +5,11 @@ import { Call } from "./call.ts"
 import type { Network } from "./network.ts"
 import type { Seen } from "./seen.ts"
 
-/** A client, whose messages wait in the network until they are moved. */
+/** A client whose messages stay in the network until the test delivers them. */
 export class Client {
-  /** What the next calls are traced by. */
+  /** Trace context for subsequent calls. */
   trace: string | undefined
-  /** What the next queries may miss. */
+  /** Read consistency for subsequent queries. */
   reads: Reads = "linearizable"
   readonly protocol: ClientProtocol<Call>
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
@@ -25,7 +25,7 @@ export class Client {
     this.#around = around
   }
 
-  /** Issues a call of the first class; it is sent with the others of the turn at `flush`. */
+  /** Submits a call to the first actor class. `flush` sends it with the other pending calls. */
   issue(member: string, key: string, ...args: ReadonlyArray<unknown>): Call {
     const [[type = "", definition] = []] = this.#definitions
     const isQuery = definition?.members.get(member)?.kind === "query"
@@ -39,7 +39,7 @@ export class Client {
     this.step({ _tag: "Flush", nowMs: this.#around.nowMs })
   }
 
-  /** The caller of a call that is undecided asks again. */
+  /** Retries an undecided call. */
   retry(call: Call): Call {
     const again = call.again()
     const { nowMs } = this.#around
@@ -74,7 +74,7 @@ export class Client {
   }
 }
 
-/** The number that an undecided call can be asked for by. */
+/** Returns the command number for retrying an undecided call, or -1. */
 function commandOf(error: LockstepError | undefined): number {
   const isUndecided = error instanceof NoQuorum || error instanceof OutcomeUnknown
   return (isUndecided ? error.command?.number : undefined) ?? -1

@@ -23,40 +23,41 @@ import { Seen } from "./seen.ts"
 type Setting = "checkpointEveryBatches" | "checkpointEveryBytes" | "shipments" | "sessionLimits"
 
 export interface ClusterOptions extends Partial<Pick<AnyReplicaOptions, Setting>> {
-  /** Default: a counter. */
+  /** Default: `Counter`. */
   readonly actors?: ReadonlyArray<ActorClass>
-  /** In place of what these classes say of themselves. */
+  /** Overrides the definitions derived from `actors`. */
   readonly definitions?: ReadonlyMap<string, ActorDefinition>
   readonly limits?: Partial<ClientLimits>
 }
 
-/** What a replica is started with, where that is not what it had, or its cluster began with. */
+/** Overrides for a replica's build. Omitted fields keep their previous value, initially the cluster's. */
 export interface OtherBuild {
   readonly mode?: ReplicationMode
   readonly actors?: ReadonlyArray<ActorClass>
 }
 
 /**
- * One partition in memory, in any mode: replicas with disks, a log, and a client. The protocols in it are the ones that production
- * runs. Nothing moves by itself: a test moves one message at a time, or has `run` and `advance` move everything.
+ * One in-memory partition in any mode: replicas with disks, a log and a client, all running the production
+ * protocols. Nothing is delivered automatically: a test delivers one message at a time, or everything with
+ * `run` and `advance`.
  */
 export class Cluster implements Surroundings {
   nowMs = 0
-  /** The replicas that vote in the beginning. */
+  /** The initial voters. */
   readonly names: ReadonlyArray<ReplicaId>
-  /** In the order in which they were started last: whoever is up first acts first. */
+  /** Ordered by most recent start: the longest-running node acts first. */
   readonly nodes = new Map<ReplicaId, Node>()
   readonly log = new Log()
   readonly network = new Network()
   readonly seen = new Seen()
   client: Client
-  /** Each ends a command that takes long. */
+  /** Callbacks that each finish one long-running command. */
   readonly lingering: Array<() => void> = []
   readonly #mode: ReplicationMode
   readonly #definitions: ReadonlyMap<string, ActorDefinition>
   readonly #options: Partial<Pick<AnyReplicaOptions, Setting>>
   readonly #limits: Partial<ClientLimits> | undefined
-  /** The client's name, and those before it. */
+  /** The current client id, followed by the earlier ones. */
   readonly #callers = [ClientId("client")]
   #lives = 0
 
@@ -78,7 +79,7 @@ export class Cluster implements Surroundings {
     return new Client(this.#mode.client<Call>(options), this.#definitions, this)
   }
 
-  /** Another client takes the place of this one, which is gone. With its session, it goes on for the same caller. */
+  /** Replaces the client with a new one. Given `session`, the new client continues that caller's session. */
   renewClient(session?: Uint8Array): void {
     this.#callers.unshift(ClientId(`client${this.#callers.length}`))
     const { reads } = this.client
@@ -86,7 +87,7 @@ export class Cluster implements Surroundings {
     this.client.reads = reads
   }
 
-  /** What replicas and clients begin with. */
+  /** The initial membership of replicas and clients. */
   get membership() {
     const roster = genesisRoster(this.names)
     return { group: GroupName("group"), partition: Partition(0), roster, logId: "log" }
@@ -115,7 +116,7 @@ export class Cluster implements Surroundings {
     return protocol
   }
 
-  /** Starts a replica, once more or for the first time. */
+  /** Starts or restarts a replica without delivering any messages. */
   restart(name: ReplicaId, other: OtherBuild = {}): void {
     const first = { mode: this.#mode, definitions: this.#definitions }
     const node = this.nodes.get(name) ?? new Node(name, first, this)
@@ -126,7 +127,7 @@ export class Cluster implements Surroundings {
     node.restart()
   }
 
-  /** Likewise, and everything moves. */
+  /** Like `restart`, followed by `run`. */
   start(name: ReplicaId, other: OtherBuild = {}): void {
     this.restart(name, other)
     this.run()
@@ -136,44 +137,44 @@ export class Cluster implements Surroundings {
     this.node(name).stop()
   }
 
-  /** In a mode with a primary: who that is, as whoever knows most says. */
+  /** The primary according to the replica with the highest term. Only for modes with a primary. */
   get primary(): ReplicaId | undefined {
     const all = [...this.nodes.values()].map(({ protocol }) => protocol?.status.term)
     return all.toSorted((a, b) => (b?.term ?? 0) - (a?.term ?? 0))[0]?.primary
   }
 
-  /** What a replica says of that: the primary, if none is named. */
+  /** Returns a replica's term status. Defaults to the primary. */
   term(name = this.primary) {
     return name === undefined ? undefined : this.nodes.get(name)?.protocol?.status.term
   }
 
-  /** Nobody is down, cut off, or out of sync. */
+  /** True if no replica is down, disconnected or out of sync. */
   get isWhole(): boolean {
     const isUp = [...this.nodes.values()].every(({ protocol }) => protocol !== undefined)
     const isConnected = this.network.isWhole && !this.log.isAway
     return isUp && isConnected && this.term()?.inSync.length === this.nodes.size
   }
 
-  /** Issues a call, and everything moves. */
+  /** Issues a call, then calls `run`. */
   call(member: string, key: string, ...args: ReadonlyArray<unknown>): Call {
     const call = this.client.issue(member, key, ...args)
     this.run()
     return call
   }
 
-  /** The caller of a call that is undecided asks again, and everything moves. */
+  /** Retries an undecided call, then calls `run`. */
   retry(call: Call): Call {
     const again = this.client.retry(call)
     this.run()
     return again
   }
 
-  /** Bytes that anybody may have written get into the log: their position. */
+  /** Appends arbitrary bytes to the log and returns their position. */
   put(payload: Uint8Array, source = writerOf(payload)): number {
     return this.log.put(payload, source, this.nowMs)
   }
 
-  /** The log takes what the client sent, and perhaps says so. */
+  /** Appends one pending client entry to the log, with or without an acknowledgement. */
   append(acknowledge: "acknowledged" | "silent" = "acknowledged", at = 0): void {
     const [entry] = this.network.toLog.splice(at, 1)
     if (entry === undefined) return
@@ -181,19 +182,19 @@ export class Cluster implements Surroundings {
     if (acknowledge === "acknowledged") this.client.step({ _tag: "Appended", token: entry.token, seq })
   }
 
-  /** A replica is given what is new in the log. */
+  /** Delivers new log entries to a replica. */
   read(name: ReplicaId, entriesMax?: number): void {
     this.node(name).read(entriesMax)
   }
 
-  /** The client hears a replica. */
+  /** Delivers one replica reply to the client. */
   vote(at = 0): void {
     const [message] = this.network.toClient.splice(at, 1)
     const server = this.network.servers.get(CLIENT)
     if (message !== undefined) this.client.step({ _tag: "Reply", ...message, server, nowMs: this.nowMs })
   }
 
-  /** A replica hears the client; or the client is told that nobody does. */
+  /** Delivers one client request to its replica, or reports no responders if the replica is down. */
   ask(at = 0): void {
     const [ask] = this.network.toReplica.splice(at, 1)
     if (ask === undefined || !this.network.connects(CLIENT, ask.to)) return
@@ -203,24 +204,24 @@ export class Cluster implements Surroundings {
     else if (token !== undefined) this.client.step({ _tag: "NoResponders", token, nowMs: this.nowMs })
   }
 
-  /** A replica is told something: what it says to that. */
+  /** Feeds one input to a replica and returns its outputs. */
   step(name: ReplicaId, input: ReplicaInput, now?: ClockReading): ReadonlyArray<ReplicaOutput> {
     return this.node(name).step(input, now)
   }
 
-  /** Likewise, and everything moves. */
+  /** Like `step`, followed by `run`. */
   tell(name: ReplicaId, input: ReplicaInput): void {
     this.step(name, input)
     this.run()
   }
 
-  /** Time passes for the client. */
+  /** Advances time and ticks only the client. */
   tick(ms: number): void {
     this.nowMs += ms
     this.client.step({ _tag: "Tick", nowMs: this.nowMs })
   }
 
-  /** Time passes for everybody, and everything moves meanwhile. */
+  /** Advances time tick by tick for the client and the `alive` replicas, and calls `run` after each tick. */
   advance(ms: number, alive = this.names): void {
     const { tickMs } = this.#mode
     for (let left = ms; left > 0; left -= tickMs) {
@@ -231,7 +232,9 @@ export class Cluster implements Surroundings {
     }
   }
 
-  /** Everything moves, in order, until nothing is left to move. Of those who are not alive, nobody hears or reads anything. */
+  /**
+   * Delivers messages in order until none remain. Replicas not in `alive` receive no messages or log entries.
+   */
   run(alive = this.names): void {
     const nodes = alive.map((name) => this.node(name))
     const { toLog, toReplica, toClient } = this.network
@@ -255,7 +258,7 @@ export class Cluster implements Surroundings {
     return node.isBusy || (this.network.connects(node.name, LOG) && node.isBehind)
   }
 
-  /** The log gets what replicas wrote, and it had not got yet. */
+  /** Appends the replicas' delayed entries to the log, then calls `run`. */
   arrive(): void {
     const late = this.log.late ?? []
     this.log.late = undefined
@@ -263,7 +266,7 @@ export class Cluster implements Surroundings {
     this.run()
   }
 
-  /** What the client asked, and the network was slow with, arrives. */
+  /** Delivers delayed client requests, then calls `run`. */
   deliver(asks: ReadonlyArray<Ask | undefined> = this.network.slow): void {
     this.network.slow = this.network.slow.filter((ask) => !asks.includes(ask))
     this.network.toReplica.push(...asks.filter((ask) => ask !== undefined))
@@ -327,7 +330,7 @@ export class Cluster implements Surroundings {
   }
 }
 
-/** Names what a replica does, as no other does. */
+/** Returns an observer that gives each command a span id unique to this replica. */
 function naming(replica: ReplicaId): CommandObserver {
   let count = 0
   return {

@@ -8,15 +8,15 @@ interface Written {
 
 type Write = ReplicaOutput & { readonly _tag: "Journal" | "Persist" }
 
-/** What one replica finds again when it starts. What was not synced is gone with its power. */
+/** One replica's durable storage. Unsynced writes are lost in a crash. */
 export class Disk {
   checkpoints = new Checkpoints()
   journal: ReadonlyArray<Written> = []
-  /** It takes nothing for now: writes wait. */
+  /** If true, writes stay pending. */
   isStuck = false
   #unsynced: Array<Write> = []
 
-  /** A backup of it, as of now. */
+  /** Returns a point-in-time backup. */
   copy(): Disk {
     const copy = new Disk()
     copy.journal = this.journal
@@ -28,7 +28,7 @@ export class Disk {
     this.#unsynced.push(write)
   }
 
-  /** The oldest write that waits is on the disk now: what the replica is told of that. */
+  /** Completes the oldest pending write and returns the input that notifies the replica. */
   sync(): ReplicaInput | undefined {
     const next = this.isStuck ? undefined : this.#unsynced.shift()
     if (next === undefined) return undefined

@@ -2,7 +2,7 @@ import { type ExecutionResult, type ExecutionRequest, Executor } from "@lockstep
 import { ByteWriter, decode, encode, writeRefused, writeReturned } from "@lockstep/core"
 import type { Build } from "./node.ts"
 
-/** Executes as a shell would. */
+/** Executes a request as the shell would. */
 export function execute(
   execution: ExecutionRequest,
   { mode, definitions }: Build,
@@ -14,17 +14,17 @@ export function execute(
   new Executor({ definitions, state, ...world }).run(execution, done)
 }
 
-/** Counters, whose rows are numbers. */
+/** A stub executor for counters, whose rows are numbers. */
 function count({ token, actors, commands, room }: ExecutionRequest): ExecutionResult {
   const writer = new ByteWriter(1024)
-  const values = actors.map(({ row }) => (row === undefined ? 0 : (decode(Buffer.from(row)) as number))) // as below
+  const values = actors.map(({ row }) => (row === undefined ? 0 : (decode(Buffer.from(row)) as number))) // rows are encoded below
   const before = [...values]
   for (const { actor, member, args } of commands) {
     if (writer.length >= room) {
       writeRefused(writer, "Postponed", "")
       continue
     }
-    const [amount] = decode(args) as ReadonlyArray<number> // as called above
+    const [amount] = decode(args) as ReadonlyArray<number> // tests pass numbers
     if (member === "add") values[actor] = (values[actor] ?? 0) + (amount ?? 0)
     writeReturned(writer, member === "print" ? "x".repeat(amount ?? 0) : values[actor])
   }

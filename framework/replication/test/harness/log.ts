@@ -3,18 +3,18 @@ import { decodeEnvelope, type Entry, OPERATOR } from "@lockstep/core"
 /** The log of one partition. */
 export class Log {
   readonly entries: Array<Entry> = []
-  /** It holds nothing below this position any more. */
+  /** First retained position. */
   firstSeq = 1
-  /** What it has lost in the middle: nobody is given these positions, and it says nothing of that. */
+  /** Positions lost from the middle of the log. Readers skip them without notice. */
   lost: ReadonlyArray<number> = []
-  /** It takes nothing. */
+  /** If true, appends are dropped. */
   isAway = false
-  /** By how much its clock is ahead. */
+  /** Offset of the log's clock. */
   aheadMs = 0
-  /** What replicas wrote, and it has not got yet. Undefined: it gets everything at once. */
+  /** Delayed entries from replicas. If undefined, entries are appended immediately. */
   late: Array<{ readonly source: string; readonly bytes: Uint8Array }> | undefined
 
-  /** Bytes that anybody may have written, and their position. */
+  /** Appends arbitrary bytes and returns their position. */
   put(payload: Uint8Array, source: string, nowMs: number): number {
     if (this.isAway) return 0
     const seq = this.entries.length + 1
@@ -24,7 +24,7 @@ export class Log {
   }
 }
 
-/** Who may write this envelope; any client, where it is none. */
+/** Returns the source that may write this envelope, or a client source if the bytes are malformed. */
 export function writerOf(payload: Uint8Array): string {
   try {
     const envelope = decodeEnvelope(payload)

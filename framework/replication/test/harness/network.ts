@@ -1,32 +1,32 @@
 import type { ReplicaId } from "@lockstep/core"
 
-/** Who stands for the client, and who for the log, where a network is cut. */
+/** Names for the client and the log in network partitions. */
 export const CLIENT = "c"
 export const LOG = "log"
 
 export interface Ask {
   readonly to: ReplicaId
   readonly bytes: Uint8Array
-  /** The client wants to know where nobody listens. */
+  /** Set if the client wants a no-responders notification. */
   readonly token?: number | undefined
 }
 
-/** What is under way between the client, the log and replicas, and who hears whom. */
+/** Messages in flight between the client, the log and the replicas, and the connectivity between them. */
 export class Network {
-  /** A test may drop, double or reorder these. */
+  /** A test may drop, duplicate or reorder the messages in these queues. */
   readonly toLog: Array<{ readonly token: number; readonly bytes: Uint8Array }> = []
   readonly toClient: Array<{ readonly from: string; readonly bytes: Uint8Array }> = []
   readonly toReplica: Array<Ask> = []
-  /** What the client asked, and the network is slow with. */
+  /** Delayed client requests. */
   slow: ReadonlyArray<Ask> = []
   isSlow: (to: ReplicaId, bytes: Uint8Array) => boolean = () => false
-  /** Of what replicas tell each other, this does not get there. */
+  /** Selects the peer messages to drop. */
   isLost: (to: ReplicaId, bytes: Uint8Array) => boolean = () => false
-  /** Nobody hears them, and they hear nobody; the log neither. */
+  /** Isolated nodes, which reach nothing, including the log. */
   readonly cut = new Set<string>()
-  /** The client hears nothing of this one. */
+  /** A replica whose replies to the client are dropped. */
   mute: ReplicaId | undefined
-  /** Who is connected to which server. Default: all to the same. */
+  /** The NATS server of each node. By default all use the same one. */
   readonly servers = new Map<string, string>()
   #sides: ReadonlyArray<ReadonlyArray<string>> = []
 
@@ -35,7 +35,7 @@ export class Network {
     else this.toReplica.push(ask)
   }
 
-  /** Nobody hears anybody on another side. No sides: all hear all. */
+  /** Splits the network into sides that cannot reach each other. An empty list heals the partition. */
   partition(sides: ReadonlyArray<ReadonlyArray<string>>): void {
     this.#sides = sides
   }

@@ -12,37 +12,37 @@ import { Disk } from "./disk.ts"
 import type { Log } from "./log.ts"
 import { at } from "./now.ts"
 
-/** What a process is started with. */
+/** The mode and actor classes of a replica process. */
 export interface Build {
   readonly mode: ReplicationMode
   readonly definitions: ReadonlyMap<string, ActorDefinition>
 }
 
-/** What a node needs of its cluster. */
+/** The part of the cluster that a node uses. */
 export interface Surroundings {
   nowMs: number
   readonly log: Log
-  /** What a replica starts with, but for what is its own. */
+  /** Returns the replica options that the cluster provides. */
   options(node: Node): Omit<AnyReplicaOptions, "replica" | "definitions" | "determinism">
-  /** Whatever a replica says that is not about its own disk. */
+  /** Handles a replica output that does not concern its own disk. */
   carryOut(node: Node, output: ReplicaOutput): void
 }
 
-/** A machine with a disk, on which one replica runs, or none. */
+/** A machine with a disk that runs at most one replica. */
 export class Node {
   readonly name: ReplicaId
   disk = new Disk()
   protocol: ReplicaProtocol | undefined
-  /** What is under way to this replica. */
+  /** Inputs in flight to this replica. */
   readonly inbox: Array<ReplicaInput> = []
   build: Build
-  /** By how much its machine's clock is wrong. */
+  /** Offset of the machine's wall clock. */
   clockAheadMs = 0
-  /** Overrides for its next starts. */
+  /** Option overrides for subsequent starts. */
   options: Partial<AnyReplicaOptions> = {}
   readonly #around: Surroundings
   #isAttached = false
-  /** Up to where it has been given the log. */
+  /** Last log position delivered. */
   #read = 0
 
   constructor(name: ReplicaId, build: Build, around: Surroundings) {
@@ -51,7 +51,10 @@ export class Node {
     this.#around = around
   }
 
-  /** A new process, in place of one that may be running, perhaps of another build: it knows what is on the disk. */
+  /**
+   * Replaces any running process with a new one that starts from the disk, optionally with another actor
+   * class.
+   */
   restart(actorClass?: ActorClass): void {
     if (actorClass !== undefined) this.build = { ...this.build, definitions: defineActors([actorClass]) }
     this.#begin()
@@ -75,27 +78,27 @@ export class Node {
     this.#attach()
   }
 
-  /** The process dies: what was not synced is gone, and what was under way to it. */
+  /** Crashes the process. Unsynced writes and in-flight inputs are lost. */
   stop(): void {
     this.protocol = undefined
     this.inbox.length = 0
     this.disk.loseUnsynced()
   }
 
-  /** What it says is carried out, and given back. */
+  /** Feeds one input to the replica, then carries out and returns its outputs. */
   step(input: ReplicaInput, now = at(this.#around.nowMs, this.clockAheadMs)): ReadonlyArray<ReplicaOutput> {
     const outputs = this.protocol?.step(input, now) ?? []
     for (const output of outputs) this.#carryOut(output)
     return outputs
   }
 
-  /** The disk is gone as well. */
+  /** Crashes the process and wipes the disk. */
   lose(): void {
     this.stop()
     this.disk = new Disk()
   }
 
-  /** It is given what is new in the log. */
+  /** Delivers new log entries. */
   read(entriesMax = Number.POSITIVE_INFINITY): void {
     if (this.protocol === undefined) return
     if (!this.#isAttached) this.#attach()
@@ -106,26 +109,26 @@ export class Node {
     if (given.length > 0) this.step({ _tag: "Entries", entries: given })
   }
 
-  /** What it wrote is on its disk. */
+  /** Completes all pending disk writes. */
   sync(): void {
     for (let done = this.disk.sync(); done !== undefined; done = this.disk.sync()) this.step(done)
   }
 
-  /** What is under way to it arrives; what it leads to is under way then. */
+  /** Delivers the inputs now in the inbox. Inputs that they cause stay queued. */
   hear(): void {
     for (let left = this.inbox.length; left > 0; left--) {
       const input = this.inbox.shift()
-      if (input === undefined) return // it has begun anew
+      if (input === undefined) return // the replica restarted
       this.step(input)
     }
   }
 
-  /** Something is under way to it, or to its disk. */
+  /** True if inputs or disk writes are pending. */
   get isBusy(): boolean {
     return this.protocol !== undefined && (this.inbox.length > 0 || this.disk.isBusy)
   }
 
-  /** The log holds what it has not been given. */
+  /** True if the log has undelivered entries. */
   get isBehind(): boolean {
     return this.protocol !== undefined && this.#read < this.#around.log.entries.length
   }

@@ -1,6 +1,6 @@
 import type { ClockReading } from "@lockstep/replication"
 
-/** Both clocks say the same, but for how far that of the machine is ahead. */
+/** Returns a clock reading whose wall clock is `aheadMs` ahead of its monotonic clock. */
 export function at(nowMs: number, aheadMs = 0): ClockReading {
   return { monotonicMs: nowMs, wallMs: nowMs + aheadMs }
 }

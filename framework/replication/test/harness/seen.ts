@@ -11,39 +11,39 @@ import type {
 } from "@lockstep/replication"
 import type { Call } from "./call.ts"
 
-/** What happened in a cluster, in its order, for tests to look at. A test may clear any of it. */
+/** Ordered records of what happened in a cluster, for assertions. A test may clear any of them. */
 export class Seen {
-  /** What replicas complained of, halted at, or begin anew for. */
+  /** Reports from replicas that halted, reattached or rejoined. */
   readonly halts: Array<{
     readonly replica: ReplicaId
     readonly does: "Halt" | "Reattach" | "Rejoin"
     readonly report: HaltReport
   }> = []
-  /** Why replicas do not go on. */
+  /** Reasons that replicas gave for waiting. */
   readonly waits: Array<{ readonly replica: ReplicaId; readonly detail: string }> = []
   readonly terms: Array<{ readonly report: TermStarted }> = []
-  /** What primaries told operators. */
+  /** Operator notices from primaries. */
   readonly notices: Array<{ readonly from: ReplicaId; readonly notice: PrimaryNotice }> = []
-  /** What else replicas told operators. */
+  /** All other operator events. */
   readonly events: Array<{ readonly from: ReplicaId; readonly event: ReplicaEvent }> = []
-  /** What replicas told each other, whether or not it got there. */
+  /** Peer messages, including dropped ones. */
   readonly told: Array<{ readonly from: ReplicaId; readonly to: ReplicaId; readonly bytes: Uint8Array }> = []
-  /** What replicas sent to clients, likewise. */
+  /** Messages to clients, including dropped ones. */
   readonly sent: Array<{ readonly from: ReplicaId; readonly bytes: Uint8Array }> = []
-  /** Batches that one replica executed for all: by whom, and the number of the first command. */
+  /** Batches executed by a single replica, as "replica: first command number". */
   readonly executions: Array<string> = []
-  /** What replicas asked of each other's checkpoints. */
+  /** Checkpoint transfer requests between replicas. */
   readonly requests: Array<TransferRequest> = []
-  /** How often a peer's checkpoint was put in place of what a replica had. */
+  /** Number of peer checkpoints installed. */
   installed = 0
-  /** Whom the client has asked something. */
+  /** The recipient of each client request. */
   readonly asked: Array<ReplicaId> = []
   readonly dissents: Array<ClientOutput<Call> & { readonly _tag: "Dissent" }> = []
   readonly late: Array<LateVote> = []
-  /** How often the client asked for the current roster. */
+  /** Number of roster refreshes that the client requested. */
   refreshes = 0
 
-  /** What a replica says that leads to nothing in a test. */
+  /** Records a replica output that has no other effect in a test. */
   replica(replica: ReplicaId, output: ReplicaOutput): void {
     switch (output._tag) {
       case "Halt":

@@ -1,13 +1,13 @@
 import { ClientId, encodeSessionOpening, SESSION_LIMITS } from "@lockstep/core"
 import type { Cluster } from "./cluster.ts"
 
-/** Replicas that forget sessions, and answers, sooner than they do in production. */
+/** Limits that evict sessions and results sooner than in production. */
 export const FORGETFUL = { ...SESSION_LIMITS, sessionsMax: 100, answersMax: 200 }
 
-/** A quarter of the room that there is in production for the answers of a session. */
+/** Limits with a quarter of the production capacity for a session's results. */
 export const LITTLE_ROOM = { ...SESSION_LIMITS, answerBytesMax: SESSION_LIMITS.answerBytesMax / 4 }
 
-/** So many other clients open a session that `FORGETFUL` replicas have no room for those that were there, once they read that. */
+/** Appends enough session openings to evict every existing session under the `FORGETFUL` limits. */
 export function crowdOut(cluster: Cluster): void {
   for (let i = 0; i <= FORGETFUL.sessionsMax; i++)
     cluster.put(encodeSessionOpening({ client: ClientId(`other-${i}`), number: 0 }))

@@ -2,7 +2,7 @@ import { ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { decodeContract, encodeContract, ReplicaContracts, stateMachine } from "../../src/index.ts"
 
-/** A state machine's quorum, another kind of mode, or no statement. */
+/** A replica's contract reply: a state machine quorum, another mode, or none. */
 type Reply = number | "leaderless" | "absent" | "silent"
 
 function after(replies: ReadonlyArray<Reply>, founders = replies.length) {
@@ -19,7 +19,7 @@ function after(replies: ReadonlyArray<Reply>, founders = replies.length) {
   return { stated, voters }
 }
 
-describe("the votes that a call needs", () => {
+describe("the number of votes that a call needs is correct", () => {
   it.each<[string, ReadonlyArray<Reply>, number, number?]>([
     ["nothing is known", ["silent", "silent", "silent"], 2],
     ["a liar answers first", [1, "silent", "silent"], 2],
@@ -40,14 +40,14 @@ describe("the votes that a call needs", () => {
 })
 
 describe("a faulty replica", () => {
-  it.each<Reply>([2, "silent", "absent"])("cannot have a caller refused when the others are %s", (others) => {
+  it.each<Reply>([2, "silent", "absent"])("cannot get a client refused when the others are %s", (others) => {
     const { stated, voters } = after(["leaderless", others, others])
     const own = stateMachine({ faults: 1, faultModel: "byzantine" })
     expect(stated.agreedMode(own, voters)?.kind).toBe(others === 2 ? "state-machine" : undefined)
   })
 
   it.each(["", "null", '{"format":1}', '{"format":1,"classes":[{"name":"A"}]}'])(
-    "states nothing with %j",
+    "that sends %j has no contract",
     (text) => {
       expect(decodeContract(Buffer.from(text))).toBeUndefined()
     },

@@ -12,8 +12,8 @@ const chain = entries.reduce<Digest>((before, entry) => extendChain(before, entr
 const follow = (past: LogCursor, log: ReadonlyArray<Entry>): ReadonlyArray<EntryCheckResult> =>
   log.map((entry) => past.follow(entry))
 
-describe("a replica that starts again", () => {
-  it("goes on where the log leads to where it was before", () => {
+describe("a restarted replica's log cursor", () => {
+  it("continues if the log leads to its previous position and chain", () => {
     const past = new LogCursor({ logId: "log", before: { seq: 4, chain } })
     past.attached({ lastSeq: 4 }, 0)
     expect(past.replayUntil({ lastSeq: 2 })).toBe(4)
@@ -21,7 +21,7 @@ describe("a replica that starts again", () => {
     expect(past.tick(60_000)).toBe("wait")
   })
 
-  it("misses what the log has lost meanwhile, once that is sure", () => {
+  it("reports a lost log tail after reattaching twice", () => {
     const past = new LogCursor({ logId: "log", before: { seq: 4, chain } })
     const standings = []
     for (let nowMs = 0; nowMs < 10_000 && standings.length < 3; nowMs += 500) {
@@ -34,7 +34,7 @@ describe("a replica that starts again", () => {
     expect(standings).toMatchObject(["reattach", "reattach", { reason: "log-lost-tail" }])
   })
 
-  it("does not take what was written in the place of that for it", () => {
+  it("detects an entry that was rewritten", () => {
     const past = new LogCursor({ logId: "log", before: { seq: 4, chain } })
     past.attached({ lastSeq: 4 }, 0)
     const other = { seq: 3, timeNs: 3n, source: "client.c", payload: Buffer.from("x") }

@@ -4,15 +4,15 @@ import { ActorLocks } from "../../src/replica/actor-locks.ts"
 
 const turn = fc.uniqueArray(fc.constantFrom("a", "b", "c"), { minLength: 1 })
 
-describe("turns", () => {
-  it("are one at a time for each actor, in the order of arrival, and none waits for an actor of others", () => {
+describe("actor locks", () => {
+  it("are exclusive per actor, granted in arrival order, and never wait for unrelated actors", () => {
     const steps = fc.array(fc.oneof(turn, fc.constant("end" as const)), { maxLength: 40, size: "max" })
     fc.assert(
       fc.property(steps, fc.infiniteStream(fc.nat()), (all, choices) => {
         const turns = new ActorLocks()
         const open: Array<{ readonly actors: ReadonlyArray<string>; hasBegun: boolean; end: () => void }> = []
         const end = (): void => {
-          // one that has not begun may leave as well, now and then
+          // Occasionally a request that is still waiting is cancelled.
           const running = open.filter(({ hasBegun }) => hasBegun || Number(choices.next().value) % 4 === 0)
           const one = running[Number(choices.next().value) % Math.max(1, running.length)]
           if (one === undefined) return

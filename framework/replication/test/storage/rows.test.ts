@@ -11,16 +11,16 @@ const step = fc.tuple(
   fc.constantFrom(...IDS),
 )
 
-/** Rows, and beside them every record since the beginning. */
+/** `DirtyRows` paired with a reference model that keeps every record. */
 class Pair {
   readonly rows = new DirtyRows()
   readonly #records: Array<{ readonly id: string; readonly bytes: Uint8Array }> = []
   #committed = 0
   #taken = 0
   #persisted = 0
-  /** By id, as the checkpoint on the disk holds it. */
+  /** The rows of the persisted checkpoint, by id. */
   readonly #shelf = new Map<string, Uint8Array>()
-  /** The same, of what was taken since then. */
+  /** Rows taken for a checkpoint but not yet persisted, by id. */
   readonly #onItsWay = new Map<string, Uint8Array>()
 
   record(id: string): void {
@@ -70,8 +70,8 @@ class Pair {
   }
 }
 
-describe("rows that the last checkpoint does not hold as they are", () => {
-  it("are what the records say, whatever is taken, persisted or taken back", () => {
+describe("dirty rows", () => {
+  it("match the records for any sequence of commits, checkpoints and rollbacks", () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
         const pair = new Pair()
@@ -83,7 +83,7 @@ describe("rows that the last checkpoint does not hold as they are", () => {
     )
   })
 
-  it("say of a row that is new here that it is", () => {
+  it("report whether a change is a row's first", () => {
     const rows = new DirtyRows()
     rows.setUncommitted("a", Uint8Array.of(1), 1)
     expect(rows.change("a", Uint8Array.of(1), 1)).toBe(true)

@@ -2,19 +2,19 @@ import { OutcomeUnknown } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { KEYS, Quorums, Register, Tallies } from "./harness.ts"
 
-describe("what has happened to others with quorums", () => {
-  it("a value that was read at quorum is seen by later reads, across a change of the roster too (scylladb 20458)", () => {
+describe("anomalies reported in other quorum systems:", () => {
+  it("a value read at quorum stays visible to later reads, even across a roster change (scylladb 20458)", () => {
     const group = new Quorums(Register, { replicas: 6 })
     group.change(["r0", "r1", "r2"])
     group.heal()
     const [first, second, third] = group.of("a")
     group.lose(["Write", "Compared"], [first, third])
     group.node(second).disk.isStuck = true
-    const write = group.call("write", "a", "new") // it reaches the second owner alone
+    const write = group.call("write", "a", "new") // reaches only the second owner
     group.stop(first)
     group.node(second).disk.isStuck = false
     expect(group.ended(write).error).toBeInstanceOf(OutcomeUnknown)
-    group.restart(second) // without its hints
+    group.restart(second) // loses its hints
     group.advance(500)
     group.lose(["Compare"])
     group.client.reads = "linearizable"
@@ -43,7 +43,7 @@ describe("what has happened to others with quorums", () => {
     expect(group.copies).toBe(3 * KEYS.length)
   })
 
-  it("the hints of a stand-in arrive although it restarts after the owners are back (riak_core 154)", () => {
+  it("a stand-in delivers its hints even if it restarts after the owners return (riak_core 154)", () => {
     const group = new Quorums(Register, { replicas: 5, sloppy: true })
     const [owners, standIns] = [group.of("a").slice(0, 3), group.of("a").slice(3)]
     for (const owner of owners) group.stop(owner)
@@ -52,7 +52,7 @@ describe("what has happened to others with quorums", () => {
     for (const standIn of standIns) group.stop(standIn)
     for (const owner of owners) group.restart(owner)
     group.advance(3000)
-    expect(group.asks("get", "a")).toBe("") // that is what sloppy means
+    expect(group.asks("get", "a")).toBe("") // sloppy quorums allow this stale read
     group.lose(["Compare"], standIns)
     for (const standIn of standIns) group.restart(standIn)
     group.advance(1000)
@@ -60,7 +60,7 @@ describe("what has happened to others with quorums", () => {
     expect(group.copies).toBe(3)
   })
 
-  it("a removal that reached two of three stays when the third comes back (scylladb 15243)", () => {
+  it("a removal that reached two of three replicas survives the third's return (scylladb 15243)", () => {
     const group = new Quorums(Tallies)
     group.asks("add", "a", "x")
     group.stop(group.of("a")[0])
@@ -70,7 +70,7 @@ describe("what has happened to others with quorums", () => {
     expect([group.asks("get", "a"), group.states()]).toEqual([0, 1])
   })
 
-  it("an old hint brings back nothing that was removed, and removes nothing that was made again (scylladb 23712, riak_kv 1094)", () => {
+  it("an old hint neither resurrects a removed value nor removes a re-added one (scylladb 23712, riak_kv 1094)", () => {
     const group = new Quorums(Tallies)
     group.stop(group.of("a")[2])
     for (const member of ["add", "remove"]) {

@@ -4,7 +4,7 @@ import { value } from "../../harness/call.ts"
 import { Quorums, Register, Tallies } from "./harness.ts"
 
 describe("a command", () => {
-  it("is answered when w disks have it, and not before", () => {
+  it("is acknowledged only once it is on w disks", () => {
     const group = new Quorums(Register)
     const [first, , third] = group.of("a")
     for (const name of [first, third]) group.node(name).disk.isStuck = true
@@ -15,7 +15,7 @@ describe("a command", () => {
     expect(call.outcome?._tag).toBe("Returned")
   })
 
-  it("that reached fewer says who has it, whoever else is up; a retry brings it to w", () => {
+  it("that reaches fewer than w owners reports its holders, and a retry completes it", () => {
     const group = new Quorums(Tallies, { replicas: 5, r: 1, w: 3 })
     const [first, second, third] = group.of("a")
     group.stop(third)
@@ -28,21 +28,21 @@ describe("a command", () => {
     expect(group.asks("get", "a")).toBe(1)
   })
 
-  it("goes on within a second when its only witness dies", () => {
+  it("completes within a second when its only witness dies", () => {
     const group = new Quorums(Tallies)
     const [, second, third] = group.of("a")
     group.stop(third)
     group.advance(300)
     group.asks("get", "a")
     group.restart(third)
-    group.advance(100) // the caller has not heard of that
+    group.advance(100) // the client does not know of the restart yet
     group.stop(second)
     const call = group.call("add", "a", "x")
     group.advance(1000)
     expect(value(call)).toBe(1)
   })
 
-  it("that could not read a quorum was not executed", () => {
+  it("is not executed without a read quorum", () => {
     const group = new Quorums(Tallies)
     for (const name of group.of("a").slice(1)) group.stop(name)
     group.advance(2000)
@@ -52,7 +52,7 @@ describe("a command", () => {
     expect(group.seen.executions).toEqual([])
   })
 
-  it("overwrites what was acknowledged before, at a coordinator that missed it and whose clock is behind", () => {
+  it("overwrites an acknowledged write even if its coordinator missed that write and has a slow clock", () => {
     const group = new Quorums(Register)
     const [first, second] = group.of("a")
     group.node(first).clockAheadMs = 400
@@ -64,7 +64,7 @@ describe("a command", () => {
     expect(group.asks("get", "a")).toBe("new")
   })
 
-  it("is not executed by a former owner on what it alone has, where the new owners can do without it", () => {
+  it("is not executed by a former owner on its local state if the new owners can form a quorum", () => {
     const group = new Quorums(Tallies, { replicas: 4, r: 2, w: 3 })
     const [removed] = group.of("a")
     const voters = group.names.filter((name) => name !== removed)
@@ -102,7 +102,7 @@ describe("a coordinator that dies", () => {
     { lost: "Read", runs: 1 },
     { lost: "Write", runs: 2 },
     { lost: "Written", runs: 1 },
-  ] as const)("before a $lost arrives fails no command, and doubles none", ({ lost, runs }) => {
+  ] as const)("before a $lost message arrives neither fails nor duplicates the command", ({ lost, runs }) => {
     const group = new Quorums(Tallies)
     group.lose([lost])
     const call = group.call("add", "a", "x")
@@ -115,7 +115,7 @@ describe("a coordinator that dies", () => {
     expect([group.asks("get", "a"), group.states(), group.seen.executions.length]).toEqual([1, 1, runs])
   })
 
-  it("while a witness forgets leaves the outcome unknown", () => {
+  it("while a witness restarts leaves the outcome unknown", () => {
     const group = new Quorums(Tallies)
     const [first, second, third] = group.of("a")
     group.lose(["Write", "Written"], [first, third])
@@ -127,7 +127,7 @@ describe("a coordinator that dies", () => {
     expect(group.asks("get", "a")).toBe(1)
   })
 
-  it("during an asynchronous command leaves it to the caller whether that runs again", () => {
+  it("during an asynchronous command lets the caller decide whether to run it again", () => {
     const group = new Quorums(Tallies)
     const call = group.call("linger", "a")
     group.stop(group.of("a")[0])
@@ -140,13 +140,13 @@ describe("a coordinator that dies", () => {
   })
 })
 
-describe("a witness that fails before it has confirmed a command", () => {
+describe("a witness that fails before confirming a command", () => {
   it.each([
     { lost: "Write", fate: "restart" },
     { lost: "Written", fate: "restart" },
     { lost: "Written", fate: "stop" },
   ] as const)(
-    "leaves it to the coordinator, although the other is fenced ($lost lost, $fate)",
+    "lets the coordinator complete it, although the other witness is fenced ($lost lost, $fate)",
     ({ lost, fate }) => {
       const group = new Quorums(Tallies)
       const [first, second, third] = group.of("a")
@@ -163,7 +163,7 @@ describe("a witness that fails before it has confirmed a command", () => {
 })
 
 describe("a linearizable query", () => {
-  it("is answered only when what it saw is on w disks", () => {
+  it("returns only once the state it read is on w disks", () => {
     const group = new Quorums(Register)
     group.client.reads = "linearizable"
     group.lose(["Write"])

@@ -1,7 +1,9 @@
 import { describe, expect, it } from "vitest"
 import { Quorums, Tallies } from "./harness.ts"
 
-/** An actor of over 10 kB. `largest` is the size of the largest message or journal record since. */
+/**
+ * Creates an actor of over 10 kB. `largest` returns the size of the largest later message or journal record.
+ */
 function large() {
   const group = new Quorums(Tallies, { checkpointEveryBatches: 1 })
   group.asks("add", "a", "x".repeat(10_000))

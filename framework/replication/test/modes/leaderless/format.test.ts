@@ -4,7 +4,7 @@ import { digest } from "@lockstep/core"
 import { expect, it } from "vitest"
 import { Quorums, Tallies } from "./harness.ts"
 
-/** The checkpoint and journal of a replica of release f919c28, in hex. */
+/** A replica's checkpoint and journal as written by release f919c28, in hex. */
 const stored: {
   readonly seq: number
   readonly header: string
@@ -14,7 +14,7 @@ const stored: {
 
 const bytesOf = (hex: string) => Buffer.from(hex, "hex")
 
-it("opens a disk of format 1, and continues its journal with deltas", () => {
+it("opens a format 1 disk and continues its journal with deltas", () => {
   const group = new Quorums(Tallies, { checkpointEveryBatches: 1000 })
   const restarted = () => {
     for (const name of group.names) group.restart(name)

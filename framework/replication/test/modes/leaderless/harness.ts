@@ -47,7 +47,7 @@ export class Tallies {
     return this.get()
   }
 
-  /** The cluster lets it take long. */
+  /** The cluster suspends this command until the test resumes it. */
   @Command()
   linger(): number {
     return this.add("slowly")
@@ -66,7 +66,7 @@ export class Tallies {
 
 type Options = Partial<LeaderlessOptions> & ClusterOptions & { readonly replicas?: number }
 
-/** Replicas that have heard of each other, and a client that has heard of them. */
+/** A leaderless cluster whose replicas and client have already discovered each other. */
 export class Quorums extends Cluster {
   roster: Roster = this.membership.roster
   /** Extra options for the replica that is being started. */
@@ -89,7 +89,7 @@ export class Quorums extends Cluster {
     return { ...super.options(node), ...this.starting }
   }
 
-  /** Restarts a replica with an empty disk, and tells it so. */
+  /** Restarts a replica with an empty disk that is marked as lost. */
   replaceDisk(name: ReplicaId, options: Pick<ReplicaOptions, "acceptsDataLoss"> = {}): void {
     this.node(name).lose()
     this.starting = { disk: "lost", ...options }
@@ -97,14 +97,14 @@ export class Quorums extends Cluster {
     this.starting = undefined
   }
 
-  /** All such messages between replicas so far, lost ones included. */
+  /** Returns all peer messages with this tag so far, including dropped ones. */
   sent(tag: LeaderlessPeerMessage["_tag"]): ReadonlyArray<Uint8Array> {
     return this.seen.told
       .map(({ bytes }) => bytes)
       .filter((bytes) => decode(LeaderlessPeerMessage, bytes)._tag === tag)
   }
 
-  /** The preference list. */
+  /** Returns the key's preference list. */
   of(key: string) {
     const { preferred } = new PlacementRing(this.roster.voters, this.#rules).routeOf(
       actorRowId(this.#type, key),
@@ -112,7 +112,7 @@ export class Quorums extends Cluster {
     return preferred as [ReplicaId, ReplicaId, ReplicaId, ReplicaId, ReplicaId]
   }
 
-  /** What a call returns, however long that takes. */
+  /** Makes a call, advances time until it ends, and returns its result. */
   asks(member: string, key: string, ...args: ReadonlyArray<unknown>): unknown {
     return value(this.ended(this.call(member, key, ...args)))
   }
@@ -122,13 +122,13 @@ export class Quorums extends Cluster {
     return call
   }
 
-  /** From here on such messages are lost, and no others. */
+  /** Drops only peer messages with these tags and recipients from now on. */
   lose(tags: ReadonlyArray<LeaderlessPeerMessage["_tag"]>, to: ReadonlyArray<ReplicaId> = this.names): void {
     this.network.isLost = (whom, bytes) =>
       to.includes(whom) && tags.includes(decode(LeaderlessPeerMessage, bytes)._tag)
   }
 
-  /** One of the voters hears of it. */
+  /** Changes the roster and notifies only the first voter. */
   change(voters: ReadonlyArray<string>): void {
     const { epoch, voters: previous } = this.roster
     this.roster = { epoch: Epoch(epoch + 1), voters: voters.map(ReplicaId), standbys: [], previous }
@@ -139,7 +139,7 @@ export class Quorums extends Cluster {
     return this.replica(name).status.quorums?.()
   }
 
-  /** How many different states these have. */
+  /** Counts the distinct state digests of these replicas. */
   states(names = this.names): number {
     return new Set(names.map((name) => this.replica(name).status.stateDigest())).size
   }

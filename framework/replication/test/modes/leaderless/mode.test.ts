@@ -6,8 +6,8 @@ import { quorumRulesOf } from "../../../src/modes/leaderless/rules.ts"
 
 const conflicts = crdt()
 
-describe("the numbers of a class", () => {
-  it("are explained in words", () => {
+describe("the quorum settings n, r and w", () => {
+  it("are explained in a hint, with a warning if quorums do not overlap", () => {
     const { hint, warning } = leaderless({ n: 3, r: 2, w: 2, conflicts })
     expect(hint).toMatch(/survives the loss of 1.*overlap \(2 \+ 2 > 3\).*not atomic: use stateMachine/)
     expect(warning).toBeUndefined()
@@ -15,13 +15,13 @@ describe("the numbers of a class", () => {
     expect(leaderless({ n: 3, r: 2, w: 2, conflicts, sloppy: true }).hint).toContain("sloppy quorums")
   })
 
-  it.each([{ r: 4 }, { w: 4 }, { w: 0 }, { r: 1.5 }, { n: 65 }])("are refused with %o", (wrong) => {
+  it.each([{ r: 4 }, { w: 4 }, { w: 0 }, { r: 1.5 }, { n: 65 }])("are rejected with %o", (wrong) => {
     expect(() => leaderless({ n: 3, r: 2, w: 2, conflicts, ...wrong })).toThrow(
       `${Object.keys(wrong)[0]} is `,
     )
   })
 
-  it("decide whether reads can be linearizable, for the compiler too", () => {
+  it("determine whether linearizable reads are offered, at run time and in the types", () => {
     const offered = leaderless({ n: 3, r: 1, w: 3, conflicts })
     const others = [
       leaderless({ n: 3, r: 1, w: 2, conflicts }),
@@ -41,19 +41,19 @@ function owners(replicas: number) {
   return Array.from({ length: RANGE_COUNT }, (_, range) => ring.route(range).owners)
 }
 
-describe("the ring", () => {
-  it("gives each replica about its share", () => {
+describe("the placement ring", () => {
+  it("gives each replica a roughly equal share", () => {
     const shares = [...Map.groupBy(owners(8).flat(), String).values()].map(({ length }) => length / 96)
     expect(shares.filter((share) => share > 0.8 && share < 1.2)).toHaveLength(8)
   })
 
-  it("gives a range no new owner but the replica that has come", () => {
+  it("moves ranges only to an added replica", () => {
     const before = owners(5)
     const added = owners(6).flatMap((all, range) => all.filter((owner) => !before[range]?.includes(owner)))
     expect(new Set(added)).toEqual(new Set(["r5"]))
   })
 
-  it("places actors where every release does", () => {
+  it("matches a golden placement that must never change", () => {
     const range = rangeOf("actor\0Session\0s1")
     expect(`${range}: ${owners(5)[range]?.join()}`).toMatchInlineSnapshot(`"17: r4,r0,r1"`)
   })

@@ -15,7 +15,7 @@ describe("a replica with a lost disk", () => {
     return { group, holder, empty }
   }
 
-  it("counts in no quorum, however long it waits, and says for whom", () => {
+  it("never counts in a quorum while it waits, and names the replica it waits for", () => {
     const { group, holder, empty } = lost()
     group.advance(70_000)
     expect(group.replica(empty).status).toMatchObject({

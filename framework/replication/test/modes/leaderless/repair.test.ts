@@ -2,7 +2,7 @@ import { ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { KEYS, Quorums, Register } from "./harness.ts"
 
-/** The last owner has missed a write, and there is no anti-entropy. */
+/** The last owner has missed a write, and anti-entropy is blocked. */
 function missed() {
   const group = new Quorums(Register)
   const [first, second, third] = group.of("a")
@@ -13,7 +13,7 @@ function missed() {
 }
 
 describe("an owner that has missed a write", () => {
-  it("is handed it by the coordinator", () => {
+  it("receives it by hinted handoff from the coordinator", () => {
     const { group, first } = missed()
     expect(group.quorums(first)?.hints).toBe(1)
     group.lose(["Compared"])
@@ -23,7 +23,7 @@ describe("an owner that has missed a write", () => {
     expect(group.quorums(first)?.convergedMs).toBeGreaterThan(0)
   })
 
-  it("is repaired by a read that sees it, after the answer", () => {
+  it("gets a read repair after the query has returned", () => {
     const { group, first, second, third } = missed()
     group.stop(first)
     group.advance(2000)
@@ -35,7 +35,7 @@ describe("an owner that has missed a write", () => {
     expect(group.quorums(second)).toMatchObject({ stale: 1, repaired: { read: 1 } })
   })
 
-  it("finds it by anti-entropy, where nobody reads and the hint is lost", () => {
+  it("receives it by anti-entropy if there are no reads and the hint is lost", () => {
     const { group, first, second, third } = missed()
     group.stop(first)
     group.lose([])
@@ -46,7 +46,10 @@ describe("an owner that has missed a write", () => {
 })
 
 describe("an owner that loses its disk while the roster changes", () => {
-  /** The third owner has missed a write, and nobody has a hint of that. The first is removed, and nobody is filled yet. */
+  /**
+   * The third owner has missed a write, and no hint exists. The first owner is removed, and no range has been
+   * transferred yet.
+   */
   function moving() {
     const group = new Quorums(Register, { replicas: 4 })
     const [removed, staying, stale] = group.of("a")
@@ -57,7 +60,7 @@ describe("an owner that loses its disk while the roster changes", () => {
     return { group, removed, staying, stale }
   }
 
-  it("fetches what it owned before, so that the new owners find it there", () => {
+  it("refetches its former ranges, so that the new owners can read them from it", () => {
     const { group, removed, staying } = moving()
     group.node(removed).lose()
     group.restart(removed)
@@ -68,7 +71,7 @@ describe("an owner that loses its disk while the roster changes", () => {
     expect(group.asks("get", "a")).toBe("x")
   })
 
-  it("fills nobody, itself included, before it has caught up", () => {
+  it("does not complete any range transfer, including its own, before it has caught up", () => {
     const { group, removed, staying, stale } = moving()
     group.node(staying).lose()
     group.restart(staying)
@@ -77,7 +80,7 @@ describe("an owner that loses its disk while the roster changes", () => {
     expect([staying, stale].map((name) => group.quorums(name)?.isFilled)).toEqual([false, false])
   })
 
-  it("catches up with former owners too", () => {
+  it("also has to catch up with former owners", () => {
     const { group, removed, staying } = moving()
     group.node(staying).lose()
     group.restart(staying)
@@ -88,7 +91,7 @@ describe("an owner that loses its disk while the roster changes", () => {
 })
 
 describe("replicas", () => {
-  it("begin with their checkpoints and journals, and one without a disk with what the others have", () => {
+  it("restart from their checkpoints and journals, or from their peers after a disk loss", () => {
     const group = new Quorums(Register, { replicas: 5, checkpointEveryBatches: 7 })
     for (const key of KEYS) group.asks("write", key, key)
     group.node(ReplicaId("r1")).lose()
@@ -98,7 +101,7 @@ describe("replicas", () => {
     expect(KEYS.map((key) => group.asks("get", key))).toEqual(KEYS)
   })
 
-  it("move only the actors of one that is removed, which keeps none", () => {
+  it("move only a removed replica's actors, and it keeps none", () => {
     const group = new Quorums(Register, { replicas: 5, checkpointEveryBatches: 7 })
     const removed = ReplicaId("r4")
     for (const key of KEYS) group.asks("write", key, key)
@@ -111,7 +114,7 @@ describe("replicas", () => {
     expect([group.replica(removed).status.actors, group.copies]).toEqual([0, 3 * KEYS.length])
   })
 
-  it("replace a dead one where every write needs all owners", () => {
+  it("replace a dead replica even if every write needs all owners", () => {
     const group = new Quorums(Register, { replicas: 4, r: 1, w: 3 })
     const [dead] = group.of("a")
     group.asks("write", "a", "x")

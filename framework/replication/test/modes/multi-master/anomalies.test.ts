@@ -7,22 +7,22 @@ import { ask, baskets, heal, states, turnTo } from "./harness.ts"
 
 const [R0, R1, R2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId]
 
-/** Little stays in memory for peers that are away. */
+/** Retains few records for absent peers. */
 const FORGETFUL = { checkpointEveryBatches: 10, checkpointEveryBytes: 1000 }
 
-/** So much is written elsewhere that whoever is away can only catch up by rows. */
+/** Writes enough to another actor that an absent replica must catch up from a checkpoint. */
 function writeMuch(cluster: Cluster): void {
   for (let i = 0; i < 40; i++) ask(cluster, "add", "another", 1)
 }
 
-/** Names in what a client was told last. */
+/** Counts the writers in the client's session token. */
 function writers({ client }: Cluster): number {
   const told = client.protocol.session ?? new Uint8Array(1)
   return VersionVector.decode(new ByteReader(told)).entries().length
 }
 
-describe("what has happened to others", () => {
-  it("a removal that reached two of three stays, whoever repairs the third (scylladb 15243)", () => {
+describe("anomalies reported in other systems:", () => {
+  it("a removal that reached two of three replicas survives repair by either of them (scylladb 15243)", () => {
     const cluster = baskets(FORGETFUL)
     ask(cluster, "put", "a", "book")
     heal(cluster)
@@ -31,7 +31,7 @@ describe("what has happened to others", () => {
     cluster.network.partition([])
     ask(cluster, "take", "a", "book")
     writeMuch(cluster)
-    cluster.stop(R0) // who removed it is not there to say so
+    cluster.stop(R0) // the replica that removed it is down
     cluster.network.cut.clear()
     cluster.advance(3000, [R1, R2])
     heal(cluster)
@@ -39,7 +39,7 @@ describe("what has happened to others", () => {
     expect(ask(cluster, "list", "a")).toEqual([])
   })
 
-  it("an old addition that arrives behind its removal changes nothing (scylladb 23712)", () => {
+  it("an old addition that arrives after its removal changes nothing (scylladb 23712)", () => {
     const cluster = baskets()
     turnTo(cluster, R0)
     cluster.network.partition([])
@@ -54,7 +54,7 @@ describe("what has happened to others", () => {
     expect(ask(cluster, "list", "a")).toEqual([])
   })
 
-  it("what was removed does not come back with a replica that was away for very long (Ditto)", () => {
+  it("a long-absent replica does not resurrect a removed value (Ditto)", () => {
     const cluster = baskets(FORGETFUL)
     for (const item of ["book", "lamp"]) ask(cluster, "put", "a", item)
     heal(cluster)
@@ -67,7 +67,7 @@ describe("what has happened to others", () => {
     expect(ask(cluster, "list", "a")).toEqual(["lamp"])
   })
 
-  it("writes reach a third replica through one that has them from a checkpoint, while their writer is down (akka-projection 1069)", () => {
+  it("writes reach a third replica through a peer's checkpoint while their writer is down (akka-projection 1069)", () => {
     const cluster = baskets({ checkpointEveryBatches: 1000, checkpointEveryBytes: 4000 })
     turnTo(cluster, R0)
     while (cluster.replica(R0).status.durable < 200) cluster.call("add", "a", 1)
@@ -80,7 +80,7 @@ describe("what has happened to others", () => {
     expect(states(cluster).size).toBe(1)
   })
 
-  it("increments count although those before them were lost with a crash (scylladb 2169)", () => {
+  it("increments count even if earlier ones were lost in a crash (scylladb 2169)", () => {
     const cluster = baskets()
     turnTo(cluster, R1)
     cluster.network.partition([])
@@ -97,10 +97,10 @@ describe("what has happened to others", () => {
     expect(ask(cluster, "get", "a")).toBe(4)
     const again = cluster.retry(lost)
     cluster.advance(1000)
-    expect(value(again)).toBe(5) // nobody has recorded it, so it is executed now
+    expect(value(again)).toBe(5) // no replica recorded it, so it is executed now
   })
 
-  it("increments that are retried after timeouts count once (scylladb 4265)", () => {
+  it("increments retried after timeouts count once (scylladb 4265)", () => {
     const cluster = baskets({ limits: { deadlineMs: 1000 } })
     turnTo(cluster, R0)
     for (let i = 0; i < 20; i++) {
@@ -117,7 +117,7 @@ describe("what has happened to others", () => {
     expect(ask(cluster, "get", "a")).toBe(20)
   })
 
-  it("vectors do not grow with restarts, where all replicas can say that nothing was lost (actor-ts 955)", () => {
+  it("version vectors do not grow with restarts if all replicas confirm that nothing was lost (actor-ts 955)", () => {
     const cluster = baskets({ checkpointEveryBatches: 50 })
     turnTo(cluster, R1)
     cluster.network.partition([])
@@ -131,7 +131,7 @@ describe("what has happened to others", () => {
     expect(writers(cluster)).toBeLessThanOrEqual(3)
   })
 
-  it("while a replica is away, vectors grow only with the restarts after which something is written (actor-ts 955)", () => {
+  it("while a replica is unreachable, version vectors grow only with restarts followed by a write (actor-ts 955)", () => {
     const cluster = baskets()
     turnTo(cluster, R1)
     ask(cluster, "add", "a", 1)

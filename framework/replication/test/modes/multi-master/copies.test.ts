@@ -15,13 +15,13 @@ describe("a command that was sent more than once", () => {
     cluster.network.partition([[CLIENT, R2], [R0], [R1]])
     cluster.advance(500)
     const refused = cluster.call("add", "a", 10)
-    cluster.advance(1050) // its later copies still wait for what the caller has seen
+    cluster.advance(1050) // later copies still wait for the session's writes
     expect(refused.error).toBeInstanceOf(Overloaded)
     heal(cluster)
     expect(ask(cluster, "get", "a")).toBe(1)
   })
 
-  it("is answered by another replica once it is on that one's disk, so that the session has it", () => {
+  it("is acknowledged by another replica only once it is on that replica's disk, and enters the session token", () => {
     const cluster = baskets()
     turnTo(cluster, R0)
     cluster.network.partition([[CLIENT, R0, R1], [R2]])

@@ -22,7 +22,7 @@ function add(document: CrdtDocument, seq: number, operations = ONE): void {
 }
 
 it.each([0, 3000, 10_000, 1e6])(
-  "a cache of %i bytes loses no change, and takes none from an execution",
+  "a cache of %i bytes loses no change, and is unaffected by changes to an execution's copy",
   (bytesMax) => {
     const rows = new Map<string, Uint8Array>()
     const documents = new DocumentCache(

@@ -33,10 +33,10 @@ class Shelf {
 }
 
 it.each([
-  { member: "remove", argument: "tea", expected: [11, "old"] }, // it saw only a part of the sum
+  { member: "remove", argument: "tea", expected: [11, "old"] }, // it saw only part of the sum
   { member: "name", argument: "new", expected: [11, "new"] },
 ])(
-  "all agree on $member by a restored disk that lacks what the others have folded",
+  "replicas converge after $member on a restored disk that is missing compacted records",
   ({ member, argument, expected }) => {
     const cluster = baskets({ actors: [Shelf] })
     turnTo(cluster, R0)

@@ -58,7 +58,7 @@ export class Basket {
   }
 }
 
-/** Baskets at three replicas, which have heard of each other. */
+/** Returns a cluster of three connected replicas that host `Basket`. */
 export function baskets(options: ClusterOptions = {}): Cluster {
   const cluster = new Cluster(merging, { actors: [Basket], ...options })
   cluster.client.reads = "eventual"
@@ -66,7 +66,7 @@ export function baskets(options: ClusterOptions = {}): Cluster {
   return cluster
 }
 
-/** Notes at three replicas, which have heard of each other. */
+/** Returns a cluster of three connected replicas that host `Note`. */
 export function notes(options: ClusterOptions = {}): Cluster {
   const cluster = new Cluster(latest, { actors: [Note], ...options })
   cluster.client.reads = "eventual"
@@ -74,13 +74,15 @@ export function notes(options: ClusterOptions = {}): Cluster {
   return cluster
 }
 
-/** What replicas that are up have seen digests to: one digest, once all have seen the same. */
+/** Returns the distinct state digests of the running replicas: exactly one after convergence. */
 export function states({ nodes }: Cluster): ReadonlySet<string> {
   const all = [...nodes.values()].flatMap(({ protocol }) => protocol?.status.stateDigest() ?? [])
   return new Set(all)
 }
 
-/** The client reaches this replica, and nobody else: it has turned to it. The others reach each other. */
+/**
+ * Isolates the client with this replica and lets it switch to it. The other replicas still reach each other.
+ */
 export function turnTo(cluster: Cluster, name: ReplicaId): void {
   cluster.network.partition([[CLIENT, name], cluster.names.filter((other) => other !== name)])
   const call = cluster.call("get", "nothing")
@@ -88,14 +90,14 @@ export function turnTo(cluster: Cluster, name: ReplicaId): void {
   value(call)
 }
 
-/** What a call returns, however long that takes. */
+/** Makes a call, advances time by 2 s, and returns the result. */
 export function ask(cluster: Cluster, member: string, key: string, ...args: ReadonlyArray<unknown>): unknown {
   const call = cluster.call(member, key, ...args)
   cluster.advance(2000)
   return value(call)
 }
 
-/** Everybody is up, and hears everybody; and has for a while. */
+/** Heals the network, restarts stopped replicas, and advances time by 3 s. */
 export function heal(cluster: Cluster): void {
   cluster.network.cut.clear()
   cluster.network.partition([])

@@ -5,7 +5,7 @@ import { ask, baskets, heal, states, turnTo } from "./harness.ts"
 
 const [R0, R1, R2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId]
 
-it("takes another name with an older disk, also where peers have what it lost in their memories only", () => {
+it("takes a new writer id on an older disk, even if peers hold the lost records only in memory", () => {
   const cluster = baskets()
   turnTo(cluster, R0)
   cluster.network.partition([])
@@ -25,7 +25,7 @@ it("takes another name with an older disk, also where peers have what it lost in
   expect(ask(cluster, "get", "a")).toBe(111)
 })
 
-it("lets no write wait for peers that have been silent since it began", () => {
+it("does not delay writes for peers that have been silent since startup", () => {
   const cluster = baskets()
   turnTo(cluster, R0)
   ask(cluster, "add", "a", 1)
@@ -34,7 +34,7 @@ it("lets no write wait for peers that have been silent since it began", () => {
   expect(value(cluster.call("add", "a", 1))).toBe(2)
 })
 
-it("does not take a later write for one of the same number that only its caller remembers", () => {
+it("does not confuse a new write with a lost one of the same number that only a session remembers", () => {
   const cluster = baskets()
   turnTo(cluster, R0)
   ask(cluster, "add", "a", 1)
@@ -53,7 +53,7 @@ it("does not take a later write for one of the same number that only its caller 
   cluster.advance(2000)
   expect(read.error).toBeInstanceOf(Overloaded)
   expect(cluster.client.protocol.behind?.(session)).toEqual([R0, R1, R2])
-  expect(ask(cluster, "get", "a")).toBe(101) // all have said that they have lost it
+  expect(ask(cluster, "get", "a")).toBe(101) // every replica has reported the write as lost
 })
 
 it.each([3, 40])("serves a session that is %i restarts old", (restarts) => {
@@ -71,7 +71,7 @@ it.each([3, 40])("serves a session that is %i restarts old", (restarts) => {
   expect(ask(cluster, "get", "a")).toBe(1 + restarts)
 })
 
-it("decides a retry although a peer holds a record whose cause is lost", () => {
+it("decides a retry even if a peer holds a record whose causal dependency is lost", () => {
   const cluster = baskets()
   turnTo(cluster, R0)
   ask(cluster, "add", "a", 1)
@@ -80,7 +80,7 @@ it("decides a retry although a peer holds a record whose cause is lost", () => {
   cluster.network.partition([])
   cluster.renewClient()
   cluster.network.isSlow = (to) => to !== R0
-  cluster.call("add", "a", 100) // peers get this one, and not the one before it
+  cluster.call("add", "a", 100) // peers get this record but not the previous one
   cluster.network.isSlow = () => false
   cluster.node(R0).disk.isStuck = true
   const lost = cluster.call("add", "a", 1000)
@@ -88,7 +88,7 @@ it("decides a retry although a peer holds a record whose cause is lost", () => {
   cluster.node(R0).disk = backup
   heal(cluster)
   expect(lost.error).toBeInstanceOf(OutcomeUnknown)
-  cluster.call("get", "a") // its caller learns what is lost
+  cluster.call("get", "a") // the client learns which writes are lost
   cluster.advance(2000)
   const again = cluster.retry(lost)
   cluster.advance(2000)

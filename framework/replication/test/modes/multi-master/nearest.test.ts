@@ -7,7 +7,7 @@ import { baskets } from "./harness.ts"
 
 const [R0, R1, R2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId]
 
-/** Each replica has a server of its own name. They answer in the order of their names. */
+/** Puts each replica on a server with its own name. Replicas reply in name order. */
 function callerAt(server: string): Cluster {
   const cluster = baskets()
   for (const name of cluster.names) cluster.network.servers.set(name, name)
@@ -15,7 +15,7 @@ function callerAt(server: string): Cluster {
   return cluster
 }
 
-/** Sends a command every 200 ms. Yields who executed the last one. */
+/** Sends a command every 200 ms. Returns the replica that executed the last one. */
 function work(cluster: Cluster, ms = 200): string | undefined {
   for (let left = ms; left > 0; left -= 200) {
     const call = cluster.call("add", "k", 1)
@@ -25,22 +25,22 @@ function work(cluster: Cluster, ms = 200): string | undefined {
   return cluster.seen.executions.at(-1)?.split(":")[0]
 }
 
-describe("the nearest replica", () => {
-  it("is the one at the caller's server, whoever answers first: a cut leaves nothing in doubt", () => {
+describe("the selected replica", () => {
+  it("is on the client's server, whichever replies first, so a partition leaves no call undecided", () => {
     const cluster = callerAt(R2)
     expect(value(cluster.call("add", "k", 1))).toBe(1)
     cluster.network.partition([[R0], [R1], [R2, CLIENT]])
     expect(work(cluster)).toBe(R2)
   })
 
-  it("is that one after a pause, too", () => {
+  it("is still the local one after an idle period", () => {
     const cluster = callerAt(R2)
     work(cluster)
     cluster.advance(5000)
     expect(work(cluster)).toBe(R2)
   })
 
-  it("is that one from the next call on, where it answers late", () => {
+  it("is the local one from the next call on if its first reply is late", () => {
     const cluster = callerAt(R2)
     cluster.network.isSlow = (to) => to === R2
     expect(work(cluster)).toBe(R0)
@@ -49,7 +49,7 @@ describe("the nearest replica", () => {
     expect(work(cluster)).toBe(R2)
   })
 
-  it("is another one while that is down, and that one again for a caller who never pauses", () => {
+  it("is a remote one while the local one is down, then the local one again, even under constant load", () => {
     const cluster = callerAt(R2)
     work(cluster)
     cluster.stop(R2)
@@ -58,14 +58,14 @@ describe("the nearest replica", () => {
     expect(work(cluster, 4000)).toBe(R2)
   })
 
-  it("follows a caller to another server", () => {
+  it("follows the client to another server", () => {
     const cluster = callerAt(R2)
     work(cluster)
     cluster.network.servers.set(CLIENT, R1)
     expect(work(cluster, 4000)).toBe(R1)
   })
 
-  it("is the first that answers where the caller's server has none, which is waited for once", () => {
+  it("is the first to reply if the client's server has none, after a single wait", () => {
     const cluster = callerAt("elsewhere")
     expect(work(cluster)).toBe(R0)
     cluster.advance(5000)

@@ -7,7 +7,7 @@ import { ask, baskets, heal, states, turnTo } from "./harness.ts"
 const [R0, R1, R2, R3] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2"), ReplicaId("r3")]
 
 describe("a replica that lost its disk", () => {
-  it("is not ready, however long a voter is silent, and names it", () => {
+  it("stays not ready while a voter is silent, and names that voter", () => {
     const cluster = withLostDisk()
     cluster.advance(40_000)
     expect(cluster.replica(R0).status).toMatchObject({
@@ -19,7 +19,7 @@ describe("a replica that lost its disk", () => {
     expect(ask(cluster, "get", "a")).toBe(7)
   })
 
-  it("serves without the silent voter's writes under the override", () => {
+  it("serves without the silent voter's writes if the operator accepts data loss", () => {
     const cluster = withLostDisk({ acceptsDataLoss: true })
     cluster.advance(4000)
     cluster.renewClient()
@@ -27,7 +27,7 @@ describe("a replica that lost its disk", () => {
     expect(ask(cluster, "get", "a")).toBe(0)
   })
 
-  it("recovers once the silent voter is retired, and sessions go on", () => {
+  it("recovers once the silent voter is removed, and sessions continue", () => {
     const cluster = withLostDisk()
     changeVoters(cluster, [R0, R1])
     cluster.advance(500)
@@ -39,7 +39,7 @@ describe("a replica that lost its disk", () => {
   })
 })
 
-describe("callers move without an error or a delay", () => {
+describe("clients switch replicas without an error or a delay", () => {
   it.each([
     { _tag: "JournalFailed", error: "ENOSPC" },
     { _tag: "Leave" },
@@ -47,14 +47,14 @@ describe("callers move without an error or a delay", () => {
   ] as const)("after $_tag", (input) => {
     const cluster = baskets()
     ask(cluster, "add", "a", 1)
-    expect(cluster.replica(R0).status.mayLeave).toBe(false) // or the shell would never say `Leave`
+    expect(cluster.replica(R0).status.mayLeave).toBe(false) // otherwise the shell would never send `Leave`
     cluster.tell(R0, input)
     expect(value(cluster.call("add", "a", 1))).toBe(2)
     expect(cluster.seen.executions.map((execution) => execution.slice(0, 2))).toEqual([R0, R1])
   })
 })
 
-it("says why it is not ready while its journal fails, and catches up afterwards", () => {
+it("reports a journal failure as the reason for not being ready, and catches up afterwards", () => {
   const cluster = baskets()
   cluster.tell(R0, { _tag: "JournalFailed", error: "ENOSPC" })
   ask(cluster, "add", "a", 1)
@@ -99,7 +99,7 @@ it("replaces a lost site with a new one, and compacts again", () => {
   expect(value(call)).toBe(21)
 })
 
-it("ignores records of a superseded run, however late they arrive", () => {
+it("ignores records of a superseded incarnation, however late they arrive", () => {
   const cluster = baskets()
   ask(cluster, "add", "a", 1)
   const [backup, told] = [cluster.node(R0).disk.copy(), cluster.seen.told.length]
@@ -116,7 +116,7 @@ it("ignores records of a superseded run, however late they arrive", () => {
   expect(states(cluster).size).toBe(1)
 })
 
-it("tells every caller who retries a refused batch that it was not executed", () => {
+it("reports every retried call of a refused batch as not executed", () => {
   const cluster = withLostDisk()
   changeVoters(cluster, [R1])
   const calls = [1, 2].map((amount) => cluster.client.issue("add", "a", amount))

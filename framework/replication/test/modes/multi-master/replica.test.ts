@@ -8,8 +8,8 @@ import { ask, baskets, heal, notes, states, turnTo } from "./harness.ts"
 
 const [R0, R1, R2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId]
 
-describe("a group whose replicas all take writes", () => {
-  it("answers a command, and all replicas come to the same", () => {
+describe("a multi-master group", () => {
+  it("executes a command and converges", () => {
     const cluster = notes()
     expect(value(cluster.call("write", "a", "x"))).toBe(1)
     expect(value(cluster.call("write", "a", "y"))).toBe(2)
@@ -18,7 +18,7 @@ describe("a group whose replicas all take writes", () => {
     expect(states(cluster).size).toBe(1)
   })
 
-  it("takes writes at a replica that is cut off from all others, and from the log", () => {
+  it("accepts writes at a replica that is cut off from its peers and the log", () => {
     const cluster = notes()
     turnTo(cluster, R1)
     expect(value(cluster.call("write", "a", "alone"))).toBe(1)
@@ -29,7 +29,7 @@ describe("a group whose replicas all take writes", () => {
     expect(ask(cluster, "get", "a")).toBe("alone")
   })
 
-  it("comes to one state where two sides have written", () => {
+  it("converges after writes on both sides of a partition", () => {
     const cluster = notes()
     turnTo(cluster, R1)
     cluster.call("write", "a", "first")
@@ -41,7 +41,7 @@ describe("a group whose replicas all take writes", () => {
     expect(ask(cluster, "get", "a")).toBe("second")
   })
 
-  it("gathers records that follow each other closely, until the next tick or until a caller asks", () => {
+  it("batches closely spaced records until the next tick or a client's request", () => {
     const cluster = notes()
     const written = () =>
       cluster.names.map((name) => cluster.node(name).disk.journal.length).toSorted((a, b) => a - b)
@@ -55,7 +55,7 @@ describe("a group whose replicas all take writes", () => {
     expect(written()).toEqual([5, 5, 5])
   })
 
-  it("asks for what was lost on the way", () => {
+  it("requests records that were lost in transit", () => {
     const cluster = notes()
     cluster.network.isLost = (to) => to === R2
     cluster.call("write", "a", "x")
@@ -67,7 +67,7 @@ describe("a group whose replicas all take writes", () => {
     expect(states(cluster).size).toBe(1)
   })
 
-  it("passes on what another replica has written, while that is down (akka-projection 1069)", () => {
+  it("relays the writes of a replica that is down (akka-projection 1069)", () => {
     const cluster = notes()
     turnTo(cluster, R0)
     cluster.network.partition([[CLIENT, R0, R1], [R2]])
@@ -81,7 +81,7 @@ describe("a group whose replicas all take writes", () => {
     expect(ask(cluster, "get", "a")).toBe("of r0")
   })
 
-  it("does not wait for what it has heard of, where those who have it are gone", () => {
+  it("stops waiting for known records once their holders are unreachable", () => {
     const cluster = notes()
     turnTo(cluster, R0)
     cluster.stop(R2)
@@ -97,7 +97,7 @@ describe("a group whose replicas all take writes", () => {
     expect(ask(cluster, "write", "a", "y")).toBe(1)
   })
 
-  it("goes on with what is in its journal when it restarts", () => {
+  it("recovers a restarted replica from its journal", () => {
     const cluster = notes()
     turnTo(cluster, R1)
     cluster.call("write", "a", "x")
@@ -110,7 +110,7 @@ describe("a group whose replicas all take writes", () => {
 })
 
 describe("a command", () => {
-  it("is executed once, although its answers are lost and it is sent again", () => {
+  it("is executed once even if its replies are lost and it is resent", () => {
     const cluster = notes()
     turnTo(cluster, R0)
     cluster.network.mute = R0
@@ -123,7 +123,7 @@ describe("a command", () => {
     expect(ask(cluster, "write", "a", "y")).toBe(2)
   })
 
-  it("is looked up at the next replica, where the one that executed it is gone", () => {
+  it("is looked up at the next replica if the one that executed it is down", () => {
     const cluster = notes()
     turnTo(cluster, R0)
     cluster.network.partition([])
@@ -135,17 +135,17 @@ describe("a command", () => {
     expect(cluster.seen.executions).toHaveLength(1)
   })
 
-  it("is not sent to a replica that has fallen silent since the last one", () => {
+  it("is not sent to a replica that has gone silent since the previous command", () => {
     const cluster = notes()
     turnTo(cluster, R0)
     cluster.network.partition([])
     cluster.advance(5000)
-    cluster.network.mute = R0 // it hears everybody, and its answers are lost
+    cluster.network.mute = R0 // it receives everything, but its replies are lost
     expect(ask(cluster, "write", "a", "x")).toBe(1)
     expect(cluster.seen.executions).toEqual([expect.not.stringContaining(R0)])
   })
 
-  it("ends undecided, where nobody else has heard of it, and retry finds its answer later", () => {
+  it("ends undecided if no other replica has it, and a later retry finds its result", () => {
     const cluster = notes({ limits: { deadlineMs: 3000 } })
     turnTo(cluster, R0)
     cluster.network.mute = R0
@@ -163,10 +163,10 @@ describe("a command", () => {
   })
 })
 
-describe("a replica that was away for longer than records are kept", () => {
+describe("a replica that was absent for longer than records are retained", () => {
   const far = { checkpointEveryBatches: 10, checkpointEveryBytes: 1000 }
 
-  it("takes all from the others where its checkpoint is damaged: its journal is nothing without that", () => {
+  it("fetches everything from its peers if its checkpoint is damaged, as the journal alone is not enough", () => {
     const cluster = baskets(far)
     for (let i = 0; i < 40; i++) ask(cluster, "add", "shared", 1)
     cluster.node(R2).disk.checkpoints = new Checkpoints()
@@ -177,7 +177,7 @@ describe("a replica that was away for longer than records are kept", () => {
     expect(ask(cluster, "get", "shared")).toBe(40)
   })
 
-  it("catches up by the rows that differ, and keeps what it has written itself", () => {
+  it("catches up by fetching only the rows that differ, and keeps its own writes", () => {
     const cluster = baskets(far)
     for (let i = 0; i < 30; i++) cluster.call("add", `before-${i}`, i)
     turnTo(cluster, R2)
@@ -193,7 +193,7 @@ describe("a replica that was away for longer than records are kept", () => {
     expect(rows.length).toBeLessThan(10)
   })
 
-  it("keeps what only its journal has, where its checkpoint is gone", () => {
+  it("keeps writes that exist only in its journal if its checkpoint is lost", () => {
     const cluster = baskets(far)
     turnTo(cluster, R2)
     cluster.network.partition([])
@@ -207,7 +207,7 @@ describe("a replica that was away for longer than records are kept", () => {
     expect(ask(cluster, "get", "a")).toBe(325)
   })
 
-  it("begins with those of the others, where its disk is gone", () => {
+  it("starts from its peers' rows if its disk is lost", () => {
     const cluster = baskets(far)
     turnTo(cluster, R0)
     cluster.network.partition([])
@@ -219,8 +219,8 @@ describe("a replica that was away for longer than records are kept", () => {
   })
 })
 
-describe("with lastWriteWins", () => {
-  it("tells operators once of a value that was overwritten by somebody who had not seen it", () => {
+describe("a group under lastWriteWins()", () => {
+  it("reports a value lost to a concurrent write once", () => {
     const cluster = notes()
     turnTo(cluster, R1)
     ask(cluster, "write", "a", "first")
@@ -239,7 +239,7 @@ describe("with lastWriteWins", () => {
     ])
   })
 
-  it("says nothing of a value that was replaced by somebody who had seen it", () => {
+  it("does not report a value replaced by a causally later write", () => {
     const cluster = notes()
     ask(cluster, "write", "a", "first")
     cluster.renewClient()
@@ -249,7 +249,7 @@ describe("with lastWriteWins", () => {
     expect(cluster.seen.events).toEqual([])
   })
 
-  it("applies a write from a clock that is a day ahead, tells operators, and lets others overwrite it", () => {
+  it("applies and reports a write from a clock that is a day ahead, and lets others overwrite it", () => {
     const cluster = notes()
     cluster.node(R0).clockAheadMs = 86_400_000
     turnTo(cluster, R0)
@@ -266,7 +266,7 @@ describe("with lastWriteWins", () => {
     expect(ask(cluster, "get", "a")).toBe("of today")
   })
 
-  it.each(["running", "restarted"])("stamps by a corrected clock at once, %s", (how) => {
+  it.each(["running", "restarted"])("uses a corrected clock for stamps immediately (%s)", (how) => {
     const cluster = notes()
     cluster.node(R0).clockAheadMs = 86_400_000
     turnTo(cluster, R0)
@@ -282,8 +282,8 @@ describe("with lastWriteWins", () => {
   })
 })
 
-describe("what nobody should send, and no disk should do", () => {
-  it("is counted, and changes nothing", () => {
+describe("given corrupt data, a replica", () => {
+  it("counts malformed messages and ignores them", () => {
     const cluster = notes()
     const before = cluster.seen.told.at(-1)?.bytes ?? new Uint8Array()
     for (const bytes of [Buffer.of(0x4d, 9), before.subarray(0, 5)])
@@ -296,7 +296,7 @@ describe("what nobody should send, and no disk should do", () => {
   it.each([
     { where: "all is elsewhere, too", cut: false, does: "Rejoin" },
     { where: "something may be there only", cut: true, does: "Halt" },
-  ])("a row that rots leads to $does, where $where", ({ cut, does }) => {
+  ])("emits $does for a damaged row if $where", ({ cut, does }) => {
     const cluster = notes({ checkpointEveryBatches: 2 })
     turnTo(cluster, R1)
     if (!cut) cluster.network.partition([])

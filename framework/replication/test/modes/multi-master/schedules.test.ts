@@ -11,7 +11,7 @@ import { ask, baskets, heal, states } from "./harness.ts"
 
 const replica = fc.nat(2)
 
-/** What happens next, to any replicas at a time. */
+/** One step of a schedule. Faults may affect any number of replicas at once. */
 const step = fc.oneof(
   { weight: 6, arbitrary: fc.record({ _tag: fc.constant("call" as const) }) },
   { weight: 3, arbitrary: fc.record({ _tag: fc.constant("wait" as const), ms: fc.nat(1500) }) },
@@ -27,7 +27,7 @@ const step = fc.oneof(
   { weight: 2, arbitrary: fc.record({ _tag: fc.constant("heal" as const) }) },
 )
 
-/** What becomes of disks: they are put back as they were when they were saved last, or at the start; or their checkpoints rot. */
+/** Disk faults: a disk reverts to its last backup (or to empty), or loses its checkpoints. */
 const loss = fc.oneof(
   { weight: 1, arbitrary: fc.record({ _tag: fc.constant("save" as const), replica }) },
   { weight: 1, arbitrary: fc.record({ _tag: fc.constant("put back" as const), replica }) },
@@ -62,7 +62,7 @@ function take(cluster: Cluster, next: Step): void {
   }
 }
 
-/** One after the other; then everything is mended. */
+/** Runs the steps in order, then heals the cluster. */
 function play(steps: ReadonlyArray<Step | Loss>, options: ClusterOptions) {
   const cluster = baskets({ limits: { deadlineMs: 5000 }, ...options })
   const saved = new Map<ReplicaId, Disk>()
@@ -81,7 +81,7 @@ function play(steps: ReadonlyArray<Step | Loss>, options: ClusterOptions) {
     } else take(cluster, next)
   heal(cluster)
   cluster.advance(6000)
-  cluster.renewClient() // what this one has seen may be lost
+  cluster.renewClient() // the old session may depend on lost writes
   const isUnknown = ({ outcome, error }: Call): boolean => outcome === undefined && error?.tookEffect !== "no"
   return {
     states: states(cluster).size,
@@ -94,21 +94,25 @@ function play(steps: ReadonlyArray<Step | Loss>, options: ClusterOptions) {
 describe.each([
   { kept: "nothing but a journal", options: {} },
   { kept: "checkpoints", options: { checkpointEveryBatches: 5, checkpointEveryBytes: 500 } },
-])("whatever happens to replicas and their network, with $kept", ({ options }) => {
-  it("all come to one state, which has each acknowledged write once", { timeout: 600_000 }, () => {
-    fc.assert(
-      fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
-        const played = play(steps, options)
-        expect(played.states).toBe(1)
-        expect(played.total).toBeGreaterThanOrEqual(played.acknowledged)
-        expect(played.total).toBeLessThanOrEqual(played.acknowledged + played.unknown)
-      }),
-      { numRuns: runs(300, 25) },
-    )
-  })
+])("under any replica and network faults, with $kept,", ({ options }) => {
+  it(
+    "replicas converge on a state that has each acknowledged write exactly once",
+    { timeout: 600_000 },
+    () => {
+      fc.assert(
+        fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
+          const played = play(steps, options)
+          expect(played.states).toBe(1)
+          expect(played.total).toBeGreaterThanOrEqual(played.acknowledged)
+          expect(played.total).toBeLessThanOrEqual(played.acknowledged + played.unknown)
+        }),
+        { numRuns: runs(300, 25) },
+      )
+    },
+  )
 
   it(
-    "all come to one state, with no write twice, although disks become older copies of themselves",
+    "replicas converge with no duplicated write, even if disks revert to backups",
     { timeout: 600_000 },
     () => {
       fc.assert(

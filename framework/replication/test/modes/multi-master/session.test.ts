@@ -7,7 +7,7 @@ import { notes } from "./harness.ts"
 
 const [R0, R1, R2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId]
 
-/** Every replica is alone, and the client reaches this one. */
+/** Isolates every replica. The client reaches only `name`. */
 function aloneAt(cluster: Cluster, name: ReplicaId): void {
   cluster.network.partition([
     [CLIENT, name],
@@ -15,12 +15,12 @@ function aloneAt(cluster: Cluster, name: ReplicaId): void {
   ])
 }
 
-/** What the caller was told so far. */
+/** Returns the client's current session token. */
 function session({ client }: Cluster): Uint8Array {
   return client.protocol.session ?? new Uint8Array()
 }
 
-/** Who has not all of that yet, as all replicas that can be reached say. */
+/** Polls the reachable replicas and returns those that may be missing writes of the session. */
 function behind(cluster: Cluster): ReadonlyArray<ReplicaId> | undefined {
   cluster.client.step({ _tag: "Compare", nowMs: cluster.nowMs })
   cluster.advance(100)
@@ -28,7 +28,7 @@ function behind(cluster: Cluster): ReadonlyArray<ReplicaId> | undefined {
 }
 
 describe("a caller's session", () => {
-  it("shows its writes at another replica, which waits until it has them", () => {
+  it("reads its own writes at another replica, which waits until it has them", () => {
     const cluster = notes()
     aloneAt(cluster, R1)
     cluster.call("write", "a", "x")
@@ -44,7 +44,7 @@ describe("a caller's session", () => {
     expect(value(read)).toBe("x")
   })
 
-  it("has converged once every replica has it on its disk", () => {
+  it("has converged once every replica has persisted its writes", () => {
     const cluster = notes()
     aloneAt(cluster, R0)
     cluster.call("write", "a", "x")

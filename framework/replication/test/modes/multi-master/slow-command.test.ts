@@ -19,7 +19,7 @@ class Shelf {
     this.stock.at("tea").add(amount)
   }
 
-  /** Asks the outside world first. */
+  /** Awaits an external call before it completes. */
   @Command()
   async clear(): Promise<void> {
     this.stock.remove("tea")
@@ -32,7 +32,7 @@ class Shelf {
   }
 }
 
-it("removes what it saw when it began, at replicas that have folded what came since, and at others", async () => {
+it("a slow command removes only what it saw when it started, whether or not a replica has compacted later writes", async () => {
   answer = Promise.withResolvers()
   const cluster = new Cluster(merging, { actors: [Shelf] })
   cluster.client.reads = "eventual"
@@ -55,7 +55,7 @@ it("removes what it saw when it began, at replicas that have folded what came si
   ])
   for (let i = 0; i < 3; i++) ask(cluster, "add", "a", 1)
   answer.resolve()
-  await new Promise(setImmediate) // the executor goes on
+  await new Promise(setImmediate) // lets the executor resume
   cluster.advance(2000)
   heal(cluster)
   expect(states(cluster).size).toBe(1)

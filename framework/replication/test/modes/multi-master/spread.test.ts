@@ -5,7 +5,7 @@ import { notes } from "./harness.ts"
 
 const [R0, R1, R2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId]
 
-it("a replica says how far each other one is behind, and what had to be sent again", () => {
+it("a replica reports each peer's replication lag and the bytes resent", () => {
   const cluster = notes()
   const spread = () => cluster.node(R0).protocol?.status.spread?.()
   cluster.network.partition([[CLIENT, R0, R1], [R2]])

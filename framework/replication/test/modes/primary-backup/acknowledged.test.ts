@@ -33,27 +33,27 @@ function hasRecords(bytes: Uint8Array): boolean {
   return message?._tag === "Ship" && message.records.length > 0
 }
 
-/** Until another one is the primary. */
+/** Advances time until another replica is primary. */
 function succeed(group: Cluster, primary: ReplicaId): void {
   for (let waited = 0; waited < 4000 && group.primary === primary; waited += 50) group.advance(50)
   expect(group.primary).not.toBe(primary)
 }
 
-/** How far the newest checkpoint of this replica has read the log. */
+/** Returns the log position covered by this replica's newest checkpoint. */
 function logRead(group: Cluster, name: ReplicaId): number {
   const { header } = group.node(name).disk.checkpoints.newest ?? {}
   return header === undefined ? 0 : decodeSnapshot(header).log.seq
 }
 
 describe("an acknowledged write", () => {
-  it("is not lost with the power of a candidate that had it, and more, in memory only", () => {
+  it("survives a power loss of a candidate that held it, and later records, only in memory", () => {
     const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
     add(group, 2)
     group.advance(500)
-    // on the disks of the primary and of the second
+    // This write is on the disks of `primary` and `second`.
     group.node(first).disk.isStuck = true
     expect(group.call("add", "a", 1)).toEqual(returned(3))
-    // nobody but the first has this one, and not on its disk
+    // Only `first` receives this write, and does not persist it.
     group.network.isLost = (to, bytes) => to === second && hasRecords(bytes)
     expect(group.call("add", "a", 1)).toEqual({})
     group.stop(primary)
@@ -69,11 +69,11 @@ describe("an acknowledged write", () => {
   })
 
   it.each([["dead before its offer is read"], ["dead right after that"]])(
-    "is not lost with the disk of whoever is elected, %s: the primary before holds it",
+    "survives a disk loss of the elected replica (%s), because the old primary holds it",
     (when) => {
       const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
       group.network.isLost = (to, bytes) => to === second && hasRecords(bytes)
-      // the primary and the first hold it
+      // `primary` and `first` hold this write.
       expect(group.call("add", "a", 1)).toEqual(returned(1))
       group.stop(primary)
       if (when === "dead before its offer is read") {
@@ -95,11 +95,11 @@ describe("an acknowledged write", () => {
   )
 
   it.each([["dead before its offer is read"], ["dead right after that"]])(
-    "is not lost with the disk of whoever is elected after all lost power, %s: the others hold it",
+    "survives a disk loss of the replica elected after a full power loss (%s), because the others hold it",
     (when) => {
       const { group, primary, first, second } = begun(SYNCHRONOUS)
       expect(group.call("add", "a", 1)).toEqual(returned(1))
-      // one more, which only the first has on its disk
+      // Only `first` persists this write.
       group.node(primary).disk.isStuck = true
       group.network.isLost = (to, bytes) => to === second && hasRecords(bytes)
       expect(group.call("add", "a", 1)).toEqual({})
@@ -125,11 +125,11 @@ describe("an acknowledged write", () => {
     },
   )
 
-  it("is on as many disks as ever, although an operator has let a replica go while the lease was over", () => {
+  it("still needs the same number of disks if an operator removes a replica after the lease expired", () => {
     const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
     add(group, 1)
     group.advance(300)
-    group.node(primary).disk.isStuck = true // and so it renews nothing
+    group.node(primary).disk.isStuck = true // so it cannot renew its lease
     group.stop(first)
     group.network.cut.add(second)
     const call = group.call("add", "a", 1)
@@ -139,23 +139,23 @@ describe("an acknowledged write", () => {
     group.run()
     group.node(primary).disk.isStuck = false
     group.run()
-    // nobody else has it
+    // No other replica has the write.
     expect(call).toEqual({})
   })
 
-  it("is not thrown away with a journal, because the log is shorter than the checkpoint below it", () => {
+  it("is not discarded with a journal because the log is shorter than the underlying checkpoint", () => {
     const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
     add(group, 2)
     group.stop(second)
     group.advance(1500)
     expect(group.term()?.inSync.toSorted()).toEqual([primary, first].toSorted())
-    // a renewal that lets the log go is under way
+    // A renewal that allows log truncation is in flight.
     group.log.late = []
     const plea = encodeCheckpointSearch({ firstSeq: group.log.entries.length })
     for (const name of [primary, first]) group.tell(name, { _tag: "Peer", from: second, bytes: plea })
     group.advance(300)
     const disk = new Checkpoints()
-    disk.isFull = true // it has taken no checkpoint yet
+    disk.isFull = true // no checkpoint yet
     group.node(second).disk.checkpoints = disk
     group.start(second)
     group.advance(200)
@@ -167,7 +167,7 @@ describe("an acknowledged write", () => {
 })
 
 describe("a group whose only in-sync replica was removed while it was down", () => {
-  it("has all that it had once that one is back", () => {
+  it("recovers all its data once that replica is back", () => {
     const { group, primary, first, second } = begun(SYNCHRONOUS)
     add(group, 2)
     for (const name of [first, second]) group.stop(name)
@@ -191,8 +191,8 @@ describe("a group whose only in-sync replica was removed while it was down", () 
   })
 })
 
-describe("a replica that is sure that it has not executed a batch", () => {
-  it("says nothing of what an earlier primary may have done, whom nobody asks any more", () => {
+describe("a replica that knows it has not executed a batch", () => {
+  it("leaves the outcome unknown if an unreachable earlier primary may have executed it", () => {
     const { group, primary, first, second } = begun(SYNCHRONOUS)
     add(group, 2)
     group.advance(500)
@@ -200,12 +200,12 @@ describe("a replica that is sure that it has not executed a batch", () => {
       [primary, "c"],
       [first, second, "log"],
     ])
-    const call = group.call("add", "a", 1) // executed, and on nobody else's disk
+    const call = group.call("add", "a", 1) // executed, but not replicated
     const executed = group.seen.executions.length
     succeed(group, primary)
     const next = group.primary ?? ReplicaId("none")
     group.network.partition([[primary], [first, second, "log", "c"]])
-    // the client's question is under way while the next primary hands over
+    // The client's lookup is in flight while the next primary hands over.
     group.network.isSlow = (to, bytes) => to === next && decodeRequest(bytes)._tag === "LookUp"
     group.advance(1000)
     expect(group.network.slow.length).toBeGreaterThan(0)
@@ -217,7 +217,7 @@ describe("a replica that is sure that it has not executed a batch", () => {
     expect(call.error).toBeInstanceOf(OutcomeUnknown)
   })
 
-  it("says nothing of copies that were sent to others, when one comes to it two terms late", () => {
+  it("leaves the outcome unknown if its copy arrives two terms late and other copies were sent elsewhere", () => {
     const { group, primary, first, second } = begun(SYNCHRONOUS)
     add(group, 2)
     group.advance(500)
@@ -230,7 +230,8 @@ describe("a replica that is sure that it has not executed a batch", () => {
     group.network.isSlow = () => false
     group.tell(primary, { _tag: "HandOver", to: first })
     expect(group.primary).toBe(first)
-    // one copy comes to the primary before, and so the next one executes it; all hold that, and nobody is told
+    // One copy reaches the old primary, so the client turns to the new one, which executes it. Every replica
+    // holds the record, but none learns that it is committed.
     group.network.isLost = (_, bytes) => decodeMessage(bytes)?._tag === "Ship" && !hasRecords(bytes)
     group.network.mute = first
     group.deliver([soon])

@@ -11,7 +11,7 @@ const SETTINGS = [
 ]
 const asynchronous = primaryBackup({ replication: "asynchronous" })
 
-/** A group that takes checkpoints, with a primary and two backups in sync. */
+/** Starts a group that takes checkpoints, with a primary and two in-sync backups. */
 function begun(mode: ReplicationMode, how: Partial<ReplicaOptions> = {}) {
   const group = new Cluster(mode, { checkpointEveryBatches: EVERY, ...how })
   group.advance(1000)
@@ -42,14 +42,14 @@ describe("a checkpoint", () => {
   })
 })
 
-describe("a backup that cannot go on with records", () => {
-  it.each(SETTINGS)("fetches the primary's checkpoint, and is in sync again, $clientKey", (mode) => {
+describe("a backup that cannot catch up from records", () => {
+  it.each(SETTINGS)("fetches the primary's checkpoint and returns to sync ($clientKey)", (mode) => {
     const { group, primary, first } = begun(mode)
     add(group, 2)
     group.stop(first)
     group.advance(1000)
     add(group, 4 * EVERY)
-    // to look at the state between two checkpoints changes nothing of the next one
+    // Computing the state digest between checkpoints must not affect the next one.
     for (const { protocol } of group.nodes.values()) protocol?.status.stateDigest()
     add(group, 2 * EVERY)
     group.start(first)
@@ -63,7 +63,7 @@ describe("a backup that cannot go on with records", () => {
     expect(call).toEqual(returned(2 + 6 * EVERY))
   })
 
-  it("fetches one where it had acknowledged what was lost with it", () => {
+  it("fetches a checkpoint if it acknowledged writes as primary that were then lost", () => {
     const { group, primary, first, second } = begun(asynchronous)
     add(group, 2 * EVERY)
     group.network.partition([

@@ -28,20 +28,20 @@ const returned = (value: unknown) => ({ outcome: { _tag: "Returned", value } })
 const positionsOf = (group: Cluster, name: ReplicaId) =>
   group.node(name).disk.journal.map(({ position }) => position)
 
-/** When the log lets others be elected. */
+/** Returns the log time at which the lease expires. */
 function leaseEndMs(group: Cluster): number {
   const renewals = group.log.entries.filter(({ payload }) => decodeTermEntry(payload)._tag === "Renewal")
   return Number((renewals.at(-1)?.timeNs ?? 0n) / 1_000_000n) + DEFAULT_TIMING.leaseMs
 }
 
-/** How far the newest checkpoint of this replica has read the log. */
+/** Returns the log position covered by this replica's newest checkpoint. */
 function logRead(group: Cluster, name: ReplicaId): number {
   const { header } = group.node(name).disk.checkpoints.newest ?? {}
   return header === undefined ? 0 : decodeSnapshot(header).log.seq
 }
 
 describe("a primary that steps down", () => {
-  it("leaves those who have acknowledged everything in sync: its successor may be gone with it", () => {
+  it("keeps fully caught-up backups in sync, in case its successor fails too", () => {
     const options = { replication: "semi-synchronous", acknowledgements: 2 } as const
     const { group, primary, first, second } = begun(options, NEVER)
     add(group, 2)
@@ -53,7 +53,7 @@ describe("a primary that steps down", () => {
     group.arrive()
     group.advance(5000)
     expect(group.primary).toBe(second)
-    // and whoever lost its disk is let in again
+    // Replicas that lost their disks are readmitted.
     for (const name of [primary, first]) {
       group.node(name).disk.journal = []
       group.start(name)
@@ -63,8 +63,8 @@ describe("a primary that steps down", () => {
   })
 })
 
-describe("what a primary made beyond where the next one began", () => {
-  /** The primary has one record that nobody else has, which its caller was told nothing of; another one was elected without it. */
+describe("an old primary's record beyond the start of the next term", () => {
+  /** The primary has one unreplicated, unacknowledged record. Another replica is then elected without it. */
   function succeeded() {
     const options = { replication: "synchronous" } as const
     const { group, primary, first, second } = begun(options, NEVER)
@@ -75,14 +75,14 @@ describe("what a primary made beyond where the next one began", () => {
       [first, second, "log"],
     ])
     group.call("add", "a", 1)
-    expect(positionsOf(group, primary)).toHaveLength(4) // with the one that opened the session
+    expect(positionsOf(group, primary)).toHaveLength(4) // includes the session opening
     for (let waited = 0; waited < 3000 && group.primary === primary; waited += 50) group.advance(50)
-    // it has not been let go of yet
+    // The old primary is still in the in-sync set.
     expect(group.term()).toMatchObject({ term: 2, inSync: expect.arrayContaining([primary]) as unknown })
     return { group, primary }
   }
 
-  it("does not come back when all lose power: it may have been said that it was not executed", () => {
+  it("does not return after a full power loss, because it may have been reported as not executed", () => {
     const { group, primary } = succeeded()
     for (const name of group.names) group.stop(name)
     group.network.partition([])
@@ -95,12 +95,12 @@ describe("what a primary made beyond where the next one began", () => {
 })
 
 describe("a replica that an operator has removed", () => {
-  it("offers what it has until a primary has let it go: nobody else may hold that", () => {
+  it("stays a candidate until a primary drops it, because it may hold the only copy of a write", () => {
     const { group, primary, first, second } = begun({ replication: "asynchronous" }, NEVER)
     add(group, 2)
     const voters = [first, second]
     group.put(encodeReconfiguration({ epoch: Epoch(2), voters, standbys: [] }))
-    // all lose power before their primary, which was removed, has handed over
+    // All replicas lose power before the removed primary has handed over.
     for (const name of group.names) group.stop(name)
     for (const name of group.names) group.start(name)
     group.advance(5000)
@@ -112,7 +112,7 @@ describe("a replica that an operator has removed", () => {
 })
 
 describe("a primary that an operator has removed", () => {
-  it("executes asynchronous commands, too, while nobody is there who could follow it", () => {
+  it("still executes asynchronous commands while no successor is available", () => {
     const counter = defineActor(Counter)
     const members = new Map([...counter.members].map(([name, of]) => [name, { ...of, isAsynchronous: true }]))
     const definitions = new Map([["Counter", { ...counter, members }]])
@@ -126,11 +126,11 @@ describe("a primary that an operator has removed", () => {
   })
 })
 
-describe("a primary that an operator has removed after its lease", () => {
-  it("acknowledges nothing that whoever is elected next may lack", () => {
+describe("a primary removed after its lease expired", () => {
+  it("acknowledges nothing that the next primary may be missing", () => {
     const { group, primary, first, second } = begun({ replication: "synchronous" }, NEVER)
     add(group, 2)
-    // its disk takes nothing, so it does not renew its lease; one backup gets the next record
+    // Its disk is stuck, so it does not renew its lease. One backup receives the next record.
     group.node(primary).disk.isStuck = true
     group.network.isLost = (to) => to === first
     const call = group.call("add", "a", 1)
@@ -150,8 +150,8 @@ describe("a primary that an operator has removed after its lease", () => {
   })
 })
 
-describe("replicas that have all offered themselves, but for one that never comes back", () => {
-  it("elect one of them once an operator has removed that one", () => {
+describe("candidates that wait for a permanently dead replica", () => {
+  it("elect a primary once an operator removes that replica", () => {
     const { group, primary, first, second } = begun({ replication: "synchronous" }, NEVER)
     add(group, 2)
     for (const name of group.names) group.stop(name)
@@ -167,8 +167,8 @@ describe("replicas that have all offered themselves, but for one that never come
   })
 })
 
-describe("a candidacy of a replica that is gone when the log gets it", () => {
-  it("leaves the primary before in sync, which may be the only one that holds everything", () => {
+describe("a candidacy", () => {
+  it("of a replica that has since died keeps the old primary in sync, as it may hold the only full copy", () => {
     const { group, primary, first } = begun({ replication: "synchronous", replicas: 2 }, NEVER)
     add(group, 2)
     group.network.cut.add(primary)
@@ -185,20 +185,20 @@ describe("a candidacy of a replica that is gone when the log gets it", () => {
     expect(group.call("get", "a")).toEqual(returned(2))
   })
 
-  it("does not hold up writes where the one that was elected is there, and the primary before is not", () => {
+  it("of a live replica does not delay writes while the old primary is down", () => {
     const { group, primary, first } = begun({ replication: "synchronous", replicas: 2 }, NEVER)
     add(group, 2)
     group.stop(primary)
     const call = group.call("add", "a", 1)
     for (let ms = 0; ms < 3000 && group.primary === primary; ms += 50) group.advance(50)
     expect(group.primary).toBe(first)
-    group.advance(300) // less than a backup that is silent is waited for
+    group.advance(300) // less than the timeout for a silent backup
     expect(call).toEqual(returned(3))
   })
 })
 
-describe("a backup whose disk takes nothing", () => {
-  it("does not offer itself: what it would be elected for may be gone with its power", () => {
+describe("a backup with a stuck disk", () => {
+  it("does not stand for election, because a power loss could erase its unpersisted records", () => {
     const { group, primary, first } = begun({ replication: "synchronous", replicas: 2 }, NEVER)
     add(group, 2)
     group.node(first).disk.isStuck = true
@@ -213,8 +213,8 @@ describe("a backup whose disk takes nothing", () => {
   })
 })
 
-describe("a backup that was restarted", () => {
-  it("lets go of nothing because of what its earlier life was told", () => {
+describe("a restarted backup", () => {
+  it("does not truncate its journal because of messages to its earlier incarnation", () => {
     const { group, primary, first, second } = begun({ replication: "synchronous" }, NEVER)
     add(group, 2)
     const ships = group.seen.told.filter(({ from, to, bytes }) => {
@@ -230,10 +230,10 @@ describe("a backup that was restarted", () => {
     group.stop(first)
     group.start(first)
     for (const { bytes } of ships) group.tell(first, { _tag: "Peer", from: primary, bytes })
-    expect(positionsOf(group, first)).toEqual([1, 2, 3, 4, 5, 6]) // the first one opened the session
+    expect(positionsOf(group, first)).toEqual([1, 2, 3, 4, 5, 6]) // record 1 is the session opening
   })
 
-  it("does not follow whoever was the primary when it last looked", () => {
+  it("does not follow a stale primary", () => {
     const { group, primary, first, second } = begun({ replication: "synchronous" }, EVERY)
     add(group, EVERY)
     group.network.partition([
@@ -246,7 +246,7 @@ describe("a backup that was restarted", () => {
     group.advance(1000)
     add(group, 3)
     const other = group.primary === first ? second : first
-    const last = 1 + EVERY + 3 // the first one opened the session
+    const last = 1 + EVERY + 3 // record 1 is the session opening
     expect(positionsOf(group, other)?.at(-1)).toBe(last)
     group.network.partition([[other, primary], ["log"]])
     group.stop(other)
@@ -255,7 +255,7 @@ describe("a backup that was restarted", () => {
     expect(positionsOf(group, other)?.at(-1)).toBe(last)
   })
 
-  it("is in sync only with all that an earlier primary may have acknowledged, whether or not the next one knows", () => {
+  it("is in sync only once it has everything an earlier primary may have acknowledged, even unknown to the new one", () => {
     const options = { replication: "semi-synchronous", replicas: 4, acknowledgements: 2 } as const
     const { group, primary } = begun(options, NEVER)
     const [last = primary, ...others] = group.names.filter((name) => name !== primary)
@@ -263,7 +263,7 @@ describe("a backup that was restarted", () => {
     group.advance(500)
     group.network.cut.add(last)
     expect(group.call("add", "a", 1)).toEqual(returned(3))
-    // nobody was told yet that it is acknowledged
+    // No backup knows yet that the write was acknowledged.
     group.stop(primary)
     group.stop(last)
     group.network.cut.delete(last)
@@ -279,21 +279,21 @@ describe("a backup that was restarted", () => {
     group.advance(5000)
     expect(group.primary).not.toBe(last)
     group.network.isLost = () => false
-    // all in-sync replicas have begun another life: all of them are waited for
+    // Every in-sync replica has restarted, so the election waits for all of them.
     for (const other of [...others, primary]) group.start(other)
     const call = group.call("get", "a")
     group.advance(5000)
     expect(call).toEqual(returned(3))
   })
 
-  it("is in sync only with a checkpoint that has read what the log may lose", () => {
+  it("is in sync only with a checkpoint that covers the log entries that may be truncated", () => {
     const { group, primary, first, second } = begun({ replication: "synchronous" }, NEVER)
     add(group, 2)
     group.stop(first)
     group.stop(second)
     group.advance(1000)
     expect(group.term()?.inSync).toEqual([primary])
-    // somebody begs for a checkpoint that has read more
+    // A peer requests a checkpoint at a later log position.
     group.tell(primary, {
       _tag: "Peer",
       from: second,
@@ -315,8 +315,8 @@ describe("a backup that was restarted", () => {
   })
 })
 
-describe("a checkpoint of no record", () => {
-  it("is one: where the log was truncated behind it, others begin with it", () => {
+describe("a checkpoint without records", () => {
+  it("lets other replicas start after the log is truncated", () => {
     const { group, primary, first } = begun({ replication: "asynchronous", replicas: 2 }, NEVER)
     group.network.partition([[primary, "c", "log"], [first]])
     add(group, 3)
@@ -328,7 +328,7 @@ describe("a checkpoint of no record", () => {
     expect(group.primary).toBe(first)
     group.network.partition([])
     group.advance(1000)
-    expect(group.seen.installed).toBe(1) // what it had is lost: it has begun with nothing
+    expect(group.seen.installed).toBe(1) // its records are lost, so it starts empty
     group.tell(first, { _tag: "HandOver", to: primary })
     group.advance(1000)
     expect(group.primary).toBe(primary)
@@ -341,14 +341,14 @@ describe("a checkpoint of no record", () => {
     group.start(first)
     group.advance(2000)
     expect(group.term()?.inSync).toContain(first)
-    group.call("add", "a", 1) // its session is among what was lost: it goes out again in another one
+    group.call("add", "a", 1) // its session was lost too, so it is resent in a new one
     group.advance(100)
     expect(group.call("get", "a")).toEqual(returned(1))
   })
 })
 
-describe("a primary that has named a successor in an entry which the log gets late", () => {
-  it("begins nothing before it knows that nothing came of it", () => {
+describe("a primary whose hand-over entry is delayed", () => {
+  it("executes nothing until it knows that the hand-over failed", () => {
     const { group, primary, first } = begun({ replication: "synchronous" }, NEVER)
     add(group, 2)
     group.log.late = []
@@ -362,7 +362,7 @@ describe("a primary that has named a successor in an entry which the log gets la
     expect(call).toEqual(returned(3))
   })
 
-  it("goes on once the log shows a later one", () => {
+  it("resumes once the log shows a later renewal", () => {
     const { group, primary, first } = begun({ replication: "synchronous" }, NEVER)
     add(group, 2)
     group.log.late = []
@@ -377,7 +377,7 @@ describe("a primary that has named a successor in an entry which the log gets la
   })
 })
 
-it("says why a group does not go on of whose log entries were deleted that nobody had read, once", () => {
+it("each replica reports once that unread log entries were deleted", () => {
   const group = new Cluster(primaryBackup({ replication: "synchronous" }))
   group.advance(1000)
   for (const name of group.names) group.stop(name)

@@ -29,7 +29,7 @@ const log = { seq: 1, chain: digest(""), chainBefore: digest(""), timeNs: 1n }
 const KEYS = ["a", "b", "c"]
 const [a = "", b = ""] = KEYS.map((key) => actorRowId("Counter", key))
 
-/** What a primary of this term makes at a position. */
+/** Builds the record that a primary of `term` writes at `position`. */
 function recordOf(position: number, term: number, count: number, bytes: Uint8Array): JournalRecord {
   return {
     position,
@@ -45,7 +45,7 @@ function recordOf(position: number, term: number, count: number, bytes: Uint8Arr
   }
 }
 
-/** A ledger with a shelf that counts how often a row of it was read. */
+/** Creates a store whose checkpoint reader counts row reads. */
 function opened(options: Partial<ReplicaOptions> = {}) {
   const rows = new Map<string, Uint8Array>()
   let reads = 0
@@ -69,14 +69,14 @@ function opened(options: Partial<ReplicaOptions> = {}) {
   return {
     ledger,
     reads: () => reads,
-    /** Commits a record of so many commands, which left this behind of each actor. */
+    /** Commits a record of `count` commands that sets every actor's row to `bytes`. */
     commit: (count: number, bytes: Uint8Array) => {
       position++
       const record = recordOf(position, 1, count, bytes)
       ledger.append([{ record, bytes: encodeRecord(record) }])
       return [...ledger.commit(position)]
     },
-    /** Takes a checkpoint, and keeps it. */
+    /** Takes and persists a checkpoint. */
     checkpoint: () => {
       ledger.wantsCheckpoint = true
       const changes = ledger.checkpoint(log, terms)
@@ -86,17 +86,17 @@ function opened(options: Partial<ReplicaOptions> = {}) {
   }
 }
 
-describe("records that were let go of, when the process ends before the journal has said so", () => {
+describe("truncated records that are still in the journal", () => {
   const written = (position: number, term: number) => {
     const record = recordOf(position, term, 1, Buffer.of(position))
     return { record, bytes: encodeRecord(record) }
   }
 
-  it("are not taken for ones that follow on a checkpoint: none is taken before they are gone", () => {
+  it("block the next checkpoint, so that a restart cannot replay them after it", () => {
     const { ledger, commit } = opened()
     commit(1, Buffer.of(1))
     ledger.append([written(2, 1)])
-    const { write } = ledger.truncate(1) as ReplicaOutput & { readonly _tag: "Journal" } // it writes down that they are gone
+    const { write } = ledger.truncate(1) as ReplicaOutput & { readonly _tag: "Journal" } // truncation writes to the journal
     ledger.append([written(2, 2)])
     for (const _ of ledger.commit(2)) void _
     ledger.wantsCheckpoint = true
@@ -105,7 +105,7 @@ describe("records that were let go of, when the process ends before the journal 
     expect(ledger.checkpoint(log, terms)).toMatchObject({ seq: 2 })
   })
 
-  it("are left out where an earlier primary made them than the one of the record before", () => {
+  it("are skipped on restore if their term is older than the previous record's", () => {
     const journal = [written(1, 1), written(2, 3), written(3, 2)].map(({ bytes }) => bytes)
     const { ledger } = opened({ journal })
     ledger.restore(undefined, terms)
@@ -113,8 +113,8 @@ describe("records that were let go of, when the process ends before the journal 
   })
 })
 
-describe("a checkpoint of what a replica holds", () => {
-  it("is taken a part at a time, and is of the moment when it was begun, whatever is committed meanwhile", () => {
+describe("a store checkpoint", () => {
+  it("is taken incrementally, and ignores records committed after it started", () => {
     const [atOnce, inParts] = [opened(), opened({ checkpointRows: 1 })]
     for (const { commit, ledger } of [atOnce, inParts]) {
       commit(1, Buffer.of(1))
@@ -136,7 +136,7 @@ describe("a checkpoint of what a replica holds", () => {
     expect(ledger.row(a, "all")).toEqual(Buffer.of(2))
   })
 
-  it("is complete before the next one is due, however little time there is", () => {
+  it("is completed by the time the next one is due", () => {
     const { ledger, commit } = opened({ checkpointRows: 1, checkpointEveryBatches: 2 })
     commit(1, Buffer.of(1))
     commit(1, Buffer.of(1))
@@ -147,7 +147,7 @@ describe("a checkpoint of what a replica holds", () => {
     expect(ledger.checkpoint(log, terms)).toMatchObject({ seq: 2 })
   })
 
-  it("is complete where somebody looks at the state, and what came later is not in it", () => {
+  it("is completed when the state digest is read, and excludes later records", () => {
     const { ledger, commit } = opened({ checkpointRows: 1 })
     const twin = opened()
     for (const one of [twin, { ledger, commit }]) {
@@ -162,7 +162,7 @@ describe("a checkpoint of what a replica holds", () => {
     expect(ledger.checkpoint(log, terms)).toEqual(expected)
   })
 
-  it("is on the disk when an earlier attempt at the same position is", () => {
+  it("counts as persisted when an earlier attempt at the same position is", () => {
     const { ledger, commit } = opened({ checkpointRows: 1 })
     commit(1, Buffer.of(1))
     ledger.wantsCheckpoint = true
@@ -172,7 +172,7 @@ describe("a checkpoint of what a replica holds", () => {
     expect(ledger.lastCheckpoint.position).toBe(1)
   })
 
-  it("is on the disk although another one was taken meanwhile, because that took the disk long", () => {
+  it("counts as persisted even if later ones were taken while the disk was slow", () => {
     const { ledger, commit } = opened()
     for (const position of [1, 2, 3]) {
       commit(1, Buffer.of(position))
@@ -190,8 +190,8 @@ describe("a checkpoint of what a replica holds", () => {
   })
 })
 
-describe("what a replica holds", () => {
-  it("is to be in a checkpoint after so many commands, however few records they are in", () => {
+describe("a replica store", () => {
+  it("takes a checkpoint after 250,000 commands, however few records hold them", () => {
     const { ledger, commit } = opened()
     commit(249_999, Buffer.of(1))
     expect(ledger.checkpoint(log, terms)).toBeUndefined()
@@ -202,14 +202,14 @@ describe("what a replica holds", () => {
     expect(ledger.checkpoint(log, terms)).toBeUndefined()
   })
 
-  it("is of a committed record only its bytes, to be shipped: nobody asks what is in it", () => {
+  it("keeps only the encoded bytes of a committed record, for shipping", () => {
     const { ledger, commit } = opened()
     expect(commit(1, Buffer.of(1))).toMatchObject([{ record: { position: 1 } }])
     expect(ledger.history.at(1)).toBeUndefined()
     expect(ledger.history.from(1, 1000)).toHaveLength(1)
   })
 
-  it("keeps nothing else in memory, however large the message was that it came in", () => {
+  it("does not retain the message buffer that a row arrived in", () => {
     const { ledger, commit, checkpoint } = opened()
     const message = Buffer.alloc(1_000_000, 7)
     commit(1, message.subarray(10, 20))
@@ -219,7 +219,7 @@ describe("what a replica holds", () => {
     expect(row?.buffer.byteLength).toBeLessThan(100)
   })
 
-  it("is read from the disk where it was not used lately, and is what the last record left", () => {
+  it("returns the latest row, and reads the disk only if it is not cached", () => {
     const { ledger, commit, checkpoint, reads } = opened({ actorBytesMax: 10_000 })
     for (const value of [1, 2, 3]) {
       commit(1, Buffer.of(value))

@@ -3,7 +3,7 @@ import { expect, it } from "vitest"
 import { Cluster } from "../../harness/cluster.ts"
 import { LITTLE_ROOM } from "../../harness/sessions.ts"
 
-it("what takes long holds nothing else up, however many bytes others are answered meanwhile", () => {
+it("a long-running command does not block others, however large their results are", () => {
   const group = new Cluster(primaryBackup({ replication: "synchronous" }), { sessionLimits: LITTLE_ROOM })
   group.advance(1000)
   group.call("add", "a", 1)
@@ -12,7 +12,7 @@ it("what takes long holds nothing else up, however many bytes others are answere
   for (let i = 0; i < 50; i++) {
     const before = group.seen.executions.length
     expect(group.call("print", "a", 100_000).outcome?._tag).toBe("Returned")
-    // postponed at most twice, and executed in a new session then
+    // Postponed at most twice, then executed in a new session.
     expect(group.seen.executions.length - before).toBeLessThan(4)
   }
   expect(long.outcome).toBeUndefined()

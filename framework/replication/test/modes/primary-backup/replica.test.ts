@@ -8,7 +8,7 @@ const semiSynchronous = primaryBackup({ replication: "semi-synchronous", acknowl
 const asynchronous = primaryBackup({ replication: "asynchronous" })
 const SETTINGS = [synchronous, semiSynchronous, asynchronous]
 
-/** A group that has elected its primary, whose backups are in sync. */
+/** Starts a group with an elected primary and in-sync backups. */
 function begun(mode: ReplicationMode) {
   const group = new Cluster(mode)
   group.advance(1000)
@@ -20,8 +20,8 @@ function begun(mode: ReplicationMode) {
 
 const returned = (value: unknown) => ({ outcome: { _tag: "Returned", value } })
 
-describe("a group with a primary", () => {
-  it.each(SETTINGS)("answers, $clientKey", (mode) => {
+describe("a primary-backup group", () => {
+  it.each(SETTINGS)("executes commands and queries ($clientKey)", (mode) => {
     const group = new Cluster(mode)
     group.advance(500)
     const call = group.call("add", "a", 3)
@@ -30,33 +30,30 @@ describe("a group with a primary", () => {
     expect(group.call("get", "a")).toEqual({ outcome: { _tag: "Returned", value: 3 } })
   })
 
-  it.each(SETTINGS)(
-    "elects another one when its primary is gone, which has everything, $clientKey",
-    (mode) => {
-      const group = new Cluster(mode)
-      group.advance(1000)
-      for (let i = 0; i < 10; i++) group.call("add", "a", 1)
-      group.advance(500)
-      const first = group.primary
-      expect(first).toBeDefined()
-      group.stop(first ?? ReplicaId("none"))
-      group.advance(2000)
-      expect(group.primary).not.toBe(first)
-      const call = group.call("get", "a")
-      group.advance(1000)
-      expect(call).toEqual({ outcome: { _tag: "Returned", value: 10 } })
-      const more = group.call("add", "a", 1)
-      group.advance(1000)
-      expect(more).toEqual({ outcome: { _tag: "Returned", value: 11 } })
-      group.start(first ?? ReplicaId("none"))
-      group.advance(2000)
-      const term = group.term()
-      expect(term?.inSync).toHaveLength(3)
-    },
-  )
+  it.each(SETTINGS)("elects an up-to-date primary when the primary fails ($clientKey)", (mode) => {
+    const group = new Cluster(mode)
+    group.advance(1000)
+    for (let i = 0; i < 10; i++) group.call("add", "a", 1)
+    group.advance(500)
+    const first = group.primary
+    expect(first).toBeDefined()
+    group.stop(first ?? ReplicaId("none"))
+    group.advance(2000)
+    expect(group.primary).not.toBe(first)
+    const call = group.call("get", "a")
+    group.advance(1000)
+    expect(call).toEqual({ outcome: { _tag: "Returned", value: 10 } })
+    const more = group.call("add", "a", 1)
+    group.advance(1000)
+    expect(more).toEqual({ outcome: { _tag: "Returned", value: 11 } })
+    group.start(first ?? ReplicaId("none"))
+    group.advance(2000)
+    const term = group.term()
+    expect(term?.inSync).toHaveLength(3)
+  })
 
   it.each(SETTINGS)(
-    "elects another one soon, although the log's clock went back by an hour, $clientKey",
+    "elects a new primary promptly even if the log's clock went back an hour ($clientKey)",
     (mode) => {
       const group = new Cluster(mode)
       group.log.aheadMs = 3_600_000
@@ -72,7 +69,7 @@ describe("a group with a primary", () => {
 })
 
 describe("a synchronous primary", () => {
-  it("does not answer while an in-sync backup has not acknowledged, and does once the log says that it is out", () => {
+  it("waits for an in-sync backup's acknowledgement until the log shows that it is out of sync", () => {
     const { group, primary, first } = begun(synchronous)
     expect(group.call("add", "a", 1)).toEqual(returned(1))
     group.network.cut.add(first)
@@ -84,7 +81,7 @@ describe("a synchronous primary", () => {
     expect(group.term(primary)?.inSync).not.toContain(first)
   })
 
-  it("does not answer on its own word that a backup is out: the log must have shown it", () => {
+  it("does not treat a backup as out of sync before the log confirms it", () => {
     const { group, primary, first } = begun(synchronous)
     group.call("add", "a", 1)
     group.network.cut.add(first)
@@ -98,7 +95,7 @@ describe("a synchronous primary", () => {
     expect(call).toEqual(returned(2))
   })
 
-  it("refuses writes where fewer are in sync than the class asks for", () => {
+  it("refuses writes while fewer than `inSyncMin` replicas are in sync", () => {
     const { group, first, second } = begun(primaryBackup({ replication: "synchronous", inSyncMin: 2 }))
     expect(group.call("add", "a", 1)).toEqual(returned(1))
     group.stop(first)
@@ -110,7 +107,7 @@ describe("a synchronous primary", () => {
     expect(group.call("add", "a", 1)).toEqual(returned(2))
   })
 
-  it("is not replaced by one that is not in sync", () => {
+  it("is not replaced by an out-of-sync replica", () => {
     const { group, primary, first, second } = begun(synchronous)
     group.network.cut.add(first)
     group.call("add", "a", 1)
@@ -122,7 +119,7 @@ describe("a synchronous primary", () => {
     expect(group.primary).toBe(primary)
     group.start(second)
     group.advance(5000)
-    // all in-sync replicas must be heard, now that none of them is in the life that was in sync
+    // Every in-sync replica has restarted, so the election needs all of them.
     expect(group.primary).toBe(primary)
     group.start(primary)
     group.advance(3000)
@@ -131,7 +128,7 @@ describe("a synchronous primary", () => {
 })
 
 describe("an old primary", () => {
-  it.each(SETTINGS)("answers no read once another may have been elected, $clientKey", (mode) => {
+  it.each(SETTINGS)("serves no read once another primary may have been elected ($clientKey)", (mode) => {
     const { group, primary } = begun(mode)
     group.call("add", "a", 1)
     const backups = group.names.filter((name) => name !== primary)
@@ -148,30 +145,33 @@ describe("an old primary", () => {
     expect(call).toEqual(returned(1))
   })
 
-  it.each([synchronous, semiSynchronous])("lets go of what was never acknowledged, $clientKey", (mode) => {
-    const { group, primary, first, second } = begun(mode)
-    group.call("add", "a", 1)
-    group.network.partition([
-      [primary, "c"],
-      [first, second, "log"],
-    ])
-    const lost = group.call("add", "a", 10)
-    group.advance(3000)
-    expect(lost).toEqual({})
-    expect(group.primary).not.toBe(primary)
-    group.network.partition([])
-    group.advance(2000)
-    expect(lost.error).toMatchObject({ _tag: "OutcomeUnknown", tookEffect: "unknown" })
-    expect(group.call("get", "a")).toEqual(returned(1))
-    expect(group.term(primary)?.truncated).toBe(1)
-    const again = group.retry(lost)
-    group.advance(500)
-    expect(again).toEqual(returned(11))
-  })
+  it.each([synchronous, semiSynchronous])(
+    "truncates records that were never acknowledged ($clientKey)",
+    (mode) => {
+      const { group, primary, first, second } = begun(mode)
+      group.call("add", "a", 1)
+      group.network.partition([
+        [primary, "c"],
+        [first, second, "log"],
+      ])
+      const lost = group.call("add", "a", 10)
+      group.advance(3000)
+      expect(lost).toEqual({})
+      expect(group.primary).not.toBe(primary)
+      group.network.partition([])
+      group.advance(2000)
+      expect(lost.error).toMatchObject({ _tag: "OutcomeUnknown", tookEffect: "unknown" })
+      expect(group.call("get", "a")).toEqual(returned(1))
+      expect(group.term(primary)?.truncated).toBe(1)
+      const again = group.retry(lost)
+      group.advance(500)
+      expect(again).toEqual(returned(11))
+    },
+  )
 })
 
 describe("a semi-synchronous primary", () => {
-  it("refuses where there are fewer than k backups, and never answers without them", () => {
+  it("refuses writes while too few backups can acknowledge them", () => {
     const { group, first, second } = begun(semiSynchronous)
     group.stop(first)
     group.advance(1000)
@@ -181,7 +181,7 @@ describe("a semi-synchronous primary", () => {
     expect(group.call("add", "a", 1).error).toMatchObject({ _tag: "NotEnoughReplicas" })
   })
 
-  it("takes nobody for gone whom it could not hear, because its process was busy, or paused", () => {
+  it("does not count its own stall against its backups", () => {
     const { group } = begun(semiSynchronous)
     group.advance(1000)
     expect(group.isWhole).toBe(true)
@@ -194,7 +194,7 @@ describe("a semi-synchronous primary", () => {
     expect(group.seen.notices.slice(before)).toEqual([])
   })
 
-  it("goes on with fewer where the class says so, states that in the log first, and counts it", () => {
+  it('with `below: "degrade"` logs the degradation first, then continues and counts the commands', () => {
     const { group, primary, first, second } = begun(
       primaryBackup({ replication: "semi-synchronous", acknowledgements: 1, below: "degrade" }),
     )
@@ -213,7 +213,7 @@ describe("a semi-synchronous primary", () => {
 })
 
 describe("an asynchronous primary", () => {
-  it("loses no more than a failover reports, and says how much that may be", () => {
+  it("loses no more writes than the failover's reported loss window", () => {
     const { group, primary } = begun(asynchronous)
     group.call("add", "a", 1)
     group.network.partition([
@@ -233,8 +233,8 @@ describe("an asynchronous primary", () => {
   })
 })
 
-describe("a planned handover", () => {
-  it.each(SETTINGS)("loses nothing, and fails no call, $clientKey", (mode) => {
+describe("a planned hand-over", () => {
+  it.each(SETTINGS)("loses no write and fails no call ($clientKey)", (mode) => {
     const { group, primary, first } = begun(mode)
     group.call("add", "a", 1)
     group.tell(primary, { _tag: "HandOver", to: first })
@@ -245,8 +245,8 @@ describe("a planned handover", () => {
   })
 })
 
-describe("a replica that is to end", () => {
-  it.each(SETTINGS)("hands over, where it is the primary, to the one that stays, $clientKey", (mode) => {
+describe("a replica that is shutting down", () => {
+  it.each(SETTINGS)("hands over to a backup that is staying if it is the primary ($clientKey)", (mode) => {
     const { group, primary, first, second } = begun(mode)
     group.call("add", "a", 1)
     group.tell(first, { _tag: "Leave" })
@@ -258,7 +258,7 @@ describe("a replica that is to end", () => {
     expect(group.term(primary)?.isPrimary).toBe(false)
   })
 
-  it("waits for a successor that it has not heard of for a moment", () => {
+  it("waits for a briefly unreachable successor", () => {
     const { group, primary, first, second } = begun(asynchronous)
     group.network.partition([
       [primary, "log", "c"],
@@ -274,7 +274,7 @@ describe("a replica that is to end", () => {
     expect(group.primary).not.toBe(primary)
   })
 
-  it("waits for one that is not in sync yet: alone, it would take the group with it", () => {
+  it("waits for a successor to get in sync, because leaving alone would stop the group", () => {
     const { group, primary, first, second } = begun(asynchronous)
     group.network.partition([
       [primary, "log", "c"],
@@ -292,7 +292,7 @@ describe("a replica that is to end", () => {
     expect(group.primary).not.toBe(primary)
   })
 
-  it("is out of sync at once where it is a backup: no write waits for it", () => {
+  it("leaves the in-sync set immediately if it is a backup, so no write waits for it", () => {
     const { group, primary, first, second } = begun(synchronous)
     expect(group.term(first)?.mayLeave).toBe(false)
     group.tell(first, { _tag: "Leave" })
@@ -304,8 +304,8 @@ describe("a replica that is to end", () => {
   })
 })
 
-describe("a query that may be old", () => {
-  it("is answered by a backup that is fresh enough, and not by one that is not", () => {
+describe("a bounded-staleness query", () => {
+  it("is served only by a backup that is fresh enough", () => {
     const { group, first, second } = begun(synchronous)
     group.call("add", "a", 1)
     group.advance(300)

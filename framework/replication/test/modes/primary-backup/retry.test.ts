@@ -20,7 +20,7 @@ import { Cluster } from "../../harness/cluster.ts"
 const UNKNOWN = { _tag: "OutcomeUnknown", tookEffect: "unknown" }
 const returned = (value: unknown) => ({ outcome: { _tag: "Returned", value } })
 
-/** A command that the first primary executed, and then died; the second one has no record of it. */
+/** The first primary executes a command and dies. The second primary has no record of it. */
 function lostOnce() {
   const group = new Cluster(primaryBackup({ replication: "synchronous", inSyncMin: 2 }))
   group.advance(1000)
@@ -41,14 +41,14 @@ function lostOnce() {
   return { group, primary, lost, second, third }
 }
 
-/** The client hears this, whoever sent it. */
+/** Delivers arbitrary reply bytes to the client. */
 function hear(group: Cluster, from: ReplicaId, bytes: Uint8Array): void {
   group.client.step({ _tag: "Reply", from, bytes, nowMs: group.nowMs })
   group.run()
 }
 
-describe("a command that may have been executed by a primary that is gone, and is sent again", () => {
-  it("is undecided where the next primary refuses it, until one executes it", () => {
+describe("a retried command that a dead primary may have executed", () => {
+  it("stays undecided while the new primary refuses it, until a primary executes it", () => {
     const { group, primary, lost, third } = lostOnce()
     expect(lost.error).toMatchObject(UNKNOWN)
     group.stop(third)
@@ -67,7 +67,7 @@ describe("a command that may have been executed by a primary that is gone, and i
     expect(again).toEqual(returned(11))
   })
 
-  it("is undecided where nobody takes it before the deadline", () => {
+  it("stays undecided if no replica accepts it before the deadline", () => {
     const { group, lost, second, third } = lostOnce()
     for (const name of [second, third]) group.stop(name)
     const late = group.retry(lost)
@@ -75,7 +75,7 @@ describe("a command that may have been executed by a primary that is gone, and i
     expect(late.error).toMatchObject(UNKNOWN)
   })
 
-  it("is undecided where the client is closed", () => {
+  it("stays undecided if the client is closed", () => {
     const { group, lost, second, third } = lostOnce()
     for (const name of [second, third]) group.stop(name)
     const closed = group.retry(lost)
@@ -84,8 +84,8 @@ describe("a command that may have been executed by a primary that is gone, and i
   })
 })
 
-describe("a command that reaches a primary which was restarted", () => {
-  it("was not executed there, and is executed by the next one", () => {
+describe("a command that reaches a restarted primary", () => {
+  it("is executed only by the next primary", () => {
     const group = new Cluster(primaryBackup({ replication: "synchronous" }))
     group.advance(1000)
     group.call("add", "a", 1)
@@ -98,8 +98,8 @@ describe("a command that reaches a primary which was restarted", () => {
   })
 })
 
-describe("an answer", () => {
-  it("to an attempt that another one has taken the place of is not believed: what it says may be lost", () => {
+describe("a reply", () => {
+  it("to a superseded attempt is ignored, because its result may be lost", () => {
     const { group, lost, second, third } = lostOnce()
     group.network.cut.add(third)
     const again = group.retry(lost)
@@ -120,12 +120,12 @@ describe("an answer", () => {
 })
 
 describe("a refusal", () => {
-  it("that comes late, from another term than the command was sent in, says nothing of it", () => {
+  it("from an earlier term than the command's is ignored", () => {
     const { group, second, third } = lostOnce()
     group.network.cut.add(third)
     const call = group.call("add", "a", 1)
     const term = group.term(second)?.term ?? 0
-    // of this client's commands and openings, whatever their numbers
+    // Cover every number that the client has used for commands and openings.
     for (let number = 0; number < 5; number++) {
       const about = { reason: "Overloaded", detail: "", number, term: term - 1 } as const
       const reply = encodeReply({ _tag: "Refused", ...about })
@@ -135,8 +135,8 @@ describe("a refusal", () => {
   })
 })
 
-describe("a caller that asks twice for one outcome", () => {
-  it("is told the first time that nobody knows, and gets the answer the second time", () => {
+describe("a call that is retried twice at once", () => {
+  it("fails the first retry with OutcomeUnknown and returns the result to the second", () => {
     const { group, lost } = lostOnce()
     expect(lost.error).toMatchObject(UNKNOWN)
     group.network.cut.add("c")
@@ -148,8 +148,8 @@ describe("a caller that asks twice for one outcome", () => {
   })
 })
 
-describe("a command that was executed, and its answer lost", () => {
-  it("is not said to be refused by a primary that has forgotten its session", () => {
+describe("an executed command whose reply was lost", () => {
+  it("is not reported as refused by a primary that has evicted its session", () => {
     const sessionLimits = { ...SESSION_LIMITS, sessionsMax: 1 }
     const group = new Cluster(primaryBackup({ replication: "semi-synchronous", acknowledgements: 2 }), {
       sessionLimits,
@@ -171,7 +171,7 @@ describe("a command that was executed, and its answer lost", () => {
     const batch = writer.seal({ client: first, session, number: 1, settledBelow: 0 })
     expect(ask(first, batch)).toMatchObject({ _tag: "Answered", number: 1 })
     ask(second, encodeSessionOpening({ client: second, number: 0 }))
-    // nor can it write any more, or know whether it is still the primary
+    // The primary can no longer write or confirm that it is still the primary.
     group.network.partition([[primary, "c"], group.names.filter((name) => name !== primary)])
     group.advance(3000)
     const sent = group.seen.sent.length

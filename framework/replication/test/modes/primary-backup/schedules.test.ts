@@ -10,7 +10,7 @@ const SAFE: ReadonlyArray<ReplicationMode> = [
   primaryBackup({ replication: "semi-synchronous", acknowledgements: 1 }),
 ]
 
-/** What happens next. One replica at most is down or cut off at a time, and recovers before the next one is. */
+/** One step of a schedule. At most one replica is down or cut off, and it recovers before the next fault. */
 const step = fc.oneof(
   { weight: 4, arbitrary: fc.record({ _tag: fc.constant("call" as const) }) },
   {
@@ -19,16 +19,16 @@ const step = fc.oneof(
   },
   { weight: 1, arbitrary: fc.record({ _tag: fc.constant("stop" as const), replica: fc.nat(2) }) },
   { weight: 1, arbitrary: fc.record({ _tag: fc.constant("cut" as const), replica: fc.nat(2) }) },
-  // with the client, but without the log and the others: the worst place for a primary
+  // With the client, but without the log and its peers: the worst case for a primary.
   { weight: 1, arbitrary: fc.record({ _tag: fc.constant("aside" as const), replica: fc.nat(2) }) },
   { weight: 2, arbitrary: fc.record({ _tag: fc.constant("heal" as const) }) },
   { weight: 1, arbitrary: fc.record({ _tag: fc.constant("log" as const) }) },
   { weight: 1, arbitrary: fc.record({ _tag: fc.constant("handOver" as const), replica: fc.nat(2) }) },
 )
 
-describe("whatever happens to one replica at a time", () => {
+describe("with one faulty replica at a time,", () => {
   it.each(SAFE)(
-    "every acknowledged write is there once, and no other twice, $clientKey",
+    "every acknowledged write is applied once, and no write twice ($clientKey)",
     { timeout: 600_000 },
     (mode) => {
       fc.assert(
@@ -58,7 +58,7 @@ const ASYNCHRONOUS = primaryBackup({ replication: "asynchronous" })
 
 type Step = typeof step extends fc.Arbitrary<infer One> ? One : never
 
-/** One after the other; then everything is mended, and the counter is read. */
+/** Runs the steps in order, then heals the cluster and reads the counter. */
 function play(mode: ReplicationMode, steps: ReadonlyArray<Step>) {
   const group = new Cluster(mode)
   const calls: Array<Call> = []

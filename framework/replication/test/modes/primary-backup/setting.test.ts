@@ -25,7 +25,7 @@ const haltedOf = (group: Cluster) =>
     return halted === undefined ? [] : [{ name, ...halted }]
   })
 
-describe("a replica that is started with another setting than its group", () => {
+describe("a replica started with different settings from its group", () => {
   it.each<[string, PrimaryBackupOptions, PrimaryBackupOptions]>([
     ["asynchronous", SYNCHRONOUS, ASYNCHRONOUS],
     ["synchronous", ASYNCHRONOUS, SYNCHRONOUS],
@@ -35,7 +35,7 @@ describe("a replica that is started with another setting than its group", () => 
       { replication: "semi-synchronous" },
       { replication: "semi-synchronous", acknowledgements: 2 },
     ],
-  ])("halts, and says both: %s", (_, options, other) => {
+  ])("halts and reports both settings: %s", (_, options, other) => {
     const { group, primary, first } = begun(options)
     restart(group, first, other)
     group.advance(1200)
@@ -49,7 +49,7 @@ describe("a replica that is started with another setting than its group", () => 
     expect(group.call("add", "a", 1)).toEqual({ outcome: { _tag: "Returned", value: 1 } })
   })
 
-  it("halts where all were started anew, and most with another one", () => {
+  it("halts if it is in the minority after a full restart", () => {
     const { group, primary, first, second } = begun(SYNCHRONOUS)
     for (const name of group.names) group.stop(name)
     group.start(primary)
@@ -63,7 +63,7 @@ describe("a replica that is started with another setting than its group", () => 
     expect(group.call("add", "a", 1)).toEqual({ outcome: { _tag: "Returned", value: 1 } })
   })
 
-  it("goes on where only it minds the difference", () => {
+  it("keeps running if the difference affects only itself", () => {
     const { group, first } = begun(SYNCHRONOUS)
     restart(group, first, { ...SYNCHRONOUS, inSyncMin: 2, timing: { backupTimeoutMs: 700 } })
     group.advance(5000)
@@ -71,7 +71,7 @@ describe("a replica that is started with another setting than its group", () => 
     expect(group.isWhole).toBe(true)
   })
 
-  it("believes no peer that speaks in another one's name", () => {
+  it("ignores a peer report sent under another replica's name", () => {
     const { group, primary, first, second } = begun(SYNCHRONOUS)
     const report = group.seen.told
       .filter(({ from }) => from === primary)

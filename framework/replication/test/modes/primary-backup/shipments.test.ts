@@ -8,7 +8,7 @@ const asynchronous = primaryBackup({ replication: "asynchronous" })
 const TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 const NONE = ReplicaId("none")
 
-/** A group with a primary whose backups are in sync, which was told of nothing yet, and what is told of the records of traced commands. */
+/** Starts an in-sync group with its notices cleared, and records the shipment events of traced commands. */
 function begun(mode: ReplicationMode) {
   const told: Array<string> = []
   const shipments: ShipmentObserver = {
@@ -29,7 +29,7 @@ function begun(mode: ReplicationMode) {
 }
 
 describe("a record of a traced command", () => {
-  it("is told of once for each backup, when it is sent first, and when the backup has it", () => {
+  it("is reported once per backup when it is first sent, and when the backup holds it", () => {
     const { group, told, first, second } = begun(synchronous)
     expect(told).toEqual([])
     group.client.trace = TRACE
@@ -42,7 +42,7 @@ describe("a record of a traced command", () => {
     expect(told).toHaveLength(4)
   })
 
-  it("is told of once where it is lost on the way, and sent again", () => {
+  it("is reported once even if it is lost and resent", () => {
     const { group, told, first, second } = begun(asynchronous)
     group.client.trace = TRACE
     group.network.cut.add(first)
@@ -51,11 +51,11 @@ describe("a record of a traced command", () => {
     expect(told).toEqual([`3 is sent to ${first}`, `3 is sent to ${second}`, `3 to ${second}: held`])
     group.network.cut.delete(first)
     group.advance(300)
-    // what was sent first is lost, so it came once more
+    // The first copy was lost, so this one was resent.
     expect(told.slice(3)).toEqual([`3 to ${first}: held`])
   })
 
-  it("is not waited for where the backup falls out, and not told of again when it catches up", () => {
+  it("ends its span when the backup falls out of sync, and is not reported again on catch-up", () => {
     const { group, told, first } = begun(synchronous)
     group.client.trace = TRACE
     group.network.cut.add(first)
@@ -71,14 +71,14 @@ describe("a record of a traced command", () => {
     ])
   })
 
-  it("is not waited for once the backup is in another life", () => {
+  it("ends its span when the backup restarts", () => {
     const { group, told, first } = begun(asynchronous)
     group.client.trace = TRACE
     group.network.cut.add(first)
     group.call("add", "a", 1)
     group.network.cut.delete(first)
     group.stop(first)
-    // before the log says so
+    // Keep the log from showing the restart.
     group.log.isAway = true
     group.start(first)
     group.advance(200)
@@ -88,7 +88,7 @@ describe("a record of a traced command", () => {
     ])
   })
 
-  it("is not waited for by a primary that is none any more", () => {
+  it("ends its spans when the primary is deposed", () => {
     const { group, told, primary, first, second } = begun(synchronous)
     group.client.trace = TRACE
     group.network.partition([
@@ -105,10 +105,10 @@ describe("a record of a traced command", () => {
 })
 
 describe("a backup that does not read", () => {
-  it("is not sent more than some megabytes a second: servers would cut it off, and it would begin anew", () => {
+  it("is sent only a few MB per second, so that the servers do not disconnect it", () => {
     const { group, first } = begun(asynchronous)
     group.network.isLost = (to) => to === first
-    for (let i = 0; i < 12; i++) group.call("add", "a", "x".repeat(400_000)) // the state grows by so much
+    for (let i = 0; i < 12; i++) group.call("add", "a", "x".repeat(400_000)) // each call adds 400 kB of state
     group.seen.told.length = 0
     group.advance(4000)
     const sentBytes = group.seen.told.reduce(
@@ -123,8 +123,8 @@ describe("a backup that does not read", () => {
   })
 })
 
-describe("what a primary tells operators", () => {
-  it("is that it serves, and how long ago it heard of the one before", () => {
+describe("a primary's operator notices", () => {
+  it("report that it serves, and how long the previous primary was silent", () => {
     const { group, primary } = begun(synchronous)
     group.stop(primary)
     group.advance(3000)
@@ -143,11 +143,11 @@ describe("what a primary tells operators", () => {
       },
     ])
     const [silentMs = 0] = serves.map(({ notice }) => ("silentMs" in notice ? notice.silentMs : 0))
-    expect(silentMs).toBeGreaterThan(700) // the lease, but for the age of its last renewal
+    expect(silentMs).toBeGreaterThan(700) // the lease minus the age of its last renewal
     expect(silentMs).toBeLessThan(1300)
   })
 
-  it("is nothing of terms that a replica reads of later", () => {
+  it("are not repeated for terms replayed after a restart", () => {
     const { group, primary, first } = begun(synchronous)
     group.tell(primary, { _tag: "HandOver", to: first })
     group.advance(1000)
@@ -161,7 +161,7 @@ describe("what a primary tells operators", () => {
     expect(group.seen.notices).toEqual([])
   })
 
-  it("is who falls out, and why, and who is back", () => {
+  it("report which replicas leave the in-sync set and why, and which rejoin", () => {
     const { group, primary, first, second } = begun(asynchronous)
     const changes = () =>
       group.seen.notices.splice(0).map(({ from, notice }) => {

@@ -17,7 +17,10 @@ import {
 const LEASE_MS = 1000
 const atMs = (ms: number): bigint => BigInt(ms) * 1_000_000n
 
-/** A group whose primary is the first one, and in which all are in sync and hold six positions, of which five are known to be acknowledged. */
+/**
+ * A group with r0 as primary. All replicas are in sync and hold six records, of which five are known to be
+ * committed.
+ */
 function group(options: PrimaryBackupOptions) {
   const rules = primaryBackupRulesOf(options)
   const names = Array.from({ length: rules.replicas }, (_, i) => ReplicaId(`r${i}`))
@@ -46,7 +49,7 @@ function group(options: PrimaryBackupOptions) {
   }
   expect(terms.renew(renewal, atMs(10))).toBe("renewed")
   const backups = lives.filter((life) => life !== primary)
-  /** An operator leaves only these, after the lease. */
+  /** An operator removes all other replicas after the lease has expired. */
   const leave = (staying: ReadonlyArray<Incarnation>): void => {
     const roster = { epoch: Epoch(2), voters: staying.map(({ replica }) => replica), standbys: [] }
     expect(terms.reconfigure(roster, OPERATOR, atMs(5000))).toBe("membership")
@@ -55,21 +58,21 @@ function group(options: PrimaryBackupOptions) {
 }
 
 describe("an election", () => {
-  it("needs as many candidacies after an operator has let somebody go who was in sync: that one may hold what others do not", () => {
+  it("needs just as many candidacies after an in-sync replica is removed, because it may hold records that others are missing", () => {
     const { terms, primary, backups, candidacy, leave } = group({
       replication: "semi-synchronous",
       replicas: 4,
       acknowledgements: 2,
     })
     const [slow, quick, gone] = backups
-    // the sixth was acknowledged by the quick one and by the one that is let go
+    // Record 6 was acknowledged by `quick` and `gone`.
     leave([primary, ...backups.filter((life) => life !== gone)])
     expect(terms.candidacy(candidacy(slow, 5), atMs(5000))).toBe("candidacy")
     expect(terms.candidacy(candidacy(quick, 6), atMs(5001))).toBe("elected")
     expect(terms.current).toMatchObject({ primary: quick, start: 6, inSync: [quick] })
   })
 
-  it("needs one candidacy where all others have acknowledged everything, whoever was let go", () => {
+  it("needs one candidacy if every backup acknowledged everything, whichever replica was removed", () => {
     const { terms, primary, backups, candidacy, leave } = group({ replication: "synchronous", replicas: 4 })
     const [first, second] = backups
     leave([primary, ...backups.slice(0, 2)])
@@ -79,7 +82,7 @@ describe("an election", () => {
   })
 })
 
-it("is the same for who begins with a checkpoint, also where his own rules have another lease", () => {
+it("a tracker restored from a checkpoint decides the same, even if its own lease setting differs", () => {
   const { terms, backups, candidacy } = group({ replication: "synchronous" })
   const writer = new ByteWriter()
   terms.encode(writer)
@@ -93,13 +96,13 @@ it("is the same for who begins with a checkpoint, also where his own rules have 
   expect(restored.current).toEqual(terms.current)
 })
 
-describe("what primaries say of the log that nobody needs any more", () => {
+describe("the log truncation point", () => {
   const [primary, backup] = ["r0", "r1"].map((name): Incarnation => ({
     replica: ReplicaId(name),
     incarnation: "first",
   }))
 
-  /** How far a log may be truncated that holds this, with so many milliseconds from one entry to the next. */
+  /** Returns how far a log with these entries, 600 ms apart, may be truncated. */
   function below(envelopes: ReadonlyArray<Renewal | Candidacy>): number | undefined {
     const certificates = primaryBackup({ replication: "synchronous", replicas: 2 }).certificates({
       from: 1,
@@ -123,13 +126,13 @@ describe("what primaries say of the log that nobody needs any more", () => {
     return { _tag: "Renewal", primary: by, term: 1, number: 1, inSync, acknowledgements, ...rest, ...about }
   }
 
-  it("is what the last one said that took effect", () => {
+  it("comes from the last renewal that took effect", () => {
     expect(below([renewal(primary, { logBelow: 10 }), renewal(primary, { number: 2, logBelow: 20 })])).toBe(
       20,
     )
   })
 
-  it("is not what one said whose successor was elected before that came: it knew nothing of whom the group counts on now", () => {
+  it("ignores a renewal that arrives after a successor's election, because its in-sync set is outdated", () => {
     if (primary === undefined || backup === undefined) throw new Error("there are two")
     const candidacy: Candidacy = {
       _tag: "Candidacy",
@@ -141,10 +144,10 @@ describe("what primaries say of the log that nobody needs any more", () => {
     }
     const late = renewal(primary, { number: 2, logBelow: 50, inSync: [primary] })
     const before = renewal(primary, { logBelow: 10 })
-    // the first candidacy comes within the lease
+    // The first candidacy arrives within the lease.
     expect(below([before, candidacy, candidacy, late])).toBe(10)
     expect(below([before, candidacy, candidacy, late, renewal(backup, { term: 2, logBelow: 12 })])).toBe(12)
-    // a log that begins after the election
+    // A log that starts after the election.
     expect(below([late, renewal(backup, { term: 2, logBelow: 12 })])).toBe(12)
   })
 })

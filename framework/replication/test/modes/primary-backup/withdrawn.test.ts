@@ -2,7 +2,7 @@ import { primaryBackup } from "@lockstep/replication"
 import { describe, expect, it } from "vitest"
 import { Cluster } from "../../harness/cluster.ts"
 
-/** A command on the actor `a` that has begun, and ends when the test ends it. */
+/** Starts a command on actor `a` that runs until the test calls `end`. */
 function busy() {
   const group = new Cluster(primaryBackup({ replication: "synchronous" }), { limits: { deadlineMs: 2000 } })
   group.advance(1000)
@@ -17,8 +17,8 @@ function busy() {
 
 const refused = { _tag: "Overloaded", tookEffect: "no" }
 
-describe("what waits behind a command that takes long", () => {
-  it("is refused at its caller's deadline, and never executed", () => {
+describe("a call queued behind a long-running command", () => {
+  it("is refused at its deadline and never executed", () => {
     const { group, long, end } = busy()
     const [command, query] = [group.call("add", "a", 10), group.call("get", "a")]
     const other = group.call("add", "b", 1)
@@ -27,13 +27,13 @@ describe("what waits behind a command that takes long", () => {
     expect(command.error).toMatchObject(refused)
     expect(query.error).toMatchObject(refused)
     expect(command.error?.message).toMatch(/other calls on the same actor.*was not executed/)
-    // it had begun: nobody knows what it comes to
+    // This command had started, so its outcome is unknown.
     expect(long.error).toMatchObject({ _tag: "OutcomeUnknown" })
     end()
     expect(group.call("get", "a").outcome).toMatchObject({ value: 1 })
   })
 
-  it("is executed where that ends in time, once and in its turn", () => {
+  it("is executed once and in order if that command ends in time", () => {
     const { group, long, end } = busy()
     const [first, second] = [group.call("add", "a", 10), group.call("add", "a", 100)]
     const query = group.call("get", "a")
@@ -47,7 +47,7 @@ describe("what waits behind a command that takes long", () => {
     ])
   })
 
-  it("holds nothing up once it is refused", () => {
+  it("does not block later calls once it is refused", () => {
     const { group, end } = busy()
     group.call("add", "a", 10)
     group.advance(2100)

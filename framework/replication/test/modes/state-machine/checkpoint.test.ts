@@ -13,7 +13,7 @@ const schema = {
 }
 const position = { seq: 7, chain, chainBefore: chain, timeNs: 1n, roster, schema, since: 5 }
 
-/** A checkpoint with one actor and one session, as a disk holds it. */
+/** Returns a checkpoint with one actor and one session, as stored on disk. */
 function taken() {
   const checkpointer = new Checkpointer()
   checkpointer.gather({ sessions: new Map([[SessionId(3), Buffer.from("session")]]) })
@@ -23,7 +23,7 @@ function taken() {
 }
 
 describe("a checkpoint", () => {
-  it("gives back what was taken", () => {
+  it("round-trips", () => {
     const actors: Array<unknown> = []
     const restored = new Checkpointer().restore(taken(), (row) => actors.push(row))
     expect(actors).toEqual([{ type: "T", key: "a\0b", bytes: Buffer.from("state") }])
@@ -31,7 +31,7 @@ describe("a checkpoint", () => {
     expect(restored.header).toMatchObject(position)
   })
 
-  it("is malformed where a row is damaged, although that row looks like one of another build", () => {
+  it("is malformed if a row is damaged, even if the row looks like another build's", () => {
     const damaged = taken()
     damaged.rows.set("actor\0T\0a\0b", Buffer.from("other"))
     const refuse = (): never => {
@@ -41,7 +41,7 @@ describe("a checkpoint", () => {
     expect(() => new Checkpointer().restore(taken(), refuse)).toThrow("of another build")
   })
 
-  it("does not repeat rows that did not change", () => {
+  it("omits unchanged rows", () => {
     const checkpointer = new Checkpointer()
     const actors = [{ type: "T", key: "a", bytes: Buffer.from("state") }]
     checkpointer.gather({ actors })

@@ -24,7 +24,7 @@ function world(limits = {}): Cluster {
   return new Cluster(byzantine, { limits, sessionLimits: FORGETFUL })
 }
 
-/** A world whose session is open, so that the next entry is the test's own. */
+/** Returns a cluster with an open session, so that the next log entry is the test's. */
 function opened(limits = {}): Cluster {
   const w = world(limits)
   w.client.issue("get", "warm")
@@ -32,8 +32,8 @@ function opened(limits = {}): Cluster {
   return w
 }
 
-describe("a client of the state machine mode", () => {
-  it("puts the commands of one turn into one entry, after opening a session", () => {
+describe("a state machine client", () => {
+  it("opens a session, then sends the commands of one tick in one entry", () => {
     const w = world()
     const calls = [
       w.client.issue("add", "a", 1),
@@ -46,7 +46,7 @@ describe("a client of the state machine mode", () => {
     expect(calls.map((call) => call.settled)).toEqual([1, 1, 1])
   })
 
-  it("does not believe one vote, and decides at the second equal one", () => {
+  it("decides on the second matching vote, not the first", () => {
     const w = opened()
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -59,14 +59,14 @@ describe("a client of the state machine mode", () => {
     expect(value(call)).toBe(1)
   })
 
-  it("decides at one vote where replicas can only crash", () => {
+  it("decides on one vote under the crash fault model", () => {
     const w = new Cluster(stateMachine({ faults: 1, faultModel: "crash" }))
     const call = w.client.issue("add", "a", 1)
     w.run([r1])
     expect(value(call)).toBe(1)
   })
 
-  it("asks the others where replicas can only crash, and one sends bytes that are no outcomes", () => {
+  it("uses another replica's vote under the crash fault model if the first has undecodable outcomes", () => {
     const w = new Cluster(stateMachine({ faults: 1, faultModel: "crash" }))
     w.client.issue("get", "warm")
     w.run()
@@ -87,7 +87,7 @@ describe("a client of the state machine mode", () => {
     expect(value(call)).toBe(1)
   })
 
-  it("believes f+1 equal votes and names the replica that lied", () => {
+  it("accepts f+1 matching votes and reports the dissenting replica", () => {
     const w = opened()
     w.restart(r1, { actors: [LyingCounter] })
     w.run()
@@ -98,7 +98,7 @@ describe("a client of the state machine mode", () => {
     expect(w.client.protocol.counts.dissents.get(r1)).toBe(1)
   })
 
-  it("counts a lie that comes after the decision as well", () => {
+  it("also reports a dissent that arrives after the decision", () => {
     const w = opened()
     w.restart(r2, { actors: [LyingCounter] })
     w.run()
@@ -110,7 +110,7 @@ describe("a client of the state machine mode", () => {
     expect(w.seen.dissents.map((dissent) => dissent.replica)).toEqual([r2])
   })
 
-  it("says Diverged at once, with what each replica answered, when no two can agree", () => {
+  it("fails with Diverged and each replica's outcome as soon as no two votes can match", () => {
     const w = opened()
     w.restart(r1, { actors: [LyingCounter] })
     w.restart(r2, { actors: [ThrowingCounter] })
@@ -126,7 +126,7 @@ describe("a client of the state machine mode", () => {
     ])
   })
 
-  it("says NoQuorum at the deadline when the command is in the log, and a retry gets the answer", () => {
+  it("fails with NoQuorum at the deadline if the command is in the log, and a retry gets the result", () => {
     const w = opened({ deadlineMs: 1000 })
     const call = w.client.issue("add", "a", 1)
     w.run([r0])
@@ -146,7 +146,7 @@ describe("a client of the state machine mode", () => {
     expect(value(get)).toBe(1)
   })
 
-  it("repeats what the log said last, where it left in doubt whether it took the command", () => {
+  it("includes the log's last error if the append was left in doubt", () => {
     const w = opened({ deadlineMs: 1000 })
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -158,7 +158,7 @@ describe("a client of the state machine mode", () => {
     expect(call.error?.message).toContain("did not confirm the command in time (it said: no leader (10009))")
   })
 
-  it("says OutcomeUnknown when the log never confirmed the command", () => {
+  it("fails with OutcomeUnknown if the log never confirmed the command", () => {
     const w = opened({ deadlineMs: 1000 })
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -168,7 +168,7 @@ describe("a client of the state machine mode", () => {
     expect(call.settled).toBe(1)
   })
 
-  it("sends an unconfirmed entry again, and both copies together execute once", () => {
+  it("resends an unconfirmed entry, which is executed once", () => {
     const w = opened()
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -183,7 +183,7 @@ describe("a client of the state machine mode", () => {
     expect(w.replica(r0).status.repeated).toBe(1)
   })
 
-  it("does not send a confirmed entry again, but asks for the votes that are missing", () => {
+  it("requests missing votes instead of resending a confirmed entry", () => {
     const w = opened()
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -197,7 +197,7 @@ describe("a client of the state machine mode", () => {
     expect(value(call)).toBe(1)
   })
 
-  it("asks another holder when the replica that should send a large result is silent, and executes nothing again", () => {
+  it("fetches a large result from another replica if the designated one is silent, without re-executing", () => {
     const w = opened()
     const call = w.client.issue("text", "a", 200_000)
     w.client.flush()
@@ -213,7 +213,7 @@ describe("a client of the state machine mode", () => {
     expect(value(call)).toBe("x".repeat(200_000))
   })
 
-  it("repeats nothing and asks nothing while what the server had for it is still on the way", () => {
+  it("does not resend or request votes while messages from the server are still in transit", () => {
     const w = opened({ deadlineMs: 60_000 })
     const call = w.client.issue("text", "a", 200_000)
     w.client.flush()
@@ -232,7 +232,7 @@ describe("a client of the state machine mode", () => {
     expect(value(call)).toBe("x".repeat(200_000))
   })
 
-  it("asks all for their votes, and then one of them for the bytes of a large result", () => {
+  it("requests votes from all replicas, then a large result from one", () => {
     const w = opened()
     const call = w.client.issue("text", "a", 200_000)
     w.client.flush()
@@ -249,7 +249,7 @@ describe("a client of the state machine mode", () => {
     expect(value(call)).toBe("x".repeat(200_000))
   })
 
-  it("does not take a large result from a liar whose digest is right and whose bytes are wrong", () => {
+  it("rejects a large result whose bytes do not match the voted digest", () => {
     const w = opened()
     const call = w.client.issue("text", "a", 200_000)
     w.client.flush()
@@ -268,7 +268,7 @@ describe("a client of the state machine mode", () => {
     expect(value(call)).toBe("x".repeat(200_000))
   })
 
-  it("ignores and counts votes of strangers, under a false name, or about something else", () => {
+  it("ignores and counts votes that are from unknown senders, under a false name, or malformed", () => {
     const w = opened()
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -283,7 +283,7 @@ describe("a client of the state machine mode", () => {
     expect(w.client.protocol.counts.strangers).toBe(3)
   })
 
-  it("does not count one replica twice, whatever it says", () => {
+  it("does not count a replica's vote twice", () => {
     const w = opened()
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -295,7 +295,7 @@ describe("a client of the state machine mode", () => {
     expect(call.settled).toBe(0)
   })
 
-  it("refuses what does not fit with Overloaded, and takes calls again when there is room", () => {
+  it("fails with Overloaded when its queue is full, and accepts calls again once it drains", () => {
     const w = opened({ commandsMax: 2 })
     const calls = [
       w.client.issue("add", "a", 1),
@@ -310,7 +310,7 @@ describe("a client of the state machine mode", () => {
     expect(value(later)).toBe(3)
   })
 
-  it("settles the calls of a refused entry with Overloaded only if no earlier copy was sent", () => {
+  it("fails the calls of a refused entry with Overloaded only if no earlier copy was sent", () => {
     const w = opened()
     const refused = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -329,7 +329,7 @@ describe("a client of the state machine mode", () => {
     expect(value(ambiguous)).toBe(1)
   })
 
-  it("says Overloaded, not executed, for calls that never left before their deadline", () => {
+  it("fails with Overloaded (not executed) if a call was never sent before its deadline", () => {
     const w = world({ deadlineMs: 1000 })
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -338,7 +338,7 @@ describe("a client of the state machine mode", () => {
     expect(call.error).toBeInstanceOf(Overloaded)
   })
 
-  it("says NoQuorum, not executed, and who was not heard, when no session could be opened", () => {
+  it("fails with NoQuorum (not executed) and the missing replicas if no session could be opened", () => {
     const w = world({ deadlineMs: 2500 })
     const call = w.client.issue("add", "a", 1)
     w.run([r0])
@@ -350,7 +350,7 @@ describe("a client of the state machine mode", () => {
     expect(call.error).toMatchObject({ tookEffect: "no", missing: [r1, r2], command: undefined })
   })
 
-  it("keeps to its window, and lets commands gather in larger batches meanwhile", () => {
+  it("respects its window, and builds larger batches meanwhile", () => {
     const w = opened({ windowMax: 2 })
     const calls = []
     for (let i = 0; i < 10; i++) {
@@ -363,7 +363,7 @@ describe("a client of the state machine mode", () => {
     expect(w.log.entries).toHaveLength(2 + 3)
   })
 
-  it("opens another session without a word when the replicas forgot an idle one", () => {
+  it("opens a new session transparently if its idle one was evicted", () => {
     const w = opened()
     forgetSessions(w)
     const call = w.client.issue("add", "a", 1)
@@ -371,7 +371,7 @@ describe("a client of the state machine mode", () => {
     expect(value(call)).toBe(1)
   })
 
-  it("says SessionExpired when a command that was sent twice meets a forgotten session", () => {
+  it("fails with SessionExpired if a resent command finds its session evicted", () => {
     const w = opened()
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -385,7 +385,7 @@ describe("a client of the state machine mode", () => {
     expect(value(next)).toBe(1)
   })
 
-  it("says SessionExpired, not NoQuorum for ever, to a retry whose session was forgotten with its answer", () => {
+  it("fails a retry with SessionExpired, not endless NoQuorum, if its session and result were evicted", () => {
     const w = opened({ deadlineMs: 1000 })
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -400,7 +400,7 @@ describe("a client of the state machine mode", () => {
     expect(again.error).toBeInstanceOf(SessionExpired)
   })
 
-  it("settles everything when it is closed", () => {
+  it("settles every call when it is closed", () => {
     const w = opened()
     const sent = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -412,7 +412,7 @@ describe("a client of the state machine mode", () => {
   })
 })
 
-/** The replicas have read that others opened so many sessions that the client's is evicted. */
+/** Makes every replica evict the client's session. */
 function forgetSessions(w: Cluster): void {
   crowdOut(w)
   for (const name of w.names) w.read(name)

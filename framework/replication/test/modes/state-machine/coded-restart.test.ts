@@ -16,33 +16,39 @@ class Tally {
 @Replicated({ name: "Tally", version: 2, mode: sharded, migrations: { 1: (state) => state } })
 class Next extends Tally {}
 
-/** Replicas with shards complete a checkpoint while the log is away, and all start again before they could attest it. */
-it.each(["no upgrade", "an upgrade"])("after %s, a group with shards comes back", (past) => {
-  const fleet = new Tallies(sharded, Tally)
-  fleet.add(1)
-  fleet.settle()
-  if (past === "an upgrade") {
-    fleet.state(1, 1)
+/**
+ * The replicas complete a sharded checkpoint while the log is down, then all restart before they can attest
+ * it.
+ */
+it.each(["no upgrade", "an upgrade"])(
+  "a group with sharded checkpoints recovers from a full restart after %s",
+  (past) => {
+    const fleet = new Tallies(sharded, Tally)
+    fleet.add(1)
     fleet.settle()
-    fleet.state(2, 2)
+    if (past === "an upgrade") {
+      fleet.state(1, 1)
+      fleet.settle()
+      fleet.state(2, 2)
+      fleet.settle()
+      for (const member of fleet.members) member.restart(Next)
+      fleet.settle()
+    }
+    for (let i = 0; i < 3; i++) fleet.add(1)
     fleet.settle()
-    for (const member of fleet.members) member.restart(Next)
+    for (let i = 0; i < 3; i++) fleet.add(1)
+    // The log accepts no more entries. The replicas read the existing ones.
+    fleet.log.isAway = true
+    for (const member of fleet.members) {
+      member.read()
+      member.sync()
+    }
+    // The log returns, and all replicas restart with their disks.
+    fleet.log.isAway = false
+    for (const member of fleet.members) member.restart()
     fleet.settle()
-  }
-  for (let i = 0; i < 3; i++) fleet.add(1)
-  fleet.settle()
-  for (let i = 0; i < 3; i++) fleet.add(1)
-  // the log takes nothing any more, and what it holds is read
-  fleet.log.isAway = true
-  for (const member of fleet.members) {
-    member.read()
-    member.sync()
-  }
-  // the log is back, and all replicas start again, with their disks
-  fleet.log.isAway = false
-  for (const member of fleet.members) member.restart()
-  fleet.settle()
-  const number = fleet.add(1)
-  fleet.settle()
-  expect(fleet.answers(number)).toEqual(["r0: 8", "r1: 8", "r2: 8"])
-})
+    const number = fleet.add(1)
+    fleet.settle()
+    expect(fleet.answers(number)).toEqual(["r0: 8", "r1: 8", "r2: 8"])
+  },
+)

@@ -29,7 +29,7 @@ function answerOf(seq: number, values: ReadonlyArray<number>) {
 
 function execute(seq: number, values: ReadonlyArray<number>, entryBytes = 0): void {
   const commands = values.map((_, index) => ({ method: 0, key: `k${index}` }))
-  const batch = { ...call, methods: [{ type: "Counter", member: "add" }], commands } as unknown as Batch // all that is read
+  const batch = { ...call, methods: [{ type: "Counter", member: "add" }], commands } as unknown as Batch // only these fields are read
   comparison.executed(batch, answerOf(seq, values), entryBytes)
 }
 
@@ -45,7 +45,7 @@ function vote(
   for (const bytes of encodeVote(ReplicaId(replica), statement, outcomes)) comparison.handleVote(from, bytes)
 }
 
-it("names the earliest call that differs, in whatever order votes and answers come", () => {
+it("reports the earliest differing call, for any order of votes and results", () => {
   execute(5, [1, 7])
   for (const replica of roster.voters) vote(replica, 6, [3])
   execute(6, [4])
@@ -54,7 +54,7 @@ it("names the earliest call that differs, in whatever order votes and answers co
   expect(found()).toMatchObject({ compared: 3, differing: 2, first })
 })
 
-it("believes f+1 voters of its partition, and nobody else", () => {
+it("accepts only f+1 matching votes from voters of its partition", () => {
   execute(5, [1])
   vote("r0", 5, [9])
   vote("r1", 5, [9], { from: "r0" })
@@ -66,7 +66,7 @@ it("believes f+1 voters of its partition, and nobody else", () => {
   expect(found()).toEqual({ compared: 1, differing: 0 })
 })
 
-it("lets the oldest answers go where no votes come", () => {
+it("drops the oldest results if no votes arrive", () => {
   for (let seq = 1; seq <= 200; seq++) execute(seq, [1], 1024 ** 2)
   for (let seq = 200; seq >= 1; seq--) for (const replica of roster.voters) vote(replica, seq, [1])
   expect(found()?.compared).toBe(63)

@@ -12,7 +12,7 @@ class Mistaken extends Tally {}
 
 const same = <State>(state: State): State => state
 
-/** What must not be done: the same version, with another migration. */
+/** The wrong fix: a different migration under the same version. */
 @Replicated({ name: "Tally", version: 2, mode, migrations: { 1: same } })
 class Replaced extends Tally {}
 
@@ -24,7 +24,7 @@ class Corrected extends Tally {
   }
 }
 
-/** A group whose migration fails, and a call that was refused for it. */
+/** Returns a group whose migration has failed and caused a call to be refused. */
 function frozen(): Tallies {
   const fleet = new Tallies(mode, Tally)
   fleet.add(1)
@@ -40,7 +40,7 @@ function frozen(): Tallies {
   return fleet
 }
 
-it("what was refused for a failed migration is never executed, where the next version corrects it", () => {
+it("a call refused by a failed migration is never executed if a new version corrects the migration", () => {
   const fleet = frozen()
   fleet.state(3, 3)
   fleet.settle()
@@ -51,7 +51,7 @@ it("what was refused for a failed migration is never executed, where the next ve
   expect(fleet.answers(number)).toEqual(["r0: 2", "r1: 2", "r2: 2"])
 })
 
-it("so its message advises that, and not another build of the same version, which executes what was refused", () => {
+it("a call refused by a failed migration is executed on replay if the fix keeps the same version", () => {
   const fleet = frozen()
   for (const member of fleet.members) member.restart(Replaced)
   fleet.settle()

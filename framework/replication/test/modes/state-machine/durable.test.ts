@@ -61,7 +61,7 @@ function batch(number = 1): Uint8Array {
   return writer.seal({ client, session: SessionId(1), number, settledBelow: 0 })
 }
 
-/** A checkpoint after entry 2, as peers with whole copies have it. */
+/** Returns a checkpoint after entry 2, as a peer with full copies stores it. */
 function checkpoint() {
   const entries = [entry(1, encodeSessionOpening({ client, number: 0 })), entry(2, batch())]
   const outputs = step(replica(byzantine), entries)
@@ -78,12 +78,15 @@ function step(protocol: ReplicaProtocol, entries: ReadonlyArray<Entry>): Readonl
   return protocol.step({ _tag: "Entries", entries })
 }
 
-/** Whether a replica that begins with the checkpoint says that it is on its disk, once others vote and it attests it again. */
+/**
+ * Starts a replica from the checkpoint and changes the roster. Returns whether its new attestation claims
+ * durability.
+ */
 function claims(mode: ReplicationMode, more: Partial<ReplicaOptions>, kept: "kept" | "not kept"): boolean {
   const restored = replica(mode, { restore: checkpoint(), ...more })
   const next = encodeReconfiguration({ ...roster, epoch: Epoch(2) })
   step(restored, [entry(2, batch()), entry(3, next, OPERATOR)])
-  // with shards, there is a checkpoint at the change of voters, too
+  // With shards, the roster change also causes a checkpoint.
   const told = kept === "kept" ? [2, 3].flatMap((seq) => restored.step({ _tag: "Persisted", seq })) : []
   const ticks = [1, 2, 3, 4].flatMap((nowMs) => restored.step({ _tag: "Tick" }, at(nowMs)))
   const attested = [...told, ...ticks].flatMap((output) => (output._tag === "Attest" ? [output.bytes] : []))
@@ -92,22 +95,22 @@ function claims(mode: ReplicationMode, more: Partial<ReplicaOptions>, kept: "kep
   return envelope.durable
 }
 
-describe("a replica that began with a checkpoint", () => {
+describe("a replica started from a checkpoint", () => {
   const shelf = { read: () => undefined, rows: () => [] }
 
-  it("says that it is on its disk where it is", () => {
+  it("attests it as durable if it is on its disk", () => {
     expect(claims(byzantine, { shelf }, "not kept")).toBe(true)
   })
 
-  it("does not say so without a disk, nor before its shards of it are there", () => {
+  it("does not attest it as durable without a disk, or before its shards are persisted", () => {
     expect(claims(byzantine, {}, "not kept")).toBe(false)
     expect(claims(coded, { shelf }, "not kept")).toBe(false)
     expect(claims(coded, { shelf }, "kept")).toBe(true)
   })
 })
 
-describe("a checkpoint at what an operator stated, which the disk does not take", () => {
-  it("is kept again until a later one makes up for it: after that it would put old rows in place of new ones", () => {
+describe("a checkpoint at an operator entry that fails to persist", () => {
+  it("is retried only until a later checkpoint supersedes it, so old rows never overwrite new ones", () => {
     const protocol = replica(byzantine)
     const schema = { number: 1, versions: new Map([["Counter", 1]]) }
     const keptAgain = (): ReadonlyArray<number> =>

@@ -27,7 +27,7 @@ function world(): Cluster {
   return w
 }
 
-/** What a replica tells its peers when it is asked to tick. */
+/** Ticks a replica and returns its peer report. */
 function told(w: Cluster, name: ReplicaId): Uint8Array {
   const output = w
     .replica(name)
@@ -41,20 +41,20 @@ function hear(w: Cluster, from: ReplicaId, bytes: Uint8Array): void {
   w.step(r0, { _tag: "Peer", from, bytes })
 }
 
-/** The same report with another chain. */
+/** Returns the same report with a different chain. */
 function forged(bytes: Uint8Array): Uint8Array {
   const report = decodePeerReport(bytes)
   return encodePeerReport({ ...report, chain: "0".repeat(64) as typeof report.chain })
 }
 
-describe("a log that forked between replicas", () => {
-  it("is noticed by nobody while all read the same", () => {
+describe("a log fork", () => {
+  it("is not reported while all replicas read the same log", () => {
     const w = world()
     for (const peer of [r1, r2]) hear(w, peer, told(w, peer))
     expect(w.seen.halts).toEqual([])
   })
 
-  it("makes a replica begin anew that f+1 peers contradict", () => {
+  it("makes a replica rejoin when f+1 peers contradict it", () => {
     const w = world()
     hear(w, r1, forged(told(w, r1)))
     expect(w.seen.halts).toEqual([])
@@ -63,7 +63,7 @@ describe("a log that forked between replicas", () => {
     expect(w.seen.halts[0]?.report.detail).toMatch(/r1 \(at 3\), r2 \(at 3\)/)
   })
 
-  it("does not halt it for one peer, who may lie, however often it says so", () => {
+  it("is not inferred from one peer's repeated reports, as that peer may be faulty", () => {
     const w = world()
     const lie = forged(told(w, r1))
     for (let i = 0; i < 5; i++) hear(w, r1, lie)
@@ -71,7 +71,7 @@ describe("a log that forked between replicas", () => {
     expect(w.seen.halts).toEqual([])
   })
 
-  it("is noticed when the replica gets to the position that its peers reported", () => {
+  it("is detected when the replica reaches the position that its peers reported", () => {
     const w = world()
     w.client.issue("add", "a", 1)
     w.run([r1, r2])
@@ -82,7 +82,7 @@ describe("a log that forked between replicas", () => {
     expect(w.replica(r0).status.executed).toBe(2)
   })
 
-  it("is told a peer that reads the other branch, and once more each time that all are told: what was told may be lost", () => {
+  it("is reported to a peer on the other branch once per broadcast interval, as reports may be lost", () => {
     const w = world()
     const other = forged(told(w, r1))
     told(w, r0)
@@ -91,7 +91,7 @@ describe("a log that forked between replicas", () => {
         .replica(r0)
         .step({ _tag: "Peer", from: r1, bytes: other })
         .filter(({ _tag }) => _tag === "SendToPeer").length
-    // two that contradict each other do not go on doing so
+    // Two replicas that disagree must not reply to each other forever.
     expect([answers(), answers(), answers()]).toEqual([1, 0, 0])
     let ticks = 0
     const tick = () => w.replica(r0).step({ _tag: "Tick" }, at(++ticks))
@@ -99,7 +99,7 @@ describe("a log that forked between replicas", () => {
     expect([answers(), answers()]).toEqual([1, 0])
   })
 
-  it("is not inferred from reports under a false name, of strangers, or of garbage", () => {
+  it("is not inferred from reports that are under a false name, from unknown senders, or malformed", () => {
     const w = world()
     const lie = forged(told(w, r1))
     hear(w, r2, lie)
@@ -112,8 +112,8 @@ describe("a log that forked between replicas", () => {
   })
 })
 
-describe("a peer that was wrong once", () => {
-  it("and is right since does not count beside another one", () => {
+describe("a peer that disagreed once", () => {
+  it("and has agreed since does not count towards a fork", () => {
     const fork = new ForkDetector(2)
     const chainAt = (seq: number): Digest => digest(`right ${seq}`)
     const report = (replica: ReplicaId, seq: number, chain: Digest): PeerReport => ({
@@ -137,7 +137,7 @@ describe("a peer that was wrong once", () => {
     }
     execute(50)
     fork.handleReport(report(r1, 50, digest("wrong")))
-    // it has begun anew; this replica lags behind by a little more than the peer executes between two reports
+    // The peer has rejoined. This replica lags by slightly more than the peer executes between two reports.
     for (let seq = 100; seq < 10_000; seq += 50) {
       fork.handleReport(report(r1, seq, chainAt(seq)))
       execute(seq - 60)

@@ -20,14 +20,14 @@ const [r0, r1, r2, r3] = ["r0", "r1", "r2", "r3"].map(ReplicaId) as [
   ReplicaId,
   ReplicaId,
   ReplicaId,
-] // four names
+] // four names above
 const second = roster(2, [r0, r1, r3], [])
 
 function roster(epoch: number, voters: ReadonlyArray<ReplicaId>, standbys: ReadonlyArray<ReplicaId>): Roster {
   return { epoch: Epoch(epoch), voters, standbys }
 }
 
-/** Three voters, and a fourth replica that no roster names; all have executed one command. */
+/** Three voters and a fourth, unlisted replica. All have executed one command. */
 function world(): Cluster {
   const w = new Cluster(byzantine)
   w.restart(r3)
@@ -36,25 +36,25 @@ function world(): Cluster {
   return w
 }
 
-/** An operator states a roster, and these replicas read it. */
+/** Appends a roster change as the operator and delivers it to `readers`. */
 function state(w: Cluster, next: Roster, readers: ReadonlyArray<ReplicaId> = [r0, r1, r2, r3]): void {
   w.put(encodeReconfiguration(next))
   for (const reader of readers) w.read(reader)
 }
 
-/** The client learns of a roster. */
+/** Notifies the client of a roster. */
 function tell(w: Cluster, next: Roster): void {
   w.client.step({ _tag: "Roster", roster: next, nowMs: w.nowMs })
 }
 
-/** Who has votes under way to the client, and in which epochs. */
+/** Lists the sender and epoch of each vote in flight to the client. */
 function votes(w: Cluster): ReadonlyArray<string> {
   return w.network.toClient.map(
     ({ from, bytes }) => `${from} in ${decodeStatement(decodeVote(bytes).statement).epoch}`,
   )
 }
 
-/** A vote in another's name, in another epoch. */
+/** Rewrites a vote with another replica's name and another epoch. */
 function claimed(bytes: Uint8Array, replica: ReplicaId, epoch: number): Uint8Array {
   const vote = decodeVote(bytes)
   const statement = encodeStatement({ ...decodeStatement(vote.statement), epoch: Epoch(epoch) })
@@ -63,8 +63,8 @@ function claimed(bytes: Uint8Array, replica: ReplicaId, epoch: number): Uint8Arr
   return message
 }
 
-describe("a replica that follows a change of roster", () => {
-  it("executes without a vote while no roster names it, and votes from the entry on that does", () => {
+describe("after a roster change, a replica", () => {
+  it("executes without voting while unlisted, and votes from the entry that lists it", () => {
     const w = world()
     expect(w.replica(r3).status).toMatchObject({ role: "unlisted", executed: 1, roster: { epoch: 1 } })
     state(w, second)
@@ -77,7 +77,7 @@ describe("a replica that follows a change of roster", () => {
     expect(votes(w)).toEqual(["r0 in 2", "r3 in 2"])
   })
 
-  it("tells the shell, once, what it is now", () => {
+  it("reports its new role to the shell once", () => {
     const w = world()
     w.put(encodeReconfiguration(roster(2, [r0, r1], [r3])))
     const entries = w.log.entries.slice(-1)
@@ -86,7 +86,7 @@ describe("a replica that follows a change of roster", () => {
     ])
   })
 
-  it("repeats an answer of an earlier epoch in the current one", () => {
+  it("repeats a vote from an earlier epoch in the current one", () => {
     const w = world()
     w.client.issue("add", "a", 1)
     w.client.flush()
@@ -101,7 +101,7 @@ describe("a replica that follows a change of roster", () => {
     expect(votes(w)).not.toContain("r2 in 2")
   })
 
-  it("ignores what is no next roster: of anybody else, of an epoch that is taken, of too few", () => {
+  it("ignores a roster that is not from an operator, reuses an epoch, or has too few voters", () => {
     const w = world()
     w.put(encodeReconfiguration(second), "replica.r0")
     w.put(encodeReconfiguration(second), "client.operator")
@@ -112,7 +112,7 @@ describe("a replica that follows a change of roster", () => {
     expect(w.replica(r0).status).toMatchObject({ roster: second, malformed: 4 })
   })
 
-  it("is not halted by those who have no vote any more", () => {
+  it("does not count former voters towards a fork", () => {
     const w = world()
     const lie = (from: ReplicaId): void => {
       const [told] = w.replica(from).step({ _tag: "Tick" }, at(1))
@@ -131,8 +131,8 @@ describe("a replica that follows a change of roster", () => {
   })
 })
 
-describe("a client that follows a change of roster", () => {
-  it("is answered by the new voters, where it waited for the old ones", () => {
+describe("after a roster change, a client", () => {
+  it("gets a pending call's result from the new voters", () => {
     const w = world()
     state(w, second)
     const call = w.client.issue("add", "a", 1)
@@ -144,19 +144,19 @@ describe("a client that follows a change of roster", () => {
     expect(value(call)).toBe(2)
   })
 
-  it("opens a session with the new voters at once, where the old ones were to confirm one", () => {
+  it("completes a pending session opening with the new voters immediately", () => {
     const w = new Cluster(byzantine)
     w.restart(r3)
     state(w, second)
     const call = w.client.issue("add", "a", 1)
     w.run([r0, r1, r2, r3])
-    expect(call.settled).toBe(0) // all have answered, in an epoch that the client does not know
+    expect(call.settled).toBe(0) // all replied, but in an epoch unknown to the client
     tell(w, second)
     w.run([r0, r1, r2, r3])
     expect(call.outcome).toMatchObject({ value: 1 })
   })
 
-  it("never adds a vote of one epoch to one of another", () => {
+  it("never combines votes from different epochs", () => {
     const w = world()
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -172,7 +172,7 @@ describe("a client that follows a change of roster", () => {
     if (again === undefined) throw new Error("r3 was asked")
     const step = (from: ReplicaId, bytes: Uint8Array) =>
       w.client.step({ _tag: "Reply", from, bytes, nowMs: w.nowMs })
-    // of one who was removed, in the epoch in which it voted, and in the one in which it does not; of a voter, in the old one
+    // A removed voter in the old and the new epoch, then a current voter in the old epoch.
     step(r2, claimed(again.bytes, r2, 1))
     step(r2, claimed(again.bytes, r2, 2))
     step(r1, claimed(again.bytes, r1, 1))
@@ -182,7 +182,7 @@ describe("a client that follows a change of roster", () => {
     expect(value(call)).toBe(2)
   })
 
-  it("does not believe those who vote in an epoch that it does not know, however many they are", () => {
+  it("ignores any number of votes from an unknown epoch", () => {
     const w = world()
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -198,7 +198,7 @@ describe("a client that follows a change of roster", () => {
     expect(w.seen.refreshes).toBe(1)
   })
 
-  it("asks for the roster less and less often while there is no news, and at once after there was", () => {
+  it("backs off roster refreshes while nothing changes, and resets the backoff after a change", () => {
     const w = world()
     state(w, second)
     w.client.issue("add", "a", 1)
@@ -223,7 +223,7 @@ describe("a client that follows a change of roster", () => {
     expect(w.seen.refreshes).toBe(before + 1)
   })
 
-  it("looks for another roster when nobody answers it", () => {
+  it("refreshes the roster when no replica replies", () => {
     const w = world()
     const call = w.client.issue("add", "a", 1)
     w.run([])
@@ -232,7 +232,7 @@ describe("a client that follows a change of roster", () => {
     expect(w.seen.refreshes).toBeGreaterThan(0)
   })
 
-  it("keeps to the roster that it has where an older one is read", () => {
+  it("ignores a roster older than its own", () => {
     const w = world()
     state(w, second)
     tell(w, second)

@@ -5,12 +5,12 @@ import { LATE_VOTE_MS_MAX, VoterHealth } from "../../../src/modes/state-machine/
 const third = ReplicaId("r2")
 const quorum = { needed: 2, replicas: [ReplicaId("r0"), ReplicaId("r1"), third] }
 
-describe("the margin of votes", () => {
-  it("is unknown before anything was decided", () => {
+describe("the vote margin", () => {
+  it("is unknown before the first decision", () => {
     expect(new VoterHealth().margin(quorum, 0)).toBeUndefined()
   })
 
-  it("counts a voter for as long as its vote may only be late, and again once it comes", () => {
+  it("counts a voter while its vote may only be late, and again once it arrives", () => {
     const owed = new VoterHealth()
     owed.decided([third], 100)
     expect(owed.margin(quorum, 100 + LATE_VOTE_MS_MAX)).toBe(1)
@@ -20,7 +20,7 @@ describe("the margin of votes", () => {
     expect(owed.margin(quorum, 101 + LATE_VOTE_MS_MAX)).toBe(1)
   })
 
-  it("does not count a voter that said something else, until it is right again", () => {
+  it("excludes a dissenting voter until it matches again", () => {
     const owed = new VoterHealth()
     owed.decided([], 0)
     owed.differed(third)
@@ -29,7 +29,7 @@ describe("the margin of votes", () => {
     expect(owed.margin(quorum, 0)).toBe(1)
   })
 
-  it("forgets what it knew of others than those who vote now", () => {
+  it("is reset by clear()", () => {
     const owed = new VoterHealth()
     owed.decided([], 0)
     owed.differed(third)

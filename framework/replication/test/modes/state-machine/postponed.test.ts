@@ -4,7 +4,7 @@ import { byzantine } from "../../counter.ts"
 import { Cluster } from "../../harness/cluster.ts"
 import { LITTLE_ROOM } from "../../harness/sessions.ts"
 
-/** Everything moves, but that no vote on the command of this number arrives. */
+/** Like `Cluster.run`, but drops every vote on the command `number`. */
 function runWithout(w: Cluster, number: number): void {
   w.client.flush()
   do {
@@ -20,11 +20,11 @@ function runWithout(w: Cluster, number: number): void {
   } while (w.network.toLog.length > 0)
 }
 
-it("others are served although a caller asks time after time for what is never decided", () => {
+it("other calls are served while a caller keeps retrying a command that is never decided", () => {
   const w = new Cluster(byzantine, { limits: { deadlineMs: 1000 }, sessionLimits: LITTLE_ROOM })
   w.client.issue("get", "warm")
   w.run()
-  const number = 2 // behind the session and the first command
+  const number = 2 // after the session opening and the first command
   let stuck = w.client.issue("get", "a")
   runWithout(w, number)
   for (let i = 0; i < 25; i++) {

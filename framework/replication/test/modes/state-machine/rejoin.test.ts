@@ -16,12 +16,12 @@ import { byzantine, Counter } from "../../counter.ts"
 import { Cluster } from "../../harness/cluster.ts"
 import { at } from "../../harness/now.ts"
 
-const [r0, r1, r2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId] // three of them
+const [r0, r1, r2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId] // three names above
 const NO_UPGRADE = { number: 0, versions: new Map<string, number>() }
 const group = GroupName("group")
 const partition = Partition(0)
 
-/** A replica that has read nothing yet. */
+/** Returns a replica that has read no entries. */
 function fresh(name: ReplicaId, probation?: Probation): ReplicaProtocol {
   return byzantine.replica({
     group,
@@ -36,7 +36,7 @@ function fresh(name: ReplicaId, probation?: Probation): ReplicaProtocol {
   })
 }
 
-/** r0, which has executed three entries. */
+/** Returns r0 after it has executed three entries. */
 function replica(probation?: Probation): ReplicaProtocol {
   const protocol = fresh(r0, probation)
   attach(protocol, 3)
@@ -63,13 +63,13 @@ function show(protocol: ReplicaProtocol, entries: ReadonlyArray<Entry>): Readonl
   return protocol.step({ _tag: "Entries", entries })
 }
 
-/** A log that shows entry 3 otherwise than it was. */
+/** Reattaches the replica to a log whose entry 3 has changed. */
 function readRewritten(protocol: ReplicaProtocol): ReadonlyArray<ReplicaOutput> {
   attach(protocol, 3)
   return show(protocol, [entry(3, "another entry")])
 }
 
-/** A peer says how far it has executed. */
+/** Delivers a peer's report that it has executed up to `seq`. */
 function report(protocol: ReplicaProtocol, from: ReplicaId, seq: number): ReadonlyArray<ReplicaOutput> {
   const said = {
     group,
@@ -90,7 +90,7 @@ function hear(protocol: ReplicaProtocol, from: ReplicaId, bytes: Uint8Array): Re
   return protocol.step({ _tag: "Peer", from, bytes })
 }
 
-/** What a replica tells its peers of itself. */
+/** Ticks a replica and returns its peer report. */
 function told(protocol: ReplicaProtocol): Uint8Array {
   const ticks = Array.from({ length: 11 }, () => protocol.step({ _tag: "Tick" }, at(1)))
   const tell = ticks.flat().find((output) => output._tag === "SendToPeer")
@@ -102,7 +102,7 @@ function tags(outputs: ReadonlyArray<ReplicaOutput>): ReadonlyArray<string> {
   return outputs.map(({ _tag }) => _tag)
 }
 
-/** r0, after two servers have shown it a log that is not what it was. */
+/** Returns r0 after two servers have shown it a rewritten log. */
 function halted(): ReplicaProtocol {
   const protocol = replica()
   readRewritten(protocol)
@@ -111,8 +111,8 @@ function halted(): ReplicaProtocol {
   return protocol
 }
 
-describe("a replica whose log is not what it was", () => {
-  it("complains, and goes on where another server shows it whole", () => {
+describe("a replica whose log was rewritten", () => {
+  it("reports it, and continues if another server has the intact log", () => {
     const protocol = replica()
     const [complaint] = readRewritten(protocol)
     expect(complaint).toMatchObject({ _tag: "Reattach", complaint: { reason: "log-rewritten", applied: 3 } })
@@ -122,26 +122,26 @@ describe("a replica whose log is not what it was", () => {
     expect(tags(readRewritten(protocol))).toEqual(["Reattach"])
   })
 
-  it("complains once more, where another server has shown it whole meanwhile, though nothing was added to it", () => {
+  it("reports it again instead of halting if a server showed the intact log in between, even with no new entries", () => {
     const protocol = replica()
     readRewritten(protocol)
     attach(protocol, 3)
     read(protocol, 3)
     expect(tags(readRewritten(protocol))).toEqual(["Reattach"])
-    // not where that server has more, which it does not show
+    // Not if that server claims more entries than it delivers.
     attach(protocol, 5)
     read(protocol, 3)
     expect(tags(readRewritten(protocol))).toEqual(["Halt"])
   })
 
-  it("halts where another server shows the same", () => {
+  it("halts if a second server shows the same change", () => {
     const protocol = replica()
     readRewritten(protocol)
     expect(tags(readRewritten(protocol))).toEqual(["Halt"])
     expect(read(protocol, 4)).toEqual([])
   })
 
-  it("begins anew when f+1 voters go on where it halted, and not before", () => {
+  it("rejoins only once f+1 voters advance past its halt", () => {
     const protocol = halted()
     expect(report(protocol, r1, 3)).toEqual([])
     expect(report(protocol, r1, 9)).toEqual([])
@@ -154,13 +154,13 @@ describe("a replica whose log is not what it was", () => {
     expect(report(protocol, r2, 6)).toEqual([])
   })
 
-  it("does not begin anew for f+1 voters who were heard once, or go no further: that may have been under way", () => {
+  it("does not rejoin for f+1 voters that do not advance, because their reports may be stale", () => {
     const protocol = halted()
     const outputs = [r1, r2, r1, r2].flatMap((voter) => report(protocol, voter, 9))
     expect(outputs).toEqual([])
   })
 
-  it("does not begin anew for those who said how far they were before it halted", () => {
+  it("does not count reports from before its halt towards a rejoin", () => {
     const protocol = replica()
     report(protocol, r1, 9)
     report(protocol, r2, 9)
@@ -169,18 +169,18 @@ describe("a replica whose log is not what it was", () => {
     expect(report(protocol, r1, 10)).toEqual([])
   })
 
-  it("stays halted where the whole log is another one, whatever others say", () => {
+  it("stays halted if the log was recreated, regardless of its peers", () => {
     const protocol = replica()
     expect(tags(attach(protocol, 3, "another log"))).toEqual(["Halt"])
     expect([...report(protocol, r1, 9), ...report(protocol, r2, 9)]).toEqual([])
   })
 
-  it("says while it is on probation that it is, to operators who count on its vote", () => {
+  it("reports being on probation, for operators who rely on its vote", () => {
     expect(decodePeerReport(told(replica("open"))).onProbation).toBe(true)
     expect(decodePeerReport(told(replica("passed"))).onProbation).toBe(false)
   })
 
-  it("halts for good the second time, on probation and after it", () => {
+  it("halts permanently the second time, during or after probation", () => {
     for (const probation of ["open", "passed"] as const) {
       const protocol = replica(probation)
       readRewritten(protocol)
@@ -190,19 +190,19 @@ describe("a replica whose log is not what it was", () => {
   })
 })
 
-describe("replicas that know what the log has lost", () => {
-  it("do not all forget it", () => {
-    // f+1 of three have executed (and so answered) entries that the log loses: it goes on without them
+describe("replicas that executed entries which the log lost", () => {
+  it("do not all discard them", () => {
+    // f+1 of three replicas have executed and acknowledged entries that the log then loses.
     const old = Array.from({ length: 10 }, (_, i) => entry(i + 1))
     const next = [...old.slice(0, 8), ...[9, 10, 11, 12, 13].map((seq) => entry(seq, `new ${seq}`))]
     const [a, b, c] = [fresh(r0), fresh(r1), fresh(r2)]
     for (const each of [a, b, c]) attach(each, 10)
     show(a, old.slice(0, 9))
     show(b, old)
-    show(c, old.slice(0, 7)) // it is slow
-    const before = told(b) // under way, slowly
+    show(c, old.slice(0, 7)) // lags behind
+    const before = told(b) // delayed in transit
     const heard: Array<ReplicaOutput> = []
-    // two servers show that to r0, which halts
+    // Two servers show the new log to r0, which halts.
     for (let i = 0; i < 2; i++) {
       attach(a, 12)
       show(a, next.slice(8))
@@ -211,7 +211,7 @@ describe("replicas that know what the log has lost", () => {
     show(c, next.slice(7))
     heard.push(...hear(a, r1, before), ...hear(a, r2, told(c)))
     expect(heard).toEqual([])
-    // r1 notices, and halts as well
+    // r1 also detects the change and halts.
     for (let i = 0; i < 2; i++) {
       attach(b, 13)
       show(b, next.slice(9))
@@ -221,7 +221,7 @@ describe("replicas that know what the log has lost", () => {
     expect(heard).toEqual([])
   })
 
-  it("do not forget it on the word of one other, where they can only crash", () => {
+  it("halt instead of rejoining on one peer's report under the crash fault model", () => {
     const w = new Cluster(stateMachine({ faults: 1, faultModel: "crash" }))
     w.client.issue("add", "a", 1)
     w.run()
@@ -229,7 +229,7 @@ describe("replicas that know what the log has lost", () => {
     w.client.flush()
     w.append()
     w.read(r0)
-    // the server of r1 shows another entry at the same position
+    // r1's server shows a different entry at the same position.
     const last = w.log.entries.at(-1)
     if (last === undefined) throw new Error("the log is empty")
     w.step(r1, { _tag: "Entries", entries: [{ ...last, timeNs: last.timeNs + 1n }] })

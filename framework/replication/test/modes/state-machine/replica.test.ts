@@ -25,7 +25,7 @@ function world(): Cluster {
   return new Cluster(byzantine)
 }
 
-/** A batch of one `add(1)` of actor "a" in the session that entry 1 opened. */
+/** Returns a batch with one `add(1)` on actor "a", in the session opened by entry 1. */
 function add(number: number, settledBelow = 0): Uint8Array {
   const writer = new BatchWriter()
   writer.add("Counter", "add", "a", encodeShared([1]), undefined)
@@ -46,8 +46,8 @@ function entry(seq: number, payload: Uint8Array = Buffer.from("?")): Entry {
   return { seq, timeNs: BigInt(seq), source: `client.${client}`, payload }
 }
 
-describe("a replica of the state machine mode", () => {
-  it("is in the same state whatever pieces the log comes in", () => {
+describe("a state machine replica", () => {
+  it("reaches the same state however the log is split into deliveries", () => {
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 1, max: 5 }), { minLength: 1, maxLength: 20 }), (pieces) => {
         const w = world()
@@ -63,7 +63,7 @@ describe("a replica of the state machine mode", () => {
     )
   })
 
-  it("answers a repeated batch with its first vote, and executes it once", () => {
+  it("replies to a duplicate batch with its first vote, and executes it once", () => {
     const w = opened()
     w.put(add(1))
     w.put(add(1))
@@ -74,7 +74,7 @@ describe("a replica of the state machine mode", () => {
     expect(w.replica(r0).status.executed).toBe(1)
   })
 
-  it("says nothing to a repeated batch that its client settled", () => {
+  it("does not reply to a duplicate batch that its client has settled", () => {
     const w = opened()
     w.put(add(1))
     w.put(add(2, 2))
@@ -86,7 +86,7 @@ describe("a replica of the state machine mode", () => {
     expect(w.replica(r0).status.executed).toBe(2)
   })
 
-  it("refuses a batch of a session that another client opened", () => {
+  it("refuses a batch in another client's session", () => {
     const w = opened()
     const writer = new BatchWriter()
     writer.add("Counter", "add", "a", encodeShared([1]), undefined)
@@ -95,7 +95,7 @@ describe("a replica of the state machine mode", () => {
     expect(w.replica(r0).status.executed).toBe(0)
   })
 
-  it("does not vote on what was in the log before it started, and votes on all that follows", () => {
+  it("votes only on entries appended after it started", () => {
     const w = world()
     w.client.issue("add", "a", 1)
     w.run()
@@ -110,7 +110,7 @@ describe("a replica of the state machine mode", () => {
     expect(w.network.toClient).toHaveLength(1)
   })
 
-  it("repeats its vote for the client that asks, and for nobody else", () => {
+  it("repeats its vote only for the client that owns the session", () => {
     const w = opened()
     w.put(add(1))
     w.read(r0)
@@ -126,7 +126,7 @@ describe("a replica of the state machine mode", () => {
     expect(w.network.toClient).toEqual([vote])
   })
 
-  it("stays up, and counts, when entries and questions are garbage", () => {
+  it("keeps running when entries and requests are malformed", () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 60 }), { maxLength: 20 }), (garbage) => {
         const w = opened()
@@ -141,7 +141,7 @@ describe("a replica of the state machine mode", () => {
     )
   })
 
-  it("answers a batch that names a hundred thousand methods which nobody has, within bounds", () => {
+  it("bounds its reply to a batch of 100,000 unknown methods", () => {
     const w = opened()
     const writer = new BatchWriter()
     for (let i = 0; i < 100_000; i++) writer.add("Nobody", "x".repeat(120), "a", NO_ARGUMENTS, undefined)
@@ -154,7 +154,7 @@ describe("a replica of the state machine mode", () => {
     expect(bytes).toBeLessThan(20_000_000)
   })
 
-  it("ignores what is written in another client's name", () => {
+  it("ignores an entry written under another client's name", () => {
     const w = opened()
     w.put(add(1), "client.mallory")
     w.read(r0)
@@ -164,7 +164,7 @@ describe("a replica of the state machine mode", () => {
     expect(w.replica(r0).status.executed).toBe(1)
   })
 
-  it("ignores a batch with a name that no class can have", () => {
+  it("ignores a batch with an overlong method name", () => {
     const w = opened()
     const writer = new BatchWriter()
     writer.add("Counter", "x".repeat(129), "a", NO_ARGUMENTS, undefined)
@@ -173,7 +173,7 @@ describe("a replica of the state machine mode", () => {
     expect(w.replica(r0).status.malformed).toBe(1)
   })
 
-  it("complains of a gap in the log, once a server has said three times that it holds what it does not deliver, and halts where another one does so, too", () => {
+  it("reports a log gap after three attempts on one server, and halts if a second server has the same gap", () => {
     const w = world()
     w.client.issue("add", "a", 1)
     w.run()
@@ -193,7 +193,7 @@ describe("a replica of the state machine mode", () => {
     expect(w.replica(r0).status.halted?.reason).toBe("log-gap")
   })
 
-  it("that the log's truncation has overtaken asks its peers, and does not take that for a gap", () => {
+  it("that falls behind the log's truncation fetches from its peers instead of reporting a gap", () => {
     const w = world()
     w.client.issue("add", "a", 1)
     w.run()
@@ -212,27 +212,27 @@ describe("a replica of the state machine mode", () => {
     expect(replica.status).toMatchObject({ halted: undefined, from: 5, caughtUp: false })
   })
 
-  it("complains when the log goes back", () => {
+  it("reports a log that goes backwards", () => {
     const w = world()
     w.step(r0, { _tag: "Entries", entries: [entry(1), entry(2), entry(1)] })
     expect(w.seen.halts.map((halt) => halt.report.reason)).toEqual(["log-regression"])
   })
 
-  it("halts when the log was deleted and made again", () => {
+  it("halts if the log was deleted and recreated", () => {
     const w = world()
     const attached = { _tag: "Attached", logId: "another", firstSeq: 1, lastSeq: 9 } as const
     w.step(r0, attached)
     expect(w.seen.halts.map((halt) => halt.report.reason)).toEqual(["log-recreated"])
   })
 
-  it("halts when the log begins after what it executed", () => {
+  it("halts if the log starts after its last executed entry", () => {
     const w = opened()
     const attached = { _tag: "Attached", logId: "log", firstSeq: 5, lastSeq: 9 } as const
     w.step(r0, attached)
     expect(w.seen.halts.map((halt) => halt.report.reason)).toEqual(["log-gap"])
   })
 
-  it("reads its last entry again after each attachment, and goes on when it is unchanged", () => {
+  it("rereads its last entry after each attachment, and continues if it is unchanged", () => {
     const w = opened()
     w.put(add(1))
     w.read(r0)
@@ -244,14 +244,14 @@ describe("a replica of the state machine mode", () => {
     expect(w.replica(r0).status.executed).toBe(2)
   })
 
-  it("complains when its last entry has changed", () => {
+  it("reports a change to its last entry", () => {
     const w = opened()
     w.replica(r0).step({ _tag: "Attached", logId: "log", firstSeq: 1, lastSeq: 1 })
     w.step(r0, { _tag: "Entries", entries: [entry(1)] })
     expect(w.seen.halts.map((halt) => halt.report.reason)).toEqual(["log-rewritten"])
   })
 
-  it("complains when its last entry never comes again, and halts where another server has lost it too", () => {
+  it("reports a missing last entry, and halts if a second server has lost it too", () => {
     const w = opened()
     w.replica(r0).step({ _tag: "Attached", logId: "log", firstSeq: 1, lastSeq: 0 })
     const reattached = []
@@ -267,7 +267,7 @@ describe("a replica of the state machine mode", () => {
     expect(w.seen.halts.map(({ report }) => report.reason)).toEqual(["log-lost-tail", "log-lost-tail"])
   })
 
-  it("does not take a log that is away for a minute for one that lost its tail", () => {
+  it("does not mistake a one-minute log outage for a lost tail", () => {
     const w = opened()
     w.replica(r0).step({ _tag: "Attached", logId: "log", firstSeq: 1, lastSeq: 1 })
     for (let nowMs = 0; nowMs <= 60_000; nowMs += 500) w.step(r0, { _tag: "Tick" }, at(nowMs))
@@ -278,7 +278,7 @@ describe("a replica of the state machine mode", () => {
     expect(w.replica(r0).status.executed).toBe(1)
   })
 
-  it("gives commands a time that never goes back, and randomness of their own, equal on all replicas", () => {
+  it("gives commands a monotonic time and distinct random numbers, equal on all replicas", () => {
     const w = new Cluster(byzantine, { actors: [Clock] })
     const calls: Array<Call> = []
     for (const ms of [50n, 10n, 10n, 60n]) {

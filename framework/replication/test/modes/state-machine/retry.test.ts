@@ -7,7 +7,7 @@ import { crowdOut, FORGETFUL } from "../../harness/sessions.ts"
 
 const [r0, r1, r2, r3] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2"), ReplicaId("r3")]
 
-/** A world whose client has a session, and tells its callers after a second that nothing is decided. */
+/** Returns a cluster whose client has an open session and a 1 s deadline. */
 function opened(): Cluster {
   const w = new Cluster(byzantine, { limits: { deadlineMs: 1000 }, sessionLimits: FORGETFUL })
   w.client.issue("get", "warm")
@@ -15,7 +15,7 @@ function opened(): Cluster {
   return w
 }
 
-/** The caller asks again, time after time, while it is told that nothing is decided. */
+/** Retries up to five times while the call fails with NoQuorum. */
 function retryPatiently(w: Cluster, call: Call, alive = w.names): Call {
   let last = call
   for (let attempt = 0; attempt < 5 && last.error instanceof NoQuorum; attempt++) {
@@ -25,7 +25,7 @@ function retryPatiently(w: Cluster, call: Call, alive = w.names): Call {
   return last
 }
 
-/** So many tenths of a second, in which everything moves. */
+/** Advances time in steps of 100 ms, delivering all messages after each. */
 function pass(w: Cluster, tenths: number, alive = w.names): void {
   w.run(alive)
   for (let i = 0; i < tenths; i++) {
@@ -34,7 +34,7 @@ function pass(w: Cluster, tenths: number, alive = w.names): void {
   }
 }
 
-/** What is issued gets into the log, and replicas execute it. */
+/** Appends the issued calls to the log and lets the replicas execute them. */
 function execute(w: Cluster): void {
   w.client.flush()
   w.append()
@@ -50,7 +50,10 @@ function hear(w: Cluster, messages: ReadonlyArray<Cluster["network"]["toClient"]
   while (w.network.toClient.length > 0) w.vote()
 }
 
-/** A call whose outcome only one replica sends as it is: that message is lost, and the others say that they agree. */
+/**
+ * Makes a call with a large result. The one vote that carries the result is lost; the digest-only votes
+ * arrive.
+ */
 function callWithoutBytes(w: Cluster): Call {
   const call = w.client.issue("text", "a", 100_000)
   execute(w)
@@ -61,8 +64,8 @@ function callWithoutBytes(w: Cluster): Call {
   return call
 }
 
-describe("a caller that asks again", () => {
-  it("is told in the end that nobody knows, where a batch is decided whose bytes nobody keeps any more", () => {
+describe("a retry", () => {
+  it("ends in SessionExpired if the batch is decided but no replica still has its result", () => {
     const w = opened()
     const call = callWithoutBytes(w)
     crowdOut(w)
@@ -73,7 +76,7 @@ describe("a caller that asks again", () => {
     expect(retryPatiently(w, call).error).toBeInstanceOf(SessionExpired)
   })
 
-  it("is told the same where its answer was dropped, because so many came after it in the session", () => {
+  it("ends in SessionExpired if later results in the session displaced its own", () => {
     const w = opened()
     const call = callWithoutBytes(w)
     for (let i = 0; i < FORGETFUL.answersMax + 20; i++) {
@@ -87,7 +90,7 @@ describe("a caller that asks again", () => {
     expect(retryPatiently(w, call).error).toBeInstanceOf(SessionExpired)
   })
 
-  it("is answered although answers came after it for which the session has no room: those commands are postponed until it is", () => {
+  it("gets its result even if later commands fill the session, as those are postponed", () => {
     const w = opened()
     const call = callWithoutBytes(w)
     const others = Array.from({ length: 100 }, () => {
@@ -102,7 +105,7 @@ describe("a caller that asks again", () => {
     for (const one of [call, ...others]) expect(value(retryPatiently(w, one))).toBe("x".repeat(100_000))
   })
 
-  it("gets what was decided late, also after a change of roster", () => {
+  it("gets a result that was decided late, even after a roster change", () => {
     const w = opened()
     const call = w.client.issue("add", "a", 1)
     execute(w)
@@ -111,7 +114,7 @@ describe("a caller that asks again", () => {
     expect(call.error).toBeInstanceOf(NoQuorum)
     w.network.toReplica.length = 0
     hear(w, late)
-    // another call says that it is settled
+    // The next call tells the replicas that the first one is settled.
     const next = w.client.issue("add", "a", 1)
     w.run()
     expect(value(next)).toBe(2)
@@ -126,7 +129,7 @@ describe("a caller that asks again", () => {
     expect(value(retryPatiently(w, call, all))).toBe(1)
   })
 
-  it("gets the outcome of its call, as every other caller of a batch that was decided late does", () => {
+  it("gets its own outcome for each call of a batch that was decided late", () => {
     const w = opened()
     const calls = [w.client.issue("add", "a", 1), w.client.issue("add", "a", 1)] as const
     execute(w)
@@ -141,7 +144,7 @@ describe("a caller that asks again", () => {
     expect(value(second)).toBe(2)
   })
 
-  it("is answered both times where it asks twice", () => {
+  it("is settled both times if it is made twice", () => {
     const w = opened()
     const call = w.client.issue("add", "a", 1)
     execute(w)
@@ -152,11 +155,11 @@ describe("a caller that asks again", () => {
     expect([one.settled, two.settled]).toEqual([1, 1])
   })
 
-  it("does not have sent anew, behind the back of another one, what that one was told nobody knows of", () => {
+  it("does not resend another call of the batch that was reported as undecided", () => {
     const w = opened()
     const calls = [w.client.issue("add", "a", 1), w.client.issue("add", "b", 1)] as const
     w.client.flush()
-    // the session is evicted before the batch gets into the log
+    // The session is evicted before the batch reaches the log.
     crowdOut(w)
     execute(w)
     const late = w.network.toClient.splice(0)
@@ -164,7 +167,7 @@ describe("a caller that asks again", () => {
     for (const call of calls) expect(call.error).toBeInstanceOf(NoQuorum)
     w.network.toReplica.length = 0
     hear(w, late)
-    // the first one is served, if anything is; the other one's caller may have issued it again meanwhile
+    // At most the first call is executed. The second call's caller may already have issued it again.
     w.client.retry(calls[0])
     expect(w.client.retry(calls[1]).error).toBeInstanceOf(SessionExpired)
     const before = w.replica(r0).status.executed
@@ -172,7 +175,7 @@ describe("a caller that asks again", () => {
     expect(w.replica(r0).status.executed - before).toBeLessThanOrEqual(1)
   })
 
-  it("has its time, where the replicas had refused its call because the session was gone", () => {
+  it("gets a new deadline if the replicas refused the call because its session had expired", () => {
     const w = opened()
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
@@ -183,12 +186,12 @@ describe("a caller that asks again", () => {
     w.network.toReplica.length = 0
     hear(w, late)
     const again = w.client.retry(call)
-    w.tick(20) // before the new session is there
+    w.tick(20) // before the new session is open
     w.run()
     expect(value(again)).toBe(1)
   })
 
-  it("has its batch sent to the log once more, not once for each caller of it", () => {
+  it("resends its batch once, not once per call", () => {
     const w = opened()
     const calls = Array.from({ length: 100 }, () => w.client.issue("add", "a", 1))
     w.client.flush()
@@ -204,8 +207,8 @@ describe("a caller that asks again", () => {
   })
 })
 
-describe("the opening of a session", () => {
-  it("succeeds although votes take longer than a second", () => {
+describe("a session opening", () => {
+  it("succeeds even if votes take longer than a second", () => {
     const w = new Cluster(byzantine, { limits: { deadlineMs: 20_000 } })
     const call = w.client.issue("add", "a", 1)
     w.client.flush()

@@ -6,8 +6,8 @@ import { Cluster } from "../../harness/cluster.ts"
 import { runs } from "../../../../core/test/runs.ts"
 
 /**
- * What may happen in any order: the network loses, doubles and reorders, the log confirms or not, one replica is faulty in
- * some way. Then the faults stop, and everybody must be answered, rightly and once.
+ * One step of a schedule: the network loses, duplicates and reorders messages, the log may not acknowledge,
+ * and one replica is faulty. Once the faults stop, every call must get the correct result exactly once.
  */
 const step = fc.oneof(
   { weight: 6, arbitrary: fc.record({ do: fc.constant("call" as const), key: fc.nat(2) }) },
@@ -33,7 +33,7 @@ type Step = typeof step extends fc.Arbitrary<infer Value> ? Value : never
 const builds = { correct: Counter, lying: LyingCounter, throwing: ThrowingCounter }
 
 describe("the state machine mode, under any schedule with one faulty replica", () => {
-  it("answers every call rightly and executes it exactly once", { timeout: 600_000 }, () => {
+  it("returns the correct result for every call and executes it exactly once", { timeout: 600_000 }, () => {
     const fault = fc.record({ replica: fc.nat(2), build: fc.constantFrom("correct", "lying", "throwing") })
     fc.assert(
       fc.property(fc.array(step, { minLength: 20, maxLength: 150 }), fault, (steps, faulty) => {
@@ -90,7 +90,7 @@ function act(w: Cluster, next: Step, calls: Array<Call>, restart: () => void): v
   }
 }
 
-/** The faults stop: whatever is said from now on arrives. */
+/** Ends the faults: delivers every message until the client is idle. */
 function settle(w: Cluster): void {
   for (let round = 0; round < 50 && w.client.protocol.busy; round++) {
     w.run()
@@ -99,7 +99,7 @@ function settle(w: Cluster): void {
   w.run()
 }
 
-/** Every key's answers are 1, 2, 3, … each once, in the order of the log, and correct replicas are equal. */
+/** Checks that each key's results are 1, 2, 3, … in log order, and that the replicas' states are equal. */
 function check(w: Cluster, calls: ReadonlyArray<Call>): void {
   expect(calls.map((call) => call.settled)).toEqual(calls.map(() => 1))
   for (const [key, ofKey] of Map.groupBy(calls, (call) => call.key)) {

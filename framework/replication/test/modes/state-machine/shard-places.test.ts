@@ -69,7 +69,7 @@ function read(protocol: ReplicaProtocol, ...entries: ReadonlyArray<Entry>): Read
   return protocol.step({ _tag: "Entries", entries })
 }
 
-/** So many ticks, half a second apart. */
+/** Runs `count` ticks, 500 ms apart. */
 function ticks(protocol: ReplicaProtocol, count: number): ReadonlyArray<ReplicaOutput> {
   return Array.from({ length: count }, (_, i) => protocol.step({ _tag: "Tick" }, at(i * 500))).flat()
 }
@@ -91,7 +91,7 @@ function attestations(outputs: ReadonlyArray<ReplicaOutput>): ReadonlyArray<Atte
     .filter((envelope) => envelope._tag === "Attestation")
 }
 
-/** Where a checkpoint is taken. */
+/** Builds the position of a checkpoint. */
 function position(seq: number, roster: Roster, versions: ReadonlyMap<string, number> = new Map()) {
   const schema = { number: 0, versions }
   return {
@@ -105,21 +105,21 @@ function position(seq: number, roster: Roster, versions: ReadonlyMap<string, num
   }
 }
 
-describe("shards of replicas whose place has changed", () => {
-  it("are never said to be held of a checkpoint that the replica had no shard of", () => {
+describe("after a change of shard slots, shards", () => {
+  it("are never attested as durable for a checkpoint of which the replica has none", () => {
     const second: Roster = { epoch: Epoch(2), voters: [r0, r1, r3], standbys: [] }
     const protocol = replica({ replica: r3 })
     attach(protocol)
     const outputs = read(protocol, entry(1, encodeSessionOpening({ client, number: 0 })), entry(2, batch(1)))
     const kept = outputs.filter((output) => output._tag === "Persist")
-    expect(kept.map(({ changes }) => changes.rows.size)).toEqual([0]) // it is no voter: it keeps no shard
-    // the roster changes while the disk writes
+    expect(kept.map(({ changes }) => changes.rows.size)).toEqual([0]) // a non-voter stores no shard
+    // The roster changes during the disk write.
     read(protocol, entry(3, encodeReconfiguration(second), OPERATOR))
     const said = attestations([...protocol.step({ _tag: "Persisted", seq: 2 }), ...ticks(protocol, 8)])
     expect(said.filter(({ seq, durable }) => seq === 2 && durable)).toEqual([])
   })
 
-  it("are fetched by replicas that all start again after the second change of voters, with the certificate of the epoch between", () => {
+  it("are fetched after a second roster change and a full restart, using the intermediate epoch's certificate", () => {
     const second: Roster = { epoch: Epoch(2), voters: [r0, r1, r3], standbys: [r2] }
     const third: Roster = { epoch: Epoch(3), voters: [r0, r1, r3], standbys: [] }
     const taken = position(100, second, new Map([["Counter", 1]]))
@@ -145,11 +145,11 @@ describe("shards of replicas whose place has changed", () => {
       ]
       return outputs.filter(({ _tag }) => _tag === "Request")
     }
-    expect(requests(second)).not.toEqual([]) // the group was made in the epoch before
-    expect(requests(first)).not.toEqual([]) // the header on the disk names that epoch all the same
+    expect(requests(second)).not.toEqual([]) // the group was created in the previous epoch
+    expect(requests(first)).not.toEqual([]) // the header on disk still names that epoch
   })
 
-  it("are kept for the place that a replica has since it started again, and no older one in front of them", () => {
+  it("are stored for the replica's slot after a restart, with no stale shard taking precedence", () => {
     const second: Roster = { epoch: Epoch(2), voters: [r3, r0, r1], standbys: [] }
     const id = "actor\0T\0a"
     const index = bucketOf(id)
@@ -162,9 +162,9 @@ describe("shards of replicas whose place has changed", () => {
           else disk.set(row, bytes)
         }
       }
-      // first life: a checkpoint in the first roster
+      // First incarnation: a checkpoint under the first roster.
       write(new CheckpointShards(coding).take(rowsOf("old"), first.voters.indexOf(name)))
-      // second life: it has fetched a checkpoint that was taken in the second roster
+      // Second incarnation: a fetched checkpoint that was taken under the second roster.
       const reference = new Checkpointer()
       reference.gather({ actors: [{ type: "T", key: "a", bytes: Buffer.from("new") }] })
       const { header } = reference.take(position(20, second), -1)
@@ -174,7 +174,7 @@ describe("shards of replicas whose place has changed", () => {
       write(checkpointer.initialShards(checkpoint, second.voters.indexOf(name))?.rows ?? new Map())
       return encodeBucket(disk)
     })
-    // all disks are whole: any two of them restore it
+    // All disks are intact, so any two restore the bucket.
     const wanted = bucketDigest(rowsOf("new"))
     for (const lost of [0, 1, 2])
       expect(new CheckpointShards(coding).restoreBucket(index, wanted, sent.toSpliced(lost, 1))).toEqual(

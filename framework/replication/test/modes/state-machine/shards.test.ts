@@ -7,7 +7,7 @@ import { CheckpointShards } from "../../../src/modes/state-machine/shards.ts"
 
 type Rows = ReadonlyMap<string, Uint8Array | undefined>
 
-/** What replicas keep of one sequence of checkpoints, each on its own disk. */
+/** Each replica's shards of one sequence of checkpoints. */
 class Disks {
   readonly #coding: { readonly data: number; readonly parity: number }
   readonly #replicas: ReadonlyArray<CheckpointShards>
@@ -19,7 +19,7 @@ class Disks {
     this.disks = this.#replicas.map(() => new Map<string, Uint8Array>())
   }
 
-  /** `slots` is the place of each replica. */
+  /** `slots` holds each replica's shard slot. */
   take(changes: Rows, slots: ReadonlyArray<number> = [...this.disks.keys()]): void {
     for (const [i, replica] of this.#replicas.entries())
       for (const [id, bytes] of replica.take(changes, slots[i] ?? -1)) {
@@ -28,7 +28,7 @@ class Disks {
       }
   }
 
-  /** What these replicas keep of a bucket, as they send it. */
+  /** Returns these replicas' shards of a bucket, encoded for transfer. */
   kept(index: number, replicas: ReadonlyArray<number>): ReadonlyArray<Buffer> {
     return replicas.map((i) =>
       encodeBucket(new Map([...(this.disks[i] ?? [])].filter(([id]) => bucketOfRow(id) === index))),
@@ -50,8 +50,8 @@ const rows = fc.dictionary(
   ),
 )
 
-describe("shards of checkpoints", () => {
-  it("restore every bucket from any choice of enough replicas, after any changes", () => {
+describe("checkpoint shards", () => {
+  it("restore every bucket from any sufficient set of replicas, after any changes", () => {
     fc.assert(
       fc.property(
         coding,
@@ -81,7 +81,7 @@ describe("shards of checkpoints", () => {
     )
   })
 
-  it("are found out where they are wrong, as long as there are enough right ones", () => {
+  it("that are corrupt are skipped as long as enough valid ones remain", () => {
     const state = new Map([["actor\0T\0a", Buffer.from("alice")]])
     const index = bucketOf("actor\0T\0a")
     const disks = new Disks({ data: 2, parity: 3 })
@@ -92,7 +92,7 @@ describe("shards of checkpoints", () => {
     expect(disks.restored(index, state, [...lies, ...kept.slice(4)])).toBeUndefined()
   })
 
-  it("take a fraction of what copies take", () => {
+  it("take a fraction of the space of full copies", () => {
     const state = new Map(
       Array.from({ length: 2000 }, (_, i) => [`actor\0T\0${i}`, Buffer.alloc(300, i)] as const),
     )
@@ -103,7 +103,7 @@ describe("shards of checkpoints", () => {
     for (const size of sizes) expect(size).toBeLessThan(whole * 0.36)
   })
 
-  it("are those of another place, all of them, when the replica gets one", () => {
+  it("are all rewritten when a replica's slot changes", () => {
     const state = new Map(
       Array.from({ length: 50 }, (_, i) => [`actor\0T\0${i}`, Buffer.from(`row ${i}`)] as const),
     )
@@ -118,8 +118,8 @@ describe("shards of checkpoints", () => {
   })
 })
 
-describe("a mode whose checkpoints are erasure coded", () => {
-  it("has a shard for each replica, and survives as many losses as it has faults", () => {
+describe("a mode with erasure-coded checkpoints", () => {
+  it("needs one shard per replica and at least `faults` parity shards", () => {
     const checkpoints = erasureCoded({ data: 3, parity: 2 })
     expect(stateMachine({ faults: 2, faultModel: "byzantine", checkpoints }).storage).toBe("shards")
     expect(() => stateMachine({ faults: 1, faultModel: "byzantine", checkpoints })).toThrow(/3 \+ 2 shards/)

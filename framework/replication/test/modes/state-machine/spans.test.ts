@@ -15,7 +15,7 @@ const [r0, r1, r2] = [ReplicaId("r0"), ReplicaId("r1"), ReplicaId("r2")]
 const SAMPLED = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 const UNSAMPLED = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 
-/** A world whose session is open. */
+/** Returns a cluster with an open session. */
 function opened(): Cluster {
   const w = new Cluster(byzantine)
   w.client.issue("get", "warm")
@@ -34,8 +34,8 @@ function returned(result: number): Buffer {
   return writer.take()
 }
 
-describe("a vote on commands that are traced", () => {
-  it("says where its replica tells of each of them, beside what is voted on: replicas with other ids agree", () => {
+describe("a vote on traced commands", () => {
+  it("carries its replica's span ids outside the statement, so votes with different ids match", () => {
     const w = opened()
     const untraced = w.client.issue("add", "a", 1)
     w.client.trace = SAMPLED
@@ -58,7 +58,7 @@ describe("a vote on commands that are traced", () => {
     })
   })
 
-  it("says so as well where it comes late, and differs", () => {
+  it("carries span ids even if it is late and dissents", () => {
     const w = opened()
     w.restart(r2, { actors: [LyingCounter] })
     w.run()
@@ -70,7 +70,7 @@ describe("a vote on commands that are traced", () => {
     expect(w.seen.dissents.map(({ replica, seq }) => [replica, seq])).toEqual([[r2, call.seq]])
   })
 
-  it("differs in the outcomes of some commands, as far as its bytes say so", () => {
+  it("that dissents identifies the differing commands if it carries valid outcomes", () => {
     const w = opened()
     w.restart(r1, { actors: [LyingCounter] })
     w.run()
@@ -91,26 +91,26 @@ describe("a vote on commands that are traced", () => {
     }
     expect(w.seen.dissents.map(({ replica, differing }) => [replica, differing()])).toEqual([
       [r1, [0, 2]],
-      // its bytes do not come, are nonsense, or are others than it votes for
+      // The outcome bytes are missing, malformed, or do not match the vote's digest.
       ...Array.from({ length: 3 }, () => [r1, []]),
     ])
   })
 
-  it("says so again when it is asked for", () => {
+  it("carries the span ids again when it is repeated", () => {
     const w = opened()
     w.client.trace = SAMPLED
     const call = w.client.issue("add", "a", 1)
     w.client.flush()
     w.append()
     for (const name of w.names) w.read(name)
-    w.network.toClient.length = 0 // all of them are lost
+    w.network.toClient.length = 0 // all votes are lost
     w.tick(200)
     w.run()
     expect(value(call)).toBe(1)
     expect(call.decision?.spans.get(r0)).toEqual(new Map([[0, "r0-1"]]))
   })
 
-  it.each([undefined, UNSAMPLED])("has not a byte more where nobody wants to see them: %s", (trace) => {
+  it.each([undefined, UNSAMPLED])("has no extra bytes if the trace is not sampled: %s", (trace) => {
     const w = opened()
     w.client.trace = trace
     w.client.issue("add", "a", 1)
@@ -122,7 +122,7 @@ describe("a vote on commands that are traced", () => {
     expect(message?.bytes[0]).toBe(0x56)
   })
 
-  it("counts whatever it names: commands that there are not, or ids that are none", () => {
+  it("counts even if its spans have unknown commands or invalid ids", () => {
     const w = opened()
     w.client.trace = SAMPLED
     const call = w.client.issue("add", "a", 1)

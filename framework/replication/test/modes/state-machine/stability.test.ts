@@ -7,7 +7,7 @@ const [r0, r1, r2, r3] = ["r0", "r1", "r2", "r3"].map(ReplicaId) as [
   ReplicaId,
   ReplicaId,
   ReplicaId,
-] // four names
+] // four names above
 
 function word(replica: ReplicaId, state: string, seq = 10): Attestation {
   return {
@@ -21,8 +21,8 @@ function word(replica: ReplicaId, state: string, seq = 10): Attestation {
   }
 }
 
-describe("what replicas attest", () => {
-  it("is stable where f+1 voters say the same, and one who has no vote is not one of them", () => {
+describe("an attestation tally", () => {
+  it("marks a checkpoint stable on f+1 matching attestations, ignoring non-voters", () => {
     const stability = new AttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     stability.add(word(r0, "right"))
     stability.add(word(r3, "right"))
@@ -32,14 +32,14 @@ describe("what replicas attest", () => {
     expect(stability.durable?.seq).toBe(10)
   })
 
-  it("counts what a voter says first, and nothing else that it says of the same position", () => {
+  it("counts only a voter's first attestation for a position", () => {
     const stability = new AttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     for (const state of ["wrong", "right"]) stability.add(word(r2, state))
     stability.add(word(r0, "right"))
     expect(stability.stable).toBeUndefined()
   })
 
-  it("does not add up over two rosters: the word of a liar who was removed is forgotten", () => {
+  it("does not combine attestations across rosters, so a removed faulty voter does not count", () => {
     const stability = new AttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     stability.add(word(r2, "wrong"))
     stability.adopt([r0, r1, r3])
@@ -50,7 +50,7 @@ describe("what replicas attest", () => {
     expect(stability.stable?.state).toBe(digest("right"))
   })
 
-  it("stays certified when others vote, and is said again by them", () => {
+  it("keeps a checkpoint certified after a roster change, and takes new attestations for it", () => {
     const stability = new AttestationTally({ votes: 2, holders: 3 }, [r0, r1, r2])
     stability.add(word(r0, "right"))
     stability.add(word(r1, "right"))
@@ -61,7 +61,7 @@ describe("what replicas attest", () => {
     expect(stability.durable?.seq).toBe(10)
   })
 
-  it("counts for the others although one liar attests positions that it made up", () => {
+  it("still counts correct voters while a faulty one attests invented positions", () => {
     const stability = new AttestationTally({ votes: 2, holders: 2 }, [r0, r1, r2])
     for (let seq = 10; seq < 100; seq += 10) {
       stability.add(word(r0, "right", seq))

@@ -6,7 +6,7 @@ it.each([
   ["copies", mode],
   ["shards", sharded],
 ])(
-  "a replica that was started with a later build, on an empty disk, goes on with the right one: %s",
+  "a replica started with a later build on an empty disk recovers with the correct build: %s",
   (_name, of) => {
     const group = new Tallies(of, Tally)
     group.add(1)

@@ -20,7 +20,7 @@ function built(name: string, version = 1): Build {
 }
 const [A, B] = [built("A"), built("B")]
 
-/** A log that a test writes, and what it states. */
+/** A log written by the test, with the tracker that reads it. */
 class Told {
   readonly stated = new ActiveBuildTracker(2, roster)
   seq = 0
@@ -47,7 +47,7 @@ class Told {
     return this.say({ _tag: "Opening" })
   }
 
-  /** Replicas say that they hold the checkpoint at this entry. */
+  /** Appends the replicas' durable attestations of the checkpoint at `seq`. */
   hold(seq: number, ...replicas: ReadonlyArray<ReplicaId>): this {
     const [chain, state] = [digest(Buffer.from("chain")), digest(Buffer.from(`state ${seq}`))]
     for (const replica of replicas)
@@ -60,32 +60,32 @@ class Told {
   }
 }
 
-/** All run A, and answer at once. */
+/** All replicas run build A and may reply immediately. */
 function settled(): Told {
   const log = new Told().runs(r0, A).runs(r1, A).runs(r2, A)
   return log.hold(3, r0, r1)
 }
 
-describe("which build executes", () => {
-  it("is stated once all voters run one, and each knows that the others have said so", () => {
+describe("the active build", () => {
+  it("is set once all voters run it and each has seen the others' announcements", () => {
     const log = new Told().runs(r0, A, { knowsAll: false }).runs(r1, A).runs(r2, A)
     expect(log.build).toBeUndefined()
     expect(log.runs(r0, A).stated.statement).toMatchObject({ build: A, since: 0, at: 4 })
   })
 
-  it("is the same while too few run another one", () => {
+  it("stays the same while too few replicas run another build", () => {
     const log = settled().runs(r0, B).call().hold(5, r1, r2)
     expect(log.build).toBe(A.digest)
   })
 
-  it("is another one as soon as f+1 run it, from the last checkpoint on that f+1 hold", () => {
+  it("changes once f+1 replicas run another build, starting at the last checkpoint that f+1 hold", () => {
     const log = settled().call()
     log.runs(r0, B).hold(log.seq, r1, r2)
     const certified = log.seq - 2
     expect(log.call().runs(r1, B).stated.statement).toMatchObject({ build: B, since: certified, at: log.seq })
   })
 
-  it("stays while callers may know of what too few can vouch for, until an operator gives that up", () => {
+  it("stays while clients may have seen uncertified results, until an operator waives them", () => {
     const log = settled().call()
     const answered = log.seq
     log.runs(r0, B).runs(r1, B).runs(r2, B)
@@ -96,7 +96,7 @@ describe("which build executes", () => {
     expect(log.stated.statement).toMatchObject({ build: B, since: 3 })
   })
 
-  it("is never one with an earlier version of a class", () => {
+  it("never changes to a build with an earlier class version", () => {
     const later = built("later", 2)
     const log = new Told().runs(r0, later).runs(r1, later).runs(r2, later).hold(3, r0, r1)
     log.runs(r0, A).hold(log.seq, r1, r2).runs(r1, A).runs(r2, A)
@@ -104,13 +104,13 @@ describe("which build executes", () => {
   })
 })
 
-describe("an answer", () => {
-  it("is told at once while all run one build", () => {
+describe("a reply", () => {
+  it("is sent immediately while all replicas run the same build", () => {
     const log = settled().call()
     expect(log.stated.mayAnswer(log.seq)).toBe(true)
   })
 
-  it("waits for a checkpoint that f+1 replicas hold while one runs another build, or ends", () => {
+  it("waits for a checkpoint held by f+1 replicas while one runs another build or is leaving", () => {
     for (const word of [{ build: B }, { isLeaving: true }]) {
       const log = settled().runs(r0, A, word)
       const marked = log.seq
@@ -125,7 +125,7 @@ describe("an answer", () => {
     }
   })
 
-  it("of what another build has made of the log counts for nothing", () => {
+  it("is not released by an attestation from another build", () => {
     const log = settled().runs(r0, B)
     const call = log.call().seq
     expect(log.hold(call, r0, r1).stated.mayAnswer(call)).toBe(false)
@@ -133,7 +133,7 @@ describe("an answer", () => {
 })
 
 describe("a replica", () => {
-  it("may end once others can vouch for all that was answered, and have read that it goes", () => {
+  it("may leave once the others have certified all replies and read its leave announcement", () => {
     const log = settled().call()
     expect(log.stated.mayLeave(r0)).toBe(false)
     log.runs(r0, A, { isLeaving: true })
@@ -141,7 +141,7 @@ describe("a replica", () => {
     expect(log.hold(log.seq, r1, r2).stated.mayLeave(r0)).toBe(true)
   })
 
-  it("is believed by its later life, whatever of the earlier one comes late", () => {
+  it("keeps its latest announcement when one from an earlier incarnation arrives late", () => {
     const log = settled().runs(r0, B)
     log.runs(r0, A, { isLeaving: true, seen: 1 })
     expect(log.stated.announcementOf(r0)).toMatchObject({ build: B, isLeaving: false })
@@ -163,7 +163,7 @@ const step = fc.oneof(
   }),
 )
 
-it("whoever begins with a checkpoint comes to the same as who has read everything", () => {
+it("a tracker restored from a checkpoint matches one that read the whole log", () => {
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 60 }), fc.nat(60), (steps, cut) => {
       const log = settled()

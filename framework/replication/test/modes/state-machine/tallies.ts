@@ -19,17 +19,20 @@ import type { Node } from "../../harness/node.ts"
 import { at } from "../../harness/now.ts"
 
 const client = ClientId("someone")
-/** Time enough for a request that led to nothing to be made again. */
+/** Long enough for an unanswered request to be retried. */
 const SETTLED_MS = 6000
 
-/** What a replica's vote says. */
+/** The content of a replica's vote. */
 interface Said {
   readonly replica: ReplicaId
   readonly number: number
   readonly value: unknown
 }
 
-/** Replicas that tally and take checkpoints, and a client that writes its batches itself and believes nobody: what each replica answers can be seen. */
+/**
+ * A cluster of `Tally` replicas that take checkpoints. Tests append batches directly and inspect each
+ * replica's vote.
+ */
 export class Tallies extends Cluster {
   readonly commands: Array<{ readonly seq: number; readonly number: number; readonly amount: number }> = []
   readonly #session: SessionId
@@ -49,7 +52,7 @@ export class Tallies extends Cluster {
     return member
   }
 
-  /** A batch of one command gets into the log: its number. */
+  /** Appends a batch with one command and returns the command's number. */
   add(amount: number): number {
     const writer = new BatchWriter()
     const number = this.commands.length + 1
@@ -59,12 +62,12 @@ export class Tallies extends Cluster {
     return number
   }
 
-  /** An operator, or whoever is named, states what version the tally has. */
+  /** Appends a schema with this `Tally` version, from `source` (default: the operator). */
   state(number: number, version: number, source?: string): number {
     return this.put(encodeUpgrade({ number, versions: new Map([["Tally", version]]) }), source)
   }
 
-  /** Everything moves until nothing is left to move, nor to be asked again. */
+  /** Delivers all messages, including retries. */
   settle(members = this.members): void {
     this.advance(
       SETTLED_MS,
@@ -72,14 +75,14 @@ export class Tallies extends Cluster {
     )
   }
 
-  /** Time passes for one replica, and what is under way to it arrives. */
+  /** Advances time by 500 ms, then delivers one replica's inbox and ticks it. */
   pass(member: Node): void {
     this.nowMs += 500
     member.hear()
     member.step({ _tag: "Tick" }, at(this.nowMs))
   }
 
-  /** The client asks a replica for its vote on a batch once more. */
+  /** Asks a replica to repeat its vote on a batch. */
   inquire(member: Node, number: number): void {
     member.step({
       _tag: "Message",
@@ -87,7 +90,7 @@ export class Tallies extends Cluster {
     })
   }
 
-  /** All votes that anybody ever cast. */
+  /** All votes cast so far. */
   get said(): ReadonlyArray<Said> {
     return this.seen.sent.flatMap(({ from, bytes }) => {
       const vote = decodeVote(bytes)
@@ -99,24 +102,24 @@ export class Tallies extends Cluster {
     })
   }
 
-  /** What votes said of a batch. */
+  /** Lists the votes on a batch as "replica: value". */
   answers(number: number): ReadonlyArray<string> {
     return this.said
       .filter((said) => said.number === number)
       .map(({ replica, value }) => `${replica}: ${String(value)}`)
   }
 
-  /** Why a replica has not gone on. */
+  /** Lists the reasons that a replica gave for waiting. */
   waitsOf({ name }: Node): ReadonlyArray<string> {
     return this.seen.waits.flatMap(({ replica, detail }) => (replica === name ? [detail] : []))
   }
 
-  /** Why replicas have halted. */
+  /** The reasons for all halts. */
   get halted(): ReadonlyArray<string> {
     return this.seen.halts.flatMap(({ does, report }) => (does === "Halt" ? [report.reason] : []))
   }
 
-  /** How many replicas attest in the log that their disks hold a checkpoint at this position. */
+  /** Counts the replicas that attest a durable checkpoint at `seq`. */
   holders(seq: number): number {
     const holders = new Set<string>()
     for (const { payload, source } of this.log.entries) {
@@ -127,7 +130,7 @@ export class Tallies extends Cluster {
   }
 }
 
-/** The schema that the newest checkpoint on a disk was taken with. */
+/** Returns the schema of the newest checkpoint on a node's disk. */
 export function keptSchema({ disk }: Node): unknown {
   const { newest } = disk.checkpoints
   if (newest === undefined) return undefined

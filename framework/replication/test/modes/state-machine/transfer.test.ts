@@ -22,12 +22,12 @@ import { describe, expect, it } from "vitest"
 import { SchemaTracker } from "../../../src/modes/state-machine/schema-tracker.ts"
 import { type TransferRequestOutput, StateTransfer } from "../../../src/modes/state-machine/state-transfer.ts"
 
-const [r0, r1, r2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId] // three of them
+const [r0, r1, r2] = ["r0", "r1", "r2"].map(ReplicaId) as [ReplicaId, ReplicaId, ReplicaId] // three names above
 const roster = { epoch: Epoch(1), voters: [r0, r1, r2], standbys: [] }
 const schema = { number: 0, versions: new Map() }
 const CHAIN = digest("chain")
 
-/** The checkpoints of one peer, in memory. */
+/** One peer's checkpoints, in memory. */
 class Shelves implements TransferSource {
   readonly #checkpoints = new Map<number, ReadonlyMap<number, ReadonlyMap<string, Uint8Array>>>()
 
@@ -66,7 +66,7 @@ function rowsOf(count: number, text: string): ReadonlyMap<string, Uint8Array> {
   return new Map(Array.from({ length: count }, (_, i) => [`actor\0T\0${i}`, Buffer.from(`${text} ${i}`)]))
 }
 
-/** What these replicas attest of a checkpoint, as the log holds it. */
+/** Returns log entries with these replicas' attestations of a checkpoint. */
 function attested(
   library: TransferSource,
   seq: number,
@@ -89,7 +89,7 @@ function attested(
   }))
 }
 
-/** A replica that fetches, and the peers that it asks; `distort` is what becomes of their answers. */
+/** A fetching replica and its peers. `distort` alters the peers' replies. */
 class Fetching {
   readonly transfer = new StateTransfer({
     from: 1,
@@ -114,7 +114,7 @@ class Fetching {
     this.#distort = distort
   }
 
-  /** Ticks until the checkpoint is there, or for so long. */
+  /** Ticks until the checkpoint is complete, at most `ticks` times. */
   run(ticks: number): ReadonlyMap<string, Uint8Array> | undefined {
     for (let left = ticks; left > 0 && this.transfer.complete === undefined; left--)
       this.#ask(this.transfer.tick())
@@ -150,7 +150,7 @@ describe("a replica that fetches a checkpoint", () => {
     expect(fetching.run(10)).toEqual(rows)
   })
 
-  it("says after a while that the log offers no checkpoint, and no longer once it does", () => {
+  it("reports after a delay that the log offers no checkpoint, and clears the report once it does", () => {
     const fetching = new Fetching(new Map([[r0, library]]))
     fetching.run(19)
     expect(fetching.transfer.waitReason).toBeUndefined()
@@ -161,7 +161,7 @@ describe("a replica that fetches a checkpoint", () => {
     expect(fetching.transfer.waitReason).toBeUndefined()
   })
 
-  it("gets a row that no message can hold, piece by piece, and goes on where an answer broke off", () => {
+  it("gets a row larger than a message in pieces, and resumes after a partial reply", () => {
     const large = new Map([...rows, ["actor\0T\0large", Buffer.alloc(9_000_000, "x")]])
     const holder = new Shelves().add(7, large)
     let pieces = 0
@@ -170,12 +170,12 @@ describe("a replica that fetches a checkpoint", () => {
       return [answer]
     })
     fetching.transfer.read(attested(holder, 7, [r0, r1]))
-    // all of it, but not byte by byte
+    // Compare digests instead of every byte.
     expect(bucketDigest(fetching.run(10) ?? new Map())).toBe(bucketDigest(large))
     expect(pieces).toBe(Math.ceil(9_000_000 / (256 * 1024)))
   })
 
-  it("asks another peer where one has no such checkpoint, sends nothing, or lies", () => {
+  it("tries another peer if one is missing the checkpoint, is silent, or sends wrong data", () => {
     const forged = new Shelves().add(7, rowsOf(500, "forged"))
     const damaging = (from: ReplicaId, answer: TransferReply): ReadonlyArray<TransferReply> =>
       from === r0 && answer._tag === "Piece"
@@ -202,7 +202,7 @@ describe("a replica that fetches a checkpoint", () => {
     }
   })
 
-  it("does not fetch again what it has, when the checkpoint that it wants is another one", () => {
+  it("reuses fetched buckets when it switches to a newer checkpoint", () => {
     const changed = new Map([...rows, ["actor\0T\0new", Buffer.from("new")]])
     const both = new Shelves().add(7, rows).add(9, changed)
     let dropped = 0
@@ -218,12 +218,12 @@ describe("a replica that fetches a checkpoint", () => {
     expect(new Set(wanted.map(({ index }) => index)).size).toBeLessThan(200)
   })
 
-  it("does not take a checkpoint after which the log does not go on", () => {
+  it("skips a checkpoint if the log no longer has the entries after it", () => {
     const fetching = new Fetching(new Map([[r0, library]]))
     fetching.transfer.read(attested(library, 7, [r0, r1]))
     fetching.transfer.attached(20, roster, undefined)
     expect(fetching.run(20)).toBeUndefined()
-    // what replicas attest later is taken, although too few of them hold it yet
+    // A later attested checkpoint is used even though too few replicas have persisted it yet.
     const later = new Shelves().add(25, rows)
     const again = new Fetching(new Map([[r0, later]]))
     again.transfer.attached(20, roster, undefined)
@@ -238,11 +238,11 @@ describe("a replica that fetches a checkpoint", () => {
     ["does not count where nobody knows where that was", 2, undefined, false],
     ["does not count where the log no longer holds that: others may have voted where it begins", 2, 6, false],
     ["does not count where another one came between", 3, 10, false],
-  ])("begins with the copied roster; the one before, which it knows, %s", (_, epoch, since, counts) => {
+  ])("starts with the copied roster; the known previous roster %s", (_, epoch, since, counts) => {
     const fetching = new Fetching(new Map([[r0, library]]))
     const next = { epoch: Epoch(epoch), voters: [r2], standbys: [r0] }
     fetching.transfer.attached(7, next, since)
-    fetching.transfer.read(attested(library, 7, [r0, r1])) // the second one is entry 9
+    fetching.transfer.read(attested(library, 7, [r0, r1])) // the second attestation is entry 9
     expect(fetching.run(20)).toEqual(counts ? rows : undefined)
   })
 })

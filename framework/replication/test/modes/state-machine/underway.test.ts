@@ -34,7 +34,9 @@ const OPTIONS = {
   determinism: "guarded",
 } as const
 
-/** A replica that takes so many rows of a checkpoint at a time. One is due after every second batch, or so many. */
+/**
+ * Returns a replica that checkpoints `checkpointRows` rows per step, every `checkpointEveryBatches` batches.
+ */
 function replica(
   checkpointRows?: number,
   checkpointEveryBatches = 2,
@@ -55,7 +57,7 @@ function entry(seq: number, payload: Uint8Array, source = `client.${client}`): E
   return { seq, timeNs: BigInt(seq), source, payload }
 }
 
-/** A command for each of so many actors. */
+/** Returns a batch with one command for each of `actors` actors. */
 function batch(seq: number, actors = ACTORS): Entry {
   const writer = new BatchWriter()
   for (let i = 0; i < actors; i++) writer.add("Counter", "add", `key ${i}`, encodeShared([1]), undefined)
@@ -77,22 +79,22 @@ const tags = (outputs: ReadonlyArray<ReplicaOutput>): ReadonlyArray<string> =>
 const kept = (outputs: ReadonlyArray<ReplicaOutput>) =>
   outputs.flatMap((output) => (output._tag === "Persist" ? [output.changes] : []))
 
-/** Entries with a command for each actor. */
+/** Returns the entries `from` to `to`, each with a command for every actor. */
 const batches = (from: number, to: number): ReadonlyArray<Entry> =>
   Array.from({ length: to - from + 1 }, (_, i) => batch(from + i))
 
-/** What a replica that takes it at once says of a checkpoint after five batches. */
+/** Returns the reference checkpoint after five batches, taken in one step. */
 function atOnce() {
   const [changes] = kept(read(replica(undefined, 5), ...batches(2, 6)))
   if (changes === undefined) throw new Error("a checkpoint was due")
   return changes
 }
 
-describe("a checkpoint of more rows than are taken at a time", () => {
-  it("is taken while commands go on, and is the one of its position", () => {
+describe("an incremental checkpoint", () => {
+  it("is taken while commands continue, and reflects the state at its position", () => {
     const protocol = replica(3, 5)
     expect(tags(read(protocol, ...batches(2, 6)))).toEqual(["Continue"])
-    // one that is under way does not hold back votes, and time is asked for once
+    // A checkpoint in progress does not delay votes, and `Continue` is requested only once.
     expect(read(protocol, batch(7, 1)).map(({ _tag }) => _tag)).toEqual(["Send"])
     expect(tags(goOn(protocol))).toEqual(["Continue"])
     const last = goOn(protocol)
@@ -104,15 +106,15 @@ describe("a checkpoint of more rows than are taken at a time", () => {
     expect(goOn(protocol)).toEqual([])
   })
 
-  it("is complete before the next one is due, although hardly anything is called", () => {
+  it("is completed by the time the next one is due, even with few commands", () => {
     const protocol = replica(1, 5)
     read(protocol, ...batches(2, 6))
-    // ten rows, one of which was taken at once: two with each of five batches
+    // Ten rows: one is taken immediately, then two with each of five batches.
     const outputs = [7, 8, 9, 10, 11].map((seq) => tags(read(protocol, batch(seq, 1))))
     expect(outputs).toEqual([[], [], [], [], ["Persist", "Attest", "Persist", "Attest"]])
   })
 
-  /** The attestations of two others, as the next entries of the log. */
+  /** Returns two peers' attestations as the next log entries. */
   function attested(by: ReplicaProtocol, seq: number, state: Digest): ReadonlyArray<Entry> {
     const { chain } = by.status
     return ["r1", "r2"].map((name, i) => {
@@ -121,7 +123,7 @@ describe("a checkpoint of more rows than are taken at a time", () => {
     })
   }
 
-  it("is compared with what others attested of it before it was complete", () => {
+  it("is compared with attestations that arrived before it was complete", () => {
     const { seq, state } = atOnce()
     const onProbation = replica(4, 5, { probation: "open" })
     read(onProbation, ...batches(2, seq))
@@ -134,11 +136,11 @@ describe("a checkpoint of more rows than are taken at a time", () => {
     const outputs = goOn(wrong)
     expect(tags(outputs)).toEqual(["Persist", "Attest", "Rejoin"])
     expect(outputs.at(-1)).toMatchObject({ report: { reason: "state-diverged" } })
-    // it votes on nothing more
+    // The replica casts no more votes.
     expect(read(wrong, batch(seq + 3))).toEqual([])
   })
 
-  it("is taken at once at an upgrade, after which nothing may come", () => {
+  it("is completed immediately at an upgrade, because no more entries may follow", () => {
     const protocol = replica(1)
     const upgrade = (seq: number, number: number, version: number): Entry =>
       entry(seq, encodeUpgrade({ number, versions: new Map([["Counter", version]]) }), OPERATOR)
@@ -148,20 +150,20 @@ describe("a checkpoint of more rows than are taken at a time", () => {
   })
 })
 
-describe("a checkpoint that is due because of the bytes of entries", () => {
-  /** What an entry counts. */
+describe("a checkpoint triggered by log bytes", () => {
+  /** The bytes counted for an entry. */
   const sizeOf = ({ payload, source }: Entry): number => payload.length + source.length + 48
   const size = sizeOf(batch(2))
 
-  it("is taken at the entry with which there are as many, however few batches they are", () => {
+  it("is taken at the entry that reaches the threshold, regardless of the batch count", () => {
     const protocol = replica(undefined, 1000, { checkpointEveryBytes: 3 * size })
     expect(kept(read(protocol, ...batches(2, 9))).map(({ seq }) => seq)).toEqual([4, 7])
     const almost = replica(undefined, 1000, { checkpointEveryBytes: 3 * size + 1 })
-    // the first one counts the opening of the session, too
+    // The first checkpoint also counts the session opening.
     expect(kept(read(almost, ...batches(2, 9))).map(({ seq }) => seq)).toEqual([4, 8])
   })
 
-  it("is taken at garbage, which takes room in the log as well, and not because of what was attested of the last one", () => {
+  it("counts malformed entries, which also fill the log, but not attestations", () => {
     const garbage = (seq: number): Entry => entry(seq, Buffer.alloc(size))
     const protocol = replica(undefined, 1000, { checkpointEveryBytes: 3 * size })
     expect(kept(read(protocol, garbage(2), garbage(3), garbage(4))).map(({ seq }) => seq)).toEqual([4])
@@ -172,12 +174,12 @@ describe("a checkpoint that is due because of the bytes of entries", () => {
     expect(kept(read(protocol, ...attested))).toEqual([])
   })
 
-  it("is not due where there was another one meanwhile", () => {
+  it("is not due if another checkpoint was taken in between", () => {
     const protocol = replica(undefined, 2, { checkpointEveryBytes: 3 * size })
     expect(kept(read(protocol, ...batches(2, 9))).map(({ seq }) => seq)).toEqual([3, 5, 7, 9])
   })
 
-  it("is counted by a replica that begins at a checkpoint as by one that was there before", () => {
+  it("is at the same position on a replica that started from a checkpoint", () => {
     const options = { checkpointEveryBytes: 3 * size }
     const [first] = kept(read(replica(undefined, 1000, options), ...batches(2, 4)))
     if (first === undefined) throw new Error("a checkpoint was due")
@@ -190,7 +192,7 @@ describe("a checkpoint that is due because of the bytes of entries", () => {
     expect(kept(read(later, ...batches(4, 9))).map(({ seq }) => seq)).toEqual([7])
   })
 
-  it("is counted likewise by one that begins at the checkpoint of an upgrade, whose entry is not read again", () => {
+  it("is at the same position on a replica that started from an upgrade's checkpoint and skips that entry", () => {
     const options = { checkpointEveryBytes: 3 * size }
     const upgrade = entry(2, encodeUpgrade({ number: 1, versions: new Map([["Counter", 1]]) }), OPERATOR)
     const protocol = replica(undefined, 1000, options)
@@ -206,7 +208,7 @@ describe("a checkpoint that is due because of the bytes of entries", () => {
     expect(kept(read(later, upgrade, ...small)).map(({ seq }) => seq)).toEqual(taken)
   })
 
-  it("is complete before the next one is due, although hardly anything is called", () => {
+  it("is completed by the time the next one is due, even with few commands", () => {
     const protocol = replica(1, 1000, { checkpointEveryBytes: 3 * size })
     read(protocol, ...batches(2, 4))
     const small = sizeOf(batch(5, 1))

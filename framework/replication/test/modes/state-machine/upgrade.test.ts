@@ -6,7 +6,7 @@ import { keptSchema, Tallies } from "./tallies.ts"
 import { mode, sharded, Tally, TallyOfHundredths, TallyOfTenths } from "../../tally.ts"
 import { runs } from "../../../../core/test/runs.ts"
 
-/** Three replicas of version 1, which the log has said, and a command that all of them have executed. */
+/** Three replicas at version 1, which is recorded in the log. All have executed one command. */
 function fleet(of = mode): Tallies {
   const group = new Tallies(of, Tally)
   group.state(1, 1)
@@ -15,7 +15,7 @@ function fleet(of = mode): Tallies {
   return group
 }
 
-/** The log states version 2, and all replicas have come to that entry, and hold their checkpoints of it. */
+/** The log records version 2. All replicas have stopped at that entry and persisted its checkpoint. */
 function stopped(of = mode): { readonly group: Tallies; readonly seq: number } {
   const group = fleet(of)
   const seq = group.state(2, 2)
@@ -23,7 +23,7 @@ function stopped(of = mode): { readonly group: Tallies; readonly seq: number } {
   return { group, seq }
 }
 
-/** All are started with the new build, and a command more is executed: what they answer. */
+/** Restarts all replicas with the new build, executes one more command, and returns their votes. */
 function goesOn(group: Tallies): ReadonlySet<string> {
   for (const member of group.members) member.restart(TallyOfTenths)
   const number = group.add(1)
@@ -32,11 +32,11 @@ function goesOn(group: Tallies): ReadonlySet<string> {
   return new Set(group.answers(number))
 }
 
-/** What they should answer, where one command was executed before. */
+/** The expected votes from `goesOn` after one earlier command. */
 const all = new Set(["r0", "r1", "r2"].map((name) => `${name}: 11 tenths, 1 added`))
 
-describe("a replica whose build is older than what the log states", () => {
-  it("executes nothing after that entry, whatever comes", () => {
+describe("a replica whose build is older than the log's schema", () => {
+  it("executes nothing after the upgrade entry", () => {
     const { group, seq } = stopped()
     const number = group.add(1)
     group.settle()
@@ -47,7 +47,7 @@ describe("a replica whose build is older than what the log states", () => {
     expect(group.answers(number)).toEqual([])
   })
 
-  it("says why, once, and is not halted", () => {
+  it("reports the reason once and does not halt", () => {
     const { group, seq } = stopped()
     group.settle()
     const why = `entry ${seq} says that Tally has version 2, and this build has version 1: start the build that has it`
@@ -58,7 +58,7 @@ describe("a replica whose build is older than what the log states", () => {
     expect(group.halted).toEqual([])
   })
 
-  it("has taken a checkpoint at exactly that entry, and attests that its disk holds it", () => {
+  it("takes a checkpoint at exactly that entry and attests it as durable", () => {
     const { group, seq } = stopped()
     for (const member of group.members)
       expect(keptSchema(member)).toEqual({ seq, since: seq, number: 2, versions: { Tally: 2 } })
@@ -66,14 +66,14 @@ describe("a replica whose build is older than what the log states", () => {
     expect(group.member(0).protocol?.status.durable).toBe(seq)
   })
 
-  it("attests it when it is started again, although it was killed before it could", () => {
+  it("attests the checkpoint after a restart if it was killed before attesting", () => {
     const group = fleet()
     const seq = group.state(2, 2)
     for (const member of group.members) {
       member.read()
       member.sync()
     }
-    group.log.entries.length = seq // what they attested never reached the log
+    group.log.entries.length = seq // their attestations never reached the log
     for (const member of group.members) member.restart()
     group.settle()
     expect(group.holders(seq)).toBe(3)
@@ -83,28 +83,25 @@ describe("a replica whose build is older than what the log states", () => {
   it.each([
     ["copies", mode],
     ["shards", sharded],
-  ])(
-    "fetches it where its disk is lost and the log begins later, and holds it for the new build: %s",
-    (_, of) => {
-      const group = fleet(of)
-      const seq = group.state(2, 2)
-      group.settle([group.member(0), group.member(2)])
-      group.log.firstSeq = seq
-      group.member(1).lose()
-      group.member(1).restart()
-      expect(group.holders(seq)).toBe(2)
-      group.settle()
-      expect(group.member(1).protocol?.status).toMatchObject({ applied: seq, executed: 0, halted: undefined })
-      expect(group.waitsOf(group.member(1)).at(-1)).toMatch(/start the build that has it$/)
-      expect(keptSchema(group.member(1))).toMatchObject({ seq, since: seq, number: 2 })
-      expect(group.holders(seq)).toBe(3)
-      // so that another one may lose its disk
-      group.member(0).lose()
-      expect(goesOn(group)).toEqual(all)
-    },
-  )
+  ])("fetches the checkpoint for the new build after a disk loss and log truncation: %s", (_, of) => {
+    const group = fleet(of)
+    const seq = group.state(2, 2)
+    group.settle([group.member(0), group.member(2)])
+    group.log.firstSeq = seq
+    group.member(1).lose()
+    group.member(1).restart()
+    expect(group.holders(seq)).toBe(2)
+    group.settle()
+    expect(group.member(1).protocol?.status).toMatchObject({ applied: seq, executed: 0, halted: undefined })
+    expect(group.waitsOf(group.member(1)).at(-1)).toMatch(/start the build that has it$/)
+    expect(keptSchema(group.member(1))).toMatchObject({ seq, since: seq, number: 2 })
+    expect(group.holders(seq)).toBe(3)
+    // Now another replica can lose its disk.
+    group.member(0).lose()
+    expect(goesOn(group)).toEqual(all)
+  })
 
-  it("waits where its disk is lost, and peers hold none but later ones", () => {
+  it("waits after a disk loss if its peers hold only later checkpoints", () => {
     const { group, seq } = stopped()
     for (const index of [0, 2]) group.member(index).restart(TallyOfTenths)
     for (let i = 0; i < 6; i++) group.add(1)
@@ -120,7 +117,7 @@ describe("a replica whose build is older than what the log states", () => {
     expect(group.member(1).protocol?.status).toMatchObject({ waits: undefined, caughtUp: true })
   })
 
-  it("keeps it again where its disk did not take it: no later one would make up for that", () => {
+  it("retries a failed write of the checkpoint, because no later one will replace it", () => {
     const group = fleet()
     const seq = group.state(2, 2)
     for (const member of group.members) {
@@ -132,14 +129,14 @@ describe("a replica whose build is older than what the log states", () => {
     expect(group.holders(seq)).toBe(3)
   })
 
-  it("goes on answering for what it has executed", () => {
+  it("still repeats its votes on batches that it executed", () => {
     const { group } = stopped()
     const before = group.said.length
     group.inquire(group.member(2), 1)
     expect(group.said.slice(before)).toEqual([{ replica: "r2", number: 1, value: "1" }])
   })
 
-  it("follows who votes, so that what it attests counts", () => {
+  it("follows roster changes, so that its attestations count", () => {
     const group = fleet()
     const seq = group.state(2, 2)
     const voters = group.members.map(({ name }) => name)
@@ -148,7 +145,7 @@ describe("a replica whose build is older than what the log states", () => {
     expect(group.member(0).protocol?.status).toMatchObject({ durable: seq, roster: { epoch: 2 } })
   })
 
-  it("does not start with a checkpoint that was taken later, and leaves it as it is", () => {
+  it("refuses to start from a later checkpoint, and leaves it unchanged", () => {
     const { group } = stopped()
     for (const member of group.members) member.restart(TallyOfTenths)
     for (let i = 0; i < 3; i++) group.add(1)
@@ -161,7 +158,7 @@ describe("a replica whose build is older than what the log states", () => {
     expect(keptSchema(group.member(0))).toEqual(kept)
   })
 
-  it("halts in a group that takes no checkpoints: no other build could go on", () => {
+  it("halts in a group without checkpoints, because no other build could continue", () => {
     const group = new Tallies(mode, Tally, { checkpoints: "none" })
     group.state(1, 1)
     group.state(2, 2)
@@ -170,8 +167,8 @@ describe("a replica whose build is older than what the log states", () => {
   })
 })
 
-describe("a replica of the new build", () => {
-  it("begins with the checkpoint at the upgrade, and executes everything after it", () => {
+describe("a replica with the new build", () => {
+  it("starts from the upgrade's checkpoint and executes everything after it", () => {
     const { group, seq } = stopped()
     const number = group.add(5)
     for (const member of group.members) member.restart(TallyOfTenths)
@@ -182,7 +179,7 @@ describe("a replica of the new build", () => {
     expect(group.member(0).protocol?.status.applied).toBeGreaterThan(seq)
   })
 
-  it("that is started too early waits, and fetches that checkpoint once others have taken it", () => {
+  it("waits if it is started too early, and fetches the checkpoint once its peers have taken it", () => {
     const group = fleet()
     for (let i = 0; i < 5; i++) group.add(1)
     group.settle()
@@ -200,7 +197,7 @@ describe("a replica of the new build", () => {
     expect(group.answers(after)).toEqual(["r2: 71 tenths, 1 added"])
   })
 
-  it("that has lost its disk replays nothing of what the old one has executed, and says nothing meanwhile", () => {
+  it("replays none of the old build's entries after a disk loss, and stays silent until it has the checkpoint", () => {
     const { group } = stopped()
     group.add(1)
     const lost = group.member(1)
@@ -217,7 +214,7 @@ describe("a replica of the new build", () => {
     expect(group.said.slice(before)).toEqual([{ replica: "r1", number: 2, value: "11 tenths, 1 added" }])
   })
 
-  it("needs a checkpoint of its own version: with one of another it waits", () => {
+  it("waits until there is a checkpoint for its own version", () => {
     const { group, seq } = stopped()
     for (const member of group.members) member.restart(TallyOfTenths)
     group.settle()
@@ -234,7 +231,7 @@ describe("a replica of the new build", () => {
     expect(group.answers(last)).toEqual(["r0", "r1", "r2"].map((name) => `${name}: 111 hundredths`))
   })
 
-  it("puts the checkpoint together where its disk and those of its peers hold shards", () => {
+  it("reassembles the checkpoint from its own and its peers' shards", () => {
     const { group, seq } = stopped(sharded)
     expect(goesOn(group)).toEqual(all)
     expect(group.members.map(({ protocol }) => (protocol?.status.applied ?? 0) >= seq)).toEqual([
@@ -245,8 +242,8 @@ describe("a replica of the new build", () => {
   })
 })
 
-describe("the first schema that the log states", () => {
-  it("says what was executed all along: whoever executed that goes on", () => {
+describe("the first schema in the log", () => {
+  it("also covers earlier entries, so replicas with that version continue", () => {
     const group = new Tallies(mode, Tally)
     const first = group.add(1)
     group.state(1, 1)
@@ -257,7 +254,7 @@ describe("the first schema that the log states", () => {
     expect(group.waitsOf(group.member(0))).toEqual([])
   })
 
-  it("is for any other build the end: it has executed what it should not have, and begins anew", () => {
+  it("makes a replica with another version discard its state and rejoin", () => {
     const group = new Tallies(mode, Tally)
     group.member(2).restart(TallyOfTenths)
     group.add(1)
@@ -273,7 +270,7 @@ describe("the first schema that the log states", () => {
     expect(group.answers(after)).toEqual(["r2: 21 tenths, 1 added"])
   })
 
-  it("is not needed by a replica to know a checkpoint of another build: each names what it was taken with", () => {
+  it("is not needed to detect another build's checkpoint, because each checkpoint records its versions", () => {
     const group = new Tallies(mode, Tally)
     for (let i = 0; i < 3; i++) group.add(1)
     group.settle()
@@ -284,7 +281,7 @@ describe("the first schema that the log states", () => {
     expect(group.answers(number)).toEqual(["r1: 4", "r2: 4"])
   })
 
-  it("is ignored, and counted, where it is none: of anybody else, of a number that is taken, of what was before", () => {
+  it("is not replaced by one from a non-operator, with a wrong number, or without a change; these count as malformed", () => {
     const group = fleet()
     const before = group.replica(group.member(0).name).status.malformed
     group.state(2, 2, "client.client")
@@ -323,10 +320,10 @@ describe("an upgrade under any order of events", () => {
     { minLength: 20, maxLength: 120 },
   )
 
-  /** Only one of three may lose what it knows: f is one. */
+  /** With f = 1, only this replica may lose its state. */
   const unlucky = 2
 
-  it("gives every command the answer of the version that counts at its position, from every replica", () => {
+  it("makes every replica execute each command with the version in force at its position", () => {
     const law = fc.property(events, fc.nat({ max: 60 }), fc.nat({ max: 60 }), (given, firstAt, secondAt) => {
       const group = new Tallies(mode, Tally)
       const stated: Array<number> = []
@@ -384,7 +381,7 @@ describe("an upgrade under any order of events", () => {
     }
   }
 
-  /** What one machine would answer that changes its build at the entry. */
+  /** Computes the results of a single machine that switches builds at the upgrade entry. */
   function expected(group: Tallies, upgradeSeq: number): ReadonlyMap<number, string> {
     const right = new Map<number, string>()
     const [tally, tenths] = [new Tally(), new TallyOfTenths()]

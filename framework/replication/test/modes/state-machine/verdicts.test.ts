@@ -17,9 +17,9 @@ import type { ReceivedVote } from "../../../src/modes/state-machine/vote-inbox.t
 import { VoteAudit } from "../../../src/modes/state-machine/vote-audit.ts"
 
 const replicas = ["r0", "r1", "r2"].map(ReplicaId)
-const [r0, r1, r2] = replicas as [ReplicaId, ReplicaId, ReplicaId] // as they stand above
+const [r0, r1, r2] = replicas as [ReplicaId, ReplicaId, ReplicaId] // three names above
 
-/** A vote as it is read from its bytes, each time anew. */
+/** Returns a freshly decoded vote. */
 function vote(replica: ReplicaId, outcomes: string, number = 1): ReceivedVote {
   const bytes = Buffer.from(outcomes)
   const statement = encodeStatement({
@@ -39,7 +39,7 @@ function vote(replica: ReplicaId, outcomes: string, number = 1): ReceivedVote {
   return { vote: read, statement: decodeStatement(read.statement) }
 }
 
-describe("a vote that comes late", () => {
+describe("a late vote", () => {
   it.each([
     ["matches, however long ago the others were read", "right", true],
     ["dissents where it says something else", "wrong", false],
@@ -54,7 +54,7 @@ describe("a vote that comes late", () => {
     expect(verdicts.counts.dissents.size).toBe(isMatch ? 0 : 1)
   })
 
-  it("is not waited for with more than some bytes of what was decided", () => {
+  it("is not awaited once the retained decisions exceed a byte limit", () => {
     const large = "x".repeat(500_000)
     const verdicts = new VoteAudit()
     for (let number = 0; number < 100; number++) {
