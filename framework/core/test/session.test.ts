@@ -9,7 +9,7 @@ import {
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { History } from "./history.ts"
+import { History } from "./session-model.ts"
 import { runs } from "./runs.ts"
 
 const limits: fc.Arbitrary<SessionLimits> = fc.record({
