@@ -1,12 +1,18 @@
 import {
   ByteReader,
   ByteWriter,
+  ClientId,
+  type Digest,
   Malformed,
+  readDigest,
   readRoster,
   ReplicaId,
   type Roster,
+  SessionId,
   writeRoster,
 } from "@lockstep/core"
+import { readWriterId, VersionVector, type WriterId } from "../crdt/version.ts"
+import { type ChangedRow, readRows, writeRows } from "../storage/changed-row.ts"
 
 /** Binary encoding and decoding for one type. `read` throws {@link Malformed}. */
 export interface Codec<Value> {
@@ -17,17 +23,57 @@ export interface Codec<Value> {
 export type ValueOf<Of> = Of extends Codec<infer Value> ? Value : never
 
 export const varint: Codec<number> = { write: (to, value) => to.varint(value), read: (from) => from.varint() }
+export const uint64: Codec<bigint> = { write: (to, value) => to.uint64(value), read: (from) => from.uint64() }
+export const float64: Codec<number> = {
+  write: (to, value) => to.float64(value),
+  read: (from) => from.float64(),
+}
 export const flag: Codec<boolean> = {
   write: (to, value) => to.byte(value ? 1 : 0),
   read: (from) => from.flag(),
 }
+/** Like `flag`, but reads a byte above 1 as false instead of rejecting it. */
+export const lenientFlag: Codec<boolean> = { ...flag, read: (from) => from.byte() === 1 }
 export const text: Codec<string> = { write: (to, value) => to.string(value), read: (from) => from.string() }
+
 /** Codec for a byte array. Decoding returns a view of the message, not a copy. */
-export const bytes: Codec<Uint8Array> = {
-  write: (to, value) => to.bytes(value),
-  read: (from) => from.bytes(),
+export const buffer: Codec<Buffer> = { write: (to, value) => to.bytes(value), read: (from) => from.bytes() }
+/** Like `buffer`, for a field that accepts any `Uint8Array`. */
+export const bytes: Codec<Uint8Array> = buffer
+/** Like `bytes`, but decoding returns a copy, for values that outlive their message. */
+export const copiedBytes: Codec<Uint8Array> = { ...bytes, read: (from) => Buffer.from(from.bytes()) }
+/** Like `bytes`, but without a length prefix. Must be the last field. */
+export const remainingBytes: Codec<Uint8Array> = {
+  write: (to, value) => to.raw(value),
+  read: (from) => from.raw(from.remaining),
 }
+
 export const replica: Codec<ReplicaId> = { ...text, read: (from) => from.name(ReplicaId) }
+export const client: Codec<ClientId> = { ...text, read: (from) => from.name(ClientId) }
+export const session: Codec<SessionId> = { ...varint, read: (from) => SessionId(from.varint()) }
+export const writerId: Codec<WriterId> = { ...text, read: readWriterId }
+export const hexDigest: Codec<Digest> = { write: (to, value) => to.ascii(value), read: readDigest }
+export const versionVector: Codec<VersionVector> = {
+  write: (to, value) => value.encode(to),
+  read: (from) => VersionVector.decode(from),
+}
+export const changedRows: Codec<ReadonlyArray<ChangedRow>> = { write: writeRows, read: readRows }
+
+/** An optional number in one varint: 0 for undefined, otherwise the number + 1. */
+export const optionalVarint: Codec<number | undefined> = convert(varint, {
+  toWire: (value) => (value === undefined ? 0 : value + 1),
+  fromWire: (next) => (next === 0 ? undefined : next - 1),
+})
+
+/** An optional replica id in one string, which is empty for undefined. */
+export const optionalReplica: Codec<ReplicaId | undefined> = {
+  write: (to, value) => to.string(value ?? ""),
+  read: (from) => from.name(OptionalReplicaId),
+}
+const OptionalReplicaId = (name: string): ReplicaId | undefined => (name === "" ? undefined : ReplicaId(name))
+
+/** Codec for a roster without its `previous` field. */
+export const currentRoster: Codec<Roster> = { write: writeRoster, read: readRoster }
 
 export const roster: Codec<Roster> = {
   write(to, value) {
@@ -40,25 +86,56 @@ export const roster: Codec<Roster> = {
   },
 }
 
-export function optional<Value>(codec: Codec<Value>): Codec<Value | undefined> {
+/** Codec for a value that is encoded as another type. `fromWire` may throw {@link Malformed}. */
+export function convert<Wire, Value>(
+  codec: Codec<Wire>,
+  { toWire, fromWire }: { toWire: (value: Value) => NoInfer<Wire>; fromWire: (wire: Wire) => Value },
+): Codec<Value> {
+  return { write: (to, value) => codec.write(to, toWire(value)), read: (from) => fromWire(codec.read(from)) }
+}
+
+/** Adds a check to decoding: a value that fails `isValid` throws {@link Malformed} with `problem`. */
+export function checked<Value>(
+  codec: Codec<Value>,
+  isValid: (value: Value) => boolean,
+  problem: string,
+): Codec<Value> {
   return {
-    write(to, value) {
-      flag.write(to, value !== undefined)
-      if (value !== undefined) codec.write(to, value)
+    ...codec,
+    read(from) {
+      const value = codec.read(from)
+      if (!isValid(value)) throw new Malformed(problem)
+      return value
     },
-    read: (from) => (from.flag() ? codec.read(from) : undefined),
   }
 }
 
-export function list<Value>(codec: Codec<Value>): Codec<ReadonlyArray<Value>> {
+export function optional<Value>(codec: Codec<Value>, isPresent = flag): Codec<Value | undefined> {
+  return {
+    write(to, value) {
+      isPresent.write(to, value !== undefined)
+      if (value !== undefined) codec.write(to, value)
+    },
+    read: (from) => (isPresent.read(from) ? codec.read(from) : undefined),
+  }
+}
+
+/** Codec for a length-prefixed array. Decoding rejects more than `lengthMax` elements. */
+export function list<Value>(
+  codec: Codec<Value>,
+  lengthMax = Number.POSITIVE_INFINITY,
+): Codec<ReadonlyArray<Value>> {
   return {
     write(to, values) {
       to.varint(values.length)
       for (const value of values) codec.write(to, value)
     },
     read(from) {
+      const length = from.count()
+      if (length > lengthMax)
+        throw new Malformed(`a list has ${length} elements, but the limit is ${lengthMax}`)
       const values: Array<Value> = []
-      for (let left = from.count(); left > 0; left--) values.push(codec.read(from))
+      for (let left = length; left > 0; left--) values.push(codec.read(from))
       return values
     },
   }
@@ -92,6 +169,21 @@ export function struct<Of extends Fields>(fields: Of): Codec<Struct<Of>> {
   }
 }
 
+/** Codec for a format byte followed by an object. `name` identifies the format in error messages. */
+export function versioned<Of extends Fields>(format: number, name: string, fields: Of): Codec<Struct<Of>> {
+  const body = struct(fields)
+  return {
+    write(to, value) {
+      to.byte(format)
+      body.write(to, value)
+    },
+    read(from) {
+      if (from.byte() !== format) throw new Malformed(`unsupported ${name} format version`)
+      return body.read(from)
+    },
+  }
+}
+
 type Union<Of extends Record<string, Fields>> = {
   [Tag in keyof Of & string]: { readonly _tag: Tag } & Struct<Of[Tag]>
 }[keyof Of & string]
@@ -118,6 +210,7 @@ export function union<Of extends Record<string, Fields>>(format: number, cases: 
   }
 }
 
+/** Encodes a value into a new buffer. All calls share one writer, so a `write` must never call this. */
 export function encode<Value>(codec: Codec<Value>, value: NoInfer<Value>): Buffer {
   scratch.reset()
   codec.write(scratch, value)

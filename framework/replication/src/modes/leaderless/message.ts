@@ -12,6 +12,7 @@ import {
   type ValueOf,
   varint,
 } from "../../wire/codec.ts"
+import { Format } from "../../wire/formats.ts"
 import { attemptFields } from "./request.ts"
 
 /** Pairs of actor id and encoded update. See `update.ts`. */
@@ -23,7 +24,7 @@ const digests = list(pair(varint, varint))
  * Messages between leaderless replicas. Sent over core NATS, so any message may be lost or delayed. A reply
  * carries its request's `token`.
  */
-export const LeaderlessPeerMessage = union(0x51, {
+export const LeaderlessPeerMessage = union(Format.LeaderlessPeer, {
   /**
    * Broadcast twice a second. `ahead` lists the replicas whose clocks are too far ahead of the sender's.
    * `foreign` counts the actors that the sender holds but does not own.

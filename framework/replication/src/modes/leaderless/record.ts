@@ -11,6 +11,7 @@ import {
   type ValueOf,
   varint,
 } from "../../wire/codec.ts"
+import { Format } from "../../wire/formats.ts"
 
 /**
  * A replica's current roster, and whether the replica has finished taking over its ranges in it. See
@@ -21,7 +22,7 @@ const standing = struct({ roster, isFilled: flag })
 export type RosterState = ValueOf<typeof standing>
 
 /** One record of a leaderless replica's journal. */
-export const LeaderlessJournalRecord = union(0x71, {
+export const LeaderlessJournalRecord = union(Format.LeaderlessRecord, {
   /**
    * Replaces the rows of these actors. A missing row means that the actor was handed off to its owners and
    * deleted here.
@@ -35,4 +36,6 @@ export const LeaderlessJournalRecord = union(0x71, {
 export type LeaderlessJournalRecord = ValueOf<typeof LeaderlessJournalRecord>
 
 /** Checkpoint metadata stored alongside the rows. `root` is the digest of the rows. */
-export const LeaderlessCheckpointHeader = union(0x72, { Header: { position: varint, standing, root: text } })
+export const LeaderlessCheckpointHeader = union(Format.LeaderlessCheckpoint, {
+  Header: { position: varint, standing, root: text },
+})

@@ -1,7 +1,7 @@
-import { ClientId } from "@lockstep/core"
+import type { ClientId } from "@lockstep/core"
 import {
   bytes,
-  type Codec,
+  client,
   flag,
   list,
   pair,
@@ -12,8 +12,7 @@ import {
   type ValueOf,
   varint,
 } from "../../wire/codec.ts"
-
-const client: Codec<ClientId> = { ...text, read: (from) => from.name(ClientId) }
+import { Format } from "../../wire/formats.ts"
 
 /**
  * Fields that identify one attempt to execute a batch, within the client's session at the receiving replica.
@@ -29,7 +28,7 @@ export interface AttemptId {
 /**
  * Requests from clients to leaderless replicas. Sent over core NATS, so any request may be lost or delayed.
  */
-export const LeaderlessRequest = union(0x58, {
+export const LeaderlessRequest = union(Format.LeaderlessCall, {
   /** Liveness probe. Also declares all attempts numbered below `probe` finished, except those in `open`. */
   Probe: { client, probe: varint, open: list(varint) },
   /**
@@ -54,7 +53,7 @@ export type LeaderlessRequest<Tag = string> = Extract<
 >
 
 /** Replies from leaderless replicas to clients. */
-export const LeaderlessReply = union(0x58, {
+export const LeaderlessReply = union(Format.LeaderlessCall, {
   /** Reply to `Probe`. `serves` is true if the replica is willing to coordinate calls. */
   Here: { probe: varint, session: text, serves: flag, roster },
   /** The attempt completed. Its outcomes are attached to the message. */

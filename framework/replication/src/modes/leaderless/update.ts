@@ -1,6 +1,6 @@
 import { ByteReader, ByteWriter } from "@lockstep/core"
-import { readWriterId, VersionVector, type WriterId } from "../../crdt/version.ts"
-import { bytes, type Codec, list, struct, text, type ValueOf, varint } from "../../wire/codec.ts"
+import { VersionVector } from "../../crdt/version.ts"
+import { copiedBytes, list, struct, type ValueOf, varint, versionVector, writerId } from "../../wire/codec.ts"
 
 // An update is the stored or transmitted form of one actor: a form byte, a version vector and a body. Each
 // actor has its own vector, because replicas hold different actors. Rows with the same version have the same
@@ -22,24 +22,17 @@ export const UpdateForm = {
 
 export type RowUpdate = readonly [id: string, bytes: Uint8Array]
 
-const vector: Codec<VersionVector> = {
-  write: (to, value) => value.encode(to),
-  read: (from) => VersionVector.decode(from),
-}
-
-const writer: Codec<WriterId> = { ...text, read: readWriterId }
-
 const delta = struct({
   /** The version that the commands ran on. */
-  after: vector,
-  writer,
+  after: versionVector,
+  writer: writerId,
   /** The actor's hybrid logical clock. */
   ms: varint,
   count: varint,
   /** The writer's increments up to this sequence number are compacted into one. 0 means no compaction. */
   stable: varint,
   /** The encoded CRDT changes. Copied when read, because deltas outlive their messages. */
-  operations: { ...bytes, read: (from): Uint8Array => Buffer.from(from.bytes()) },
+  operations: copiedBytes,
 })
 const deltas = list(delta)
 

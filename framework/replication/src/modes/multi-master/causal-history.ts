@@ -1,5 +1,6 @@
 import type { ByteReader, ByteWriter } from "@lockstep/core"
 import { type Dot, VersionVector, type WriterId } from "../../crdt/version.ts"
+import { type Codec, list, struct, text, varint } from "../../wire/codec.ts"
 import type { IncarnationId } from "./message.ts"
 
 /** Incarnations remembered per writer. Older records are compared by sequence number only. */
@@ -10,6 +11,8 @@ interface IncarnationStart {
   readonly seq: number
   readonly run: IncarnationId
 }
+
+const incarnationStarts = list(struct({ seq: varint, run: text }))
 
 /**
  * A version vector that also tracks which incarnation created each record.
@@ -30,25 +33,13 @@ export class CausalHistory {
   /** Reads a history written by `encode()`. Throws {@link Malformed} if the bytes are invalid. */
   static decode(reader: ByteReader): CausalHistory {
     const history = new CausalHistory(VersionVector.decode(reader))
-    for (const [name] of history.vector.entries()) {
-      const starts: Array<IncarnationStart> = []
-      for (let left = reader.count(); left > 0; left--)
-        starts.push({ seq: reader.varint(), run: reader.string() })
-      history.#starts.set(name, starts)
-    }
+    for (const [name] of history.vector.entries()) history.#starts.set(name, incarnationStarts.read(reader))
     return history
   }
 
   encode(writer: ByteWriter): void {
     this.vector.encode(writer)
-    for (const [name] of this.vector.entries()) {
-      const starts = this.#starts.get(name) ?? []
-      writer.varint(starts.length)
-      for (const { seq, run } of starts) {
-        writer.varint(seq)
-        writer.string(run)
-      }
-    }
+    for (const [name] of this.vector.entries()) incarnationStarts.write(writer, this.#starts.get(name) ?? [])
   }
 
   /** Adds a writer's next record, which incarnation `run` created. */
@@ -97,4 +88,9 @@ export class CausalHistory {
   #startOf(writer: WriterId, seq: number): IncarnationStart | undefined {
     return this.#starts.get(writer)?.findLast((start) => start.seq <= seq)
   }
+}
+
+export const causalHistory: Codec<CausalHistory> = {
+  write: (to, value) => value.encode(to),
+  read: (from) => CausalHistory.decode(from),
 }

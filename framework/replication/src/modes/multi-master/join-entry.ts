@@ -1,5 +1,16 @@
-import { ByteReader, ByteWriter, Malformed } from "@lockstep/core"
-import { CausalHistory } from "./causal-history.ts"
+import {
+  checked,
+  copiedBytes,
+  decode,
+  encode,
+  list,
+  pair,
+  text,
+  varint,
+  versioned,
+} from "../../wire/codec.ts"
+import { Format } from "../../wire/formats.ts"
+import { type CausalHistory, causalHistory } from "./causal-history.ts"
 
 /**
  * A journal entry with state merged from a peer's checkpoint, used when the peer has discarded the records
@@ -15,39 +26,25 @@ export interface JoinEntry {
   readonly rows: ReadonlyArray<readonly [id: string, bytes: Uint8Array]>
 }
 
-export function encodeJoinEntry({ position, seen, ms, rows }: JoinEntry): Buffer {
-  const writer = new ByteWriter(64 * 1024)
-  writer.byte(JOIN)
-  writer.varint(position)
-  seen.encode(writer)
-  writer.varint(ms)
-  writer.varint(rows.length)
-  for (const [id, bytes] of rows) {
-    writer.string(id)
-    writer.bytes(bytes)
-  }
-  return writer.take()
+const codec = versioned(Format.MultiMasterJoinEntry, "join entry", {
+  position: checked(
+    varint,
+    (position) => position > 0,
+    "join entry has position 0, but journal positions start at 1",
+  ),
+  seen: causalHistory,
+  ms: varint,
+  rows: list(pair(text, copiedBytes)),
+})
+
+export function encodeJoinEntry(entry: JoinEntry): Buffer {
+  return encode(codec, entry)
 }
 
 /**
- * Decodes a join entry. Returns undefined if the journal entry is an ordinary record. Throws
- * {@link Malformed} if the bytes are invalid.
+ * Decodes a join entry. Returns undefined if the journal entry is an ordinary record. Throws `Malformed` if
+ * the bytes are invalid.
  */
 export function decodeJoinEntry(bytes: Uint8Array): JoinEntry | undefined {
-  if (bytes[0] !== JOIN) return undefined
-  const reader = new ByteReader(bytes, 1)
-  const join = {
-    position: reader.varint(),
-    seen: CausalHistory.decode(reader),
-    ms: reader.varint(),
-    rows: Array.from(
-      { length: reader.count() },
-      () => [reader.string(), Buffer.from(reader.bytes())] as const,
-    ),
-  }
-  if (join.position === 0) throw new Malformed("join entry has position 0, but journal positions start at 1")
-  reader.end()
-  return join
+  return bytes[0] === Format.MultiMasterJoinEntry ? decode(codec, bytes) : undefined
 }
-
-const JOIN = 0x4a

@@ -1,7 +1,24 @@
-import { ByteReader, ByteWriter, ClientId, Malformed, SessionId } from "@lockstep/core"
-import { type ChangedRow, readRows, writeRows } from "../../storage/changed-row.ts"
+import type { ClientId, SessionId } from "@lockstep/core"
+import type { ChangedRow } from "../../storage/changed-row.ts"
 import type { ChangeOrigin } from "../../crdt/document.ts"
-import { readWriterId, VersionVector } from "../../crdt/version.ts"
+import type { VersionVector } from "../../crdt/version.ts"
+import {
+  buffer,
+  bytes,
+  changedRows,
+  client,
+  decode,
+  encode,
+  list,
+  session,
+  struct,
+  text,
+  varint,
+  versioned,
+  versionVector,
+  writerId,
+} from "../../wire/codec.ts"
+import { Format } from "../../wire/formats.ts"
 import type { IncarnationId } from "./message.ts"
 
 /**
@@ -35,52 +52,30 @@ export interface EncodedRecord {
   readonly bytes: Buffer
 }
 
+const codec = versioned(Format.MultiMasterRecord, "record", {
+  dot: struct({ writer: writerId, seq: varint }),
+  /** The stamp's writer is not encoded, because it equals the dot's. */
+  stamp: struct({ ms: varint, count: varint }),
+  run: text,
+  after: versionVector,
+  stable: versionVector,
+  folds: list(bytes),
+  client,
+  session,
+  number: varint,
+  count: varint,
+  settledBelow: varint,
+  outcomes: buffer,
+  rows: changedRows,
+})
+
 export function encodeRecord(record: OperationRecord): Buffer {
-  const { dot, stamp, after } = record
-  writer.reset()
-  writer.byte(VERSION)
-  writer.string(dot.writer)
-  writer.varint(dot.seq)
-  writer.varint(stamp.ms)
-  writer.varint(stamp.count)
-  writer.string(record.run)
-  after.encode(writer)
-  record.stable.encode(writer)
-  writer.varint(record.folds.length)
-  for (const plan of record.folds) writer.bytes(plan)
-  writer.string(record.client)
-  writer.varint(record.session)
-  writer.varint(record.number)
-  writer.varint(record.count)
-  writer.varint(record.settledBelow)
-  writer.bytes(record.outcomes)
-  writeRows(writer, record.rows)
-  return writer.take()
+  return encode(codec, record)
 }
 
-/** Decodes a record. Throws {@link Malformed} if the bytes are invalid. */
-export function decodeRecord(bytes: Uint8Array): OperationRecord {
-  const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("unsupported record format version")
-  const dot = { writer: readWriterId(reader), seq: reader.varint() }
-  const record = {
-    dot,
-    stamp: { ms: reader.varint(), count: reader.varint(), writer: dot.writer },
-    run: reader.string(),
-    after: VersionVector.decode(reader),
-    stable: VersionVector.decode(reader),
-    folds: Array.from({ length: reader.count() }, () => reader.bytes()),
-    client: reader.name(ClientId),
-    session: SessionId(reader.varint()),
-    number: reader.varint(),
-    count: reader.varint(),
-    settledBelow: reader.varint(),
-    outcomes: reader.bytes(),
-    rows: readRows(reader),
-  }
-  reader.end()
-  return record
+/** Decodes a record. Throws `Malformed` if the bytes are invalid. */
+export function decodeRecord(encoded: Uint8Array): OperationRecord {
+  const record = decode(codec, encoded)
+  const { ms, count } = record.stamp
+  return { ...record, stamp: { ms, count, writer: record.dot.writer } }
 }
-
-const VERSION = 0x4f
-const writer = new ByteWriter(64 * 1024)

@@ -1,6 +1,17 @@
-import { ByteReader, ByteWriter, type Digest, Malformed, readDigest } from "@lockstep/core"
-import { readWriterId, VersionVector, type WriterId } from "../../crdt/version.ts"
-import { CausalHistory } from "./causal-history.ts"
+import type { Digest } from "@lockstep/core"
+import type { VersionVector, WriterId } from "../../crdt/version.ts"
+import {
+  decode,
+  encode,
+  hexDigest,
+  optional,
+  varint,
+  versioned,
+  versionVector,
+  writerId,
+} from "../../wire/codec.ts"
+import { Format } from "../../wire/formats.ts"
+import { type CausalHistory, causalHistory } from "./causal-history.ts"
 
 /** The header of a multi-master checkpoint: everything except the rows. */
 export interface Snapshot {
@@ -18,38 +29,26 @@ export interface Snapshot {
   readonly root: Digest
 }
 
+const fields = {
+  position: varint,
+  seen: causalHistory,
+  before: versionVector,
+  writer: optional(writerId),
+  ms: varint,
+}
+const withoutRoot = versioned(Format.MultiMasterCheckpoint, "checkpoint", fields)
+const withRoot = versioned(Format.MultiMasterCheckpoint, "checkpoint", { ...fields, root: hexDigest })
+
 /**
  * Encodes a checkpoint header before the root digest of its rows is known. Returns a function that completes
  * the header with that digest.
  */
 export function prepareCheckpointHeader(snapshot: Omit<Snapshot, "root">): (root: Digest) => Buffer {
-  writer.reset()
-  writer.byte(VERSION)
-  writer.varint(snapshot.position)
-  snapshot.seen.encode(writer)
-  snapshot.before.encode(writer)
-  writer.byte(snapshot.writer === undefined ? 0 : 1)
-  if (snapshot.writer !== undefined) writer.string(snapshot.writer)
-  writer.varint(snapshot.ms)
-  const header = writer.take()
-  return (root) => Buffer.concat([header, Buffer.from(root, "latin1")])
+  const header = encode(withoutRoot, snapshot)
+  return (root) => Buffer.concat([header, encode(hexDigest, root)])
 }
 
-/** Decodes a checkpoint header. Throws {@link Malformed} if the bytes are invalid. */
+/** Decodes a checkpoint header. Throws `Malformed` if the bytes are invalid. */
 export function decodeSnapshot(bytes: Uint8Array): Snapshot {
-  const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("unsupported checkpoint format version")
-  const snapshot = {
-    position: reader.varint(),
-    seen: CausalHistory.decode(reader),
-    before: VersionVector.decode(reader),
-    writer: reader.flag() ? readWriterId(reader) : undefined,
-    ms: reader.varint(),
-    root: readDigest(reader),
-  }
-  reader.end()
-  return snapshot
+  return decode(withRoot, bytes)
 }
-
-const VERSION = 0x4c
-const writer = new ByteWriter(1024)

@@ -1,6 +1,19 @@
-import { ByteReader, ByteWriter, ClientId, Malformed, SessionId } from "@lockstep/core"
-import { type ChangedRow, readRows, writeRows } from "../../storage/changed-row.ts"
+import type { ClientId, SessionId } from "@lockstep/core"
+import type { ChangedRow } from "../../storage/changed-row.ts"
 import { batchKeyOf } from "../../replica/batch-work.ts"
+import {
+  buffer,
+  changedRows,
+  client,
+  decode,
+  encode,
+  list,
+  session,
+  text,
+  varint,
+  versioned,
+} from "../../wire/codec.ts"
+import { Format } from "../../wire/formats.ts"
 
 /**
  * The result of one batch: its outcomes and the changed actors. The primary creates the record, and every
@@ -32,42 +45,24 @@ export function batchKeyOfRecord(record: JournalRecord): string {
   return batchKeyOf(record.count === 0 ? { ...record, session: 0 } : record)
 }
 
+const codec = versioned(Format.PrimaryBackupRecord, "record", {
+  position: varint,
+  term: varint,
+  client,
+  session,
+  number: varint,
+  count: varint,
+  settledBelow: varint,
+  traces: list(text),
+  outcomes: buffer,
+  rows: changedRows,
+})
+
 export function encodeRecord(record: JournalRecord): Buffer {
-  writer.reset()
-  writer.byte(VERSION)
-  writer.varint(record.position)
-  writer.varint(record.term)
-  writer.string(record.client)
-  writer.varint(record.session)
-  writer.varint(record.number)
-  writer.varint(record.count)
-  writer.varint(record.settledBelow)
-  writer.varint(record.traces.length)
-  for (const trace of record.traces) writer.string(trace)
-  writer.bytes(record.outcomes)
-  writeRows(writer, record.rows)
-  return writer.take()
+  return encode(codec, record)
 }
 
-/** Decodes a record. Throws {@link Malformed} if the bytes are invalid. */
+/** Decodes a record. Throws `Malformed` if the bytes are invalid. */
 export function decodeRecord(bytes: Uint8Array): JournalRecord {
-  const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("unsupported record format version")
-  const record = {
-    position: reader.varint(),
-    term: reader.varint(),
-    client: reader.name(ClientId),
-    session: SessionId(reader.varint()),
-    number: reader.varint(),
-    count: reader.varint(),
-    settledBelow: reader.varint(),
-    traces: Array.from({ length: reader.count() }, () => reader.string()),
-    outcomes: reader.bytes(),
-    rows: readRows(reader),
-  }
-  reader.end()
-  return record
+  return decode(codec, bytes)
 }
-
-const VERSION = 0x53
-const writer = new ByteWriter(64 * 1024)

@@ -1,6 +1,8 @@
-import { ByteReader, ByteWriter, type Digest, Malformed, readDigest } from "@lockstep/core"
+import { ByteReader, ByteWriter, type Digest } from "@lockstep/core"
 import type { LogCursorPosition } from "../../replica/log-cursor.ts"
-import { readTermSpans, type TermSpan, writeTermSpans } from "./message.ts"
+import { encode, hexDigest, struct, uint64, varint, versioned } from "../../wire/codec.ts"
+import { Format } from "../../wire/formats.ts"
+import { type TermSpan, termSpans } from "./message.ts"
 import type { TermTracker } from "./term-tracker.ts"
 
 /** The header of a primary-backup checkpoint: everything except the rows. */
@@ -14,6 +16,13 @@ export interface Snapshot {
   readonly root: Digest
 }
 
+/** The start of a header. The root digest follows, then the state of the `TermTracker`. */
+const beforeRoot = versioned(Format.PrimaryBackupCheckpoint, "checkpoint", {
+  position: varint,
+  spans: termSpans,
+  log: struct({ seq: varint, chain: hexDigest, chainBefore: hexDigest, timeNs: uint64 }),
+})
+
 export function encodeSnapshot(snapshot: Snapshot, terms: TermTracker): Buffer {
   return prepareCheckpointHeader(snapshot, terms)(snapshot.root)
 }
@@ -26,44 +35,21 @@ export function prepareCheckpointHeader(
   snapshot: Omit<Snapshot, "root">,
   terms: TermTracker,
 ): (root: Digest) => Buffer {
-  writer.reset()
-  writer.byte(VERSION)
-  writer.varint(snapshot.position)
-  writeTermSpans(writer, snapshot.spans)
-  writer.varint(snapshot.log.seq)
-  writer.ascii(snapshot.log.chain)
-  writer.ascii(snapshot.log.chainBefore)
-  writer.uint64(snapshot.log.timeNs)
-  const before = writer.take()
-  writer.reset()
-  terms.encode(writer)
-  const after = writer.take()
-  return (root) => Buffer.concat([before, Buffer.from(root, "latin1"), after])
+  const before = encode(beforeRoot, snapshot)
+  const after = new ByteWriter()
+  terms.encode(after)
+  return (root) => Buffer.concat([before, encode(hexDigest, root), after.view()])
 }
 
 /**
- * Decodes a checkpoint header, and restores the term state into `terms` if given. Throws {@link Malformed} if
+ * Decodes a checkpoint header, and restores the term state into `terms` if given. Throws `Malformed` if
  * the bytes are invalid.
  */
 export function decodeSnapshot(bytes: Uint8Array, terms?: TermTracker): Snapshot {
   const reader = new ByteReader(bytes)
-  if (reader.byte() !== VERSION) throw new Malformed("unsupported checkpoint format version")
-  const snapshot = {
-    position: reader.varint(),
-    spans: readTermSpans(reader),
-    log: {
-      seq: reader.varint(),
-      chain: readDigest(reader),
-      chainBefore: readDigest(reader),
-      timeNs: reader.uint64(),
-    },
-    root: readDigest(reader),
-  }
+  const snapshot = { ...beforeRoot.read(reader), root: hexDigest.read(reader) }
   if (terms === undefined) return snapshot
   terms.restore(reader)
   reader.end()
   return snapshot
 }
-
-const VERSION = 0x53
-const writer = new ByteWriter(1024)

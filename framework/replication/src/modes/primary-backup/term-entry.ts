@@ -1,16 +1,25 @@
 import {
-  ByteReader,
-  type ByteWriter,
   decodeEnvelope,
   encodeModeEntry,
   type Entry,
   type Envelope,
   Malformed,
   type ModeEntry,
-  ReplicaId,
+  type ReplicaId,
   ROSTER_NAMES_MAX,
 } from "@lockstep/core"
 import { authenticEnvelopeOf } from "../../replica/authentic-envelope.ts"
+import {
+  checked,
+  type Codec,
+  decode,
+  list,
+  optionalReplica,
+  replica as replicaId,
+  struct,
+  text,
+  varint,
+} from "../../wire/codec.ts"
 
 // The entries that primary-backup replicas append to the log. The log's consensus thereby decides the primary
 // and the in-sync set, at the same position for all replicas.
@@ -87,6 +96,39 @@ export type TermEntry = Exclude<Envelope, ModeEntry> | Renewal | Candidacy
 
 const RENEWAL = 5
 const CANDIDACY = 6
+const INCARNATION_LENGTH_MAX = 64
+
+export const incarnationCodec: Codec<Incarnation> = struct({
+  replica: replicaId,
+  incarnation: checked(
+    text,
+    (id) => id.length <= INCARNATION_LENGTH_MAX,
+    `incarnation id is longer than ${INCARNATION_LENGTH_MAX} characters`,
+  ),
+})
+
+export const inSyncCodec: Codec<ReadonlyArray<Incarnation>> = list(incarnationCodec, ROSTER_NAMES_MAX)
+
+const renewalCodec = struct({
+  primary: incarnationCodec,
+  term: varint,
+  number: varint,
+  leaseMs: varint,
+  inSync: inSyncCodec,
+  acknowledgements: varint,
+  committed: varint,
+  horizon: varint,
+  successor: optionalReplica,
+  logBelow: varint,
+})
+
+export const candidacyCodec: Codec<Omit<Candidacy, "_tag">> = struct({
+  candidate: incarnationCodec,
+  term: varint,
+  after: varint,
+  lastTerm: varint,
+  position: varint,
+})
 
 /**
  * Decodes a log entry, and verifies that it was published by the sender that it names. Returns undefined if
@@ -112,110 +154,15 @@ export function decodeTermEntry(payload: Uint8Array): TermEntry {
 }
 
 export function encodeRenewal(renewal: Omit<Renewal, "_tag">): Buffer {
-  return encodeModeEntry(RENEWAL, (writer) => writeRenewal(writer, renewal))
+  return encodeModeEntry(RENEWAL, (writer) => renewalCodec.write(writer, renewal))
 }
 
 export function encodeCandidacy(candidacy: Omit<Candidacy, "_tag">): Buffer {
-  return encodeModeEntry(CANDIDACY, (writer) => writeCandidacy(writer, candidacy))
+  return encodeModeEntry(CANDIDACY, (writer) => candidacyCodec.write(writer, candidacy))
 }
 
 function readTermEntry({ kind, body }: ModeEntry): Renewal | Candidacy {
-  if (kind !== RENEWAL && kind !== CANDIDACY)
-    throw new Malformed(`log entry of kind ${kind} belongs to another replication mode`)
-  const reader = new ByteReader(body)
-  const decoded = kind === RENEWAL ? readRenewal(reader) : readCandidacy(reader)
-  reader.end()
-  return decoded
-}
-
-function writeRenewal(writer: ByteWriter, renewal: Omit<Renewal, "_tag">): void {
-  writeIncarnation(writer, renewal.primary)
-  writer.varint(renewal.term)
-  writer.varint(renewal.number)
-  writer.varint(renewal.leaseMs)
-  writer.varint(renewal.inSync.length)
-  for (const identity of renewal.inSync) writeIncarnation(writer, identity)
-  writer.varint(renewal.acknowledgements)
-  writer.varint(renewal.committed)
-  writer.varint(renewal.horizon)
-  writer.string(renewal.successor ?? "")
-  writer.varint(renewal.logBelow)
-}
-
-function readRenewal(reader: ByteReader): Renewal {
-  const primary = readIncarnation(reader)
-  const term = reader.varint()
-  const number = reader.varint()
-  const leaseMs = reader.varint()
-  const inSync = readIncarnations(reader)
-  const acknowledgements = reader.varint()
-  const committed = reader.varint()
-  const horizon = reader.varint()
-  const name = reader.string()
-  const successor = name === "" ? undefined : parseReplicaId(name)
-  const logBelow = reader.varint()
-  return {
-    _tag: "Renewal",
-    primary,
-    term,
-    number,
-    leaseMs,
-    inSync,
-    acknowledgements,
-    committed,
-    horizon,
-    successor,
-    logBelow,
-  }
-}
-
-export function writeCandidacy(writer: ByteWriter, candidacy: Omit<Candidacy, "_tag">): void {
-  writeIncarnation(writer, candidacy.candidate)
-  writer.varint(candidacy.term)
-  writer.varint(candidacy.after)
-  writer.varint(candidacy.lastTerm)
-  writer.varint(candidacy.position)
-}
-
-/** Reads a candidacy. Throws {@link Malformed} if the bytes are invalid. */
-export function readCandidacy(reader: ByteReader): Candidacy {
-  return {
-    _tag: "Candidacy",
-    candidate: readIncarnation(reader),
-    term: reader.varint(),
-    after: reader.varint(),
-    lastTerm: reader.varint(),
-    position: reader.varint(),
-  }
-}
-
-export function writeIncarnation(writer: ByteWriter, identity: Incarnation): void {
-  writer.string(identity.replica)
-  writer.string(identity.incarnation)
-}
-
-/** Reads a replica id and its incarnation. Throws {@link Malformed} if the bytes are invalid. */
-export function readIncarnation(reader: ByteReader): Incarnation {
-  const replica = reader.name(ReplicaId)
-  const incarnation = reader.string()
-  if (incarnation.length > INCARNATION_LENGTH_MAX)
-    throw new Malformed(`incarnation id is longer than ${INCARNATION_LENGTH_MAX} characters`)
-  return { replica, incarnation }
-}
-
-/** Reads a length-prefixed list of incarnations. Throws {@link Malformed} if the bytes are invalid. */
-export function readIncarnations(reader: ByteReader): ReadonlyArray<Incarnation> {
-  const count = reader.count()
-  if (count > ROSTER_NAMES_MAX) throw new Malformed(`in-sync set has more than ${ROSTER_NAMES_MAX} replicas`)
-  return Array.from({ length: count }, () => readIncarnation(reader))
-}
-
-const INCARNATION_LENGTH_MAX = 64
-
-function parseReplicaId(name: string): ReplicaId {
-  try {
-    return ReplicaId(name)
-  } catch {
-    throw new Malformed(`invalid replica id ${JSON.stringify(name)}`)
-  }
+  if (kind === RENEWAL) return { _tag: "Renewal", ...decode(renewalCodec, body) }
+  if (kind === CANDIDACY) return { _tag: "Candidacy", ...decode(candidacyCodec, body) }
+  throw new Malformed(`log entry of kind ${kind} belongs to another replication mode`)
 }

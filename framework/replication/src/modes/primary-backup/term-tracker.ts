@@ -1,23 +1,20 @@
 import {
-  ByteReader,
-  ByteWriter,
+  type ByteReader,
+  type ByteWriter,
   rosterRejectionReason,
-  readRoster,
   type ReplicaId,
   type Roster,
-  writeRoster,
 } from "@lockstep/core"
+import { currentRoster, lenientFlag, list, optional, struct, uint64, varint } from "../../wire/codec.ts"
 import type { PrimaryBackupRules } from "./rules.ts"
 import {
   type Candidacy,
+  candidacyCodec,
   type Incarnation,
-  type TermEntry,
-  readCandidacy,
-  readIncarnation,
-  readIncarnations,
+  incarnationCodec,
+  inSyncCodec,
   type Renewal,
-  writeCandidacy,
-  writeIncarnation,
+  type TermEntry,
 } from "./term-entry.ts"
 
 /** Minimum number of voters in a roster: the primary alone. */
@@ -57,6 +54,26 @@ export type TermChange = "elected" | "renewed" | "candidacy" | "membership" | "n
  * the log's timestamps.
  */
 const GRACE_NS = 200_000_000n
+
+/** The tracker's state in a checkpoint header. The lease duration follows it. */
+const savedState = struct({
+  roster: currentRoster,
+  current: struct({
+    term: varint,
+    primary: optional(incarnationCodec, lenientFlag),
+    number: varint,
+    inSync: inSyncCodec,
+    acknowledgements: varint,
+    committed: varint,
+    horizon: varint,
+    start: varint,
+    lossWindow: varint,
+    logBelow: varint,
+    leaseEndNs: uint64,
+  }),
+  firstCandidacyNs: uint64,
+  candidacies: list(candidacyCodec),
+})
 
 /**
  * Derives the current primary, the in-sync set and election results from the log. It is deterministic, so all
@@ -227,54 +244,24 @@ export class TermTracker {
   }
 
   encode(writer: ByteWriter): void {
-    const current = this.#current
-    writeRoster(writer, this.#roster)
-    writer.varint(current.term)
-    writer.byte(current.primary === undefined ? 0 : 1)
-    if (current.primary !== undefined) writeIncarnation(writer, current.primary)
-    writer.varint(current.number)
-    writer.varint(current.inSync.length)
-    for (const identity of current.inSync) writeIncarnation(writer, identity)
-    for (const value of [
-      current.acknowledgements,
-      current.committed,
-      current.horizon,
-      current.start,
-      current.lossWindow,
-      current.logBelow,
-    ])
-      writer.varint(value)
-    writer.uint64(current.leaseEndNs)
-    writer.uint64(this.#firstCandidacyNs)
-    writer.varint(this.#candidacies.size)
-    for (const candidacy of this.#candidacies.values()) writeCandidacy(writer, candidacy)
+    savedState.write(writer, {
+      roster: this.#roster,
+      current: this.#current,
+      firstCandidacyNs: this.#firstCandidacyNs,
+      candidacies: [...this.#candidacies.values()],
+    })
     writer.uint64(this.#leaseNs)
   }
 
   /** Restores the state written by `encode()`. Throws `Malformed` if the bytes are invalid. */
   restore(reader: ByteReader): void {
-    this.#roster = readRoster(reader)
-    const term = reader.varint()
-    const primary = reader.byte() === 1 ? readIncarnation(reader) : undefined
-    this.#current = {
-      term,
-      primary,
-      number: reader.varint(),
-      inSync: readIncarnations(reader),
-      acknowledgements: reader.varint(),
-      committed: reader.varint(),
-      horizon: reader.varint(),
-      start: reader.varint(),
-      lossWindow: reader.varint(),
-      logBelow: reader.varint(),
-      leaseEndNs: reader.uint64(),
-    }
-    this.#firstCandidacyNs = reader.uint64()
-    this.#candidacies = new Map()
-    for (let left = reader.count(); left > 0; left--) {
-      const candidacy = readCandidacy(reader)
-      this.#candidacies.set(candidacy.candidate.replica, candidacy)
-    }
+    const saved = savedState.read(reader)
+    this.#roster = saved.roster
+    this.#current = saved.current
+    this.#firstCandidacyNs = saved.firstCandidacyNs
+    this.#candidacies = new Map(
+      saved.candidacies.map((each) => [each.candidate.replica, { _tag: "Candidacy", ...each }]),
+    )
     if (reader.remaining > 0) this.#leaseNs = reader.uint64() // absent in checkpoints of older releases
   }
 

@@ -1,23 +1,29 @@
 import type { ActorRow, ActorRowSource } from "@lockstep/actor"
 import {
-  ByteReader,
-  ByteWriter,
   type Digest,
   digest,
   Malformed,
-  readDigest,
-  readRoster,
   readSchema,
   type Roster,
   type Schema,
   SessionId,
   StateTree,
-  writeRoster,
   writeSchema,
 } from "@lockstep/core"
 import type { Checkpoint, CheckpointChanges, CheckpointReader } from "../../protocol/checkpoint.ts"
 import type { Coding } from "../../storage/erasure-coded.ts"
 import { actorRowId, actorOf, damagedRowError, sessionRowId, sessionOf } from "../../storage/row.ts"
+import {
+  copiedBytes,
+  currentRoster,
+  decode,
+  encode,
+  hexDigest,
+  uint64,
+  varint,
+  versioned,
+} from "../../wire/codec.ts"
+import { Format } from "../../wire/formats.ts"
 import { CheckpointShards } from "./shards.ts"
 
 /**
@@ -159,44 +165,33 @@ export class Checkpointer {
   }
 }
 
+const commonFields = {
+  seq: varint,
+  chain: hexDigest,
+  chainBefore: hexDigest,
+  timeNs: uint64,
+  roster: currentRoster,
+  schema: { write: writeSchema, read: readSchema },
+  since: varint,
+}
+const withoutBuilds = versioned(Format.StateMachineCheckpoint, "checkpoint", {
+  ...commonFields,
+  root: hexDigest,
+})
+const withBuilds = versioned(Format.StateMachineCheckpointWithBuilds, "checkpoint", {
+  ...commonFields,
+  builds: copiedBytes,
+  root: hexDigest,
+})
+
 /** Decodes a checkpoint header. Throws Malformed. */
 export function decodeCheckpointHeader(bytes: Uint8Array): CheckpointHeader {
-  const reader = new ByteReader(bytes)
-  const version = reader.byte()
-  if (version !== VERSION && version !== VERSION_WITH_BUILDS)
-    throw new Malformed("unsupported checkpoint format version")
-  const header = {
-    seq: reader.varint(),
-    chain: readDigest(reader),
-    chainBefore: readDigest(reader),
-    timeNs: reader.uint64(),
-    roster: readRoster(reader),
-    schema: readSchema(reader),
-    since: reader.varint(),
-    builds: version === VERSION_WITH_BUILDS ? Buffer.from(reader.bytes()) : undefined,
-    root: readDigest(reader),
-  }
-  reader.end()
-  return header
+  if (bytes[0] === Format.StateMachineCheckpointWithBuilds) return decode(withBuilds, bytes)
+  return { ...decode(withoutBuilds, bytes), builds: undefined }
 }
 
 /** Encodes a checkpoint header. Replicas attest the digest of these bytes. */
-export function encodeCheckpointHeader(header: CheckpointHeader): Buffer {
-  writer.reset()
-  // The first release reads only `VERSION`, and its replicas may be present until a build is active.
-  writer.byte(header.builds === undefined ? VERSION : VERSION_WITH_BUILDS)
-  writer.varint(header.seq)
-  writer.ascii(header.chain)
-  writer.ascii(header.chainBefore)
-  writer.uint64(header.timeNs)
-  writeRoster(writer, header.roster)
-  writeSchema(writer, header.schema)
-  writer.varint(header.since)
-  if (header.builds !== undefined) writer.bytes(header.builds)
-  writer.ascii(header.root)
-  return writer.take()
+export function encodeCheckpointHeader({ builds, ...header }: CheckpointHeader): Buffer {
+  // The first release reads only `withoutBuilds`, and its replicas may be present until a build is active.
+  return builds === undefined ? encode(withoutBuilds, header) : encode(withBuilds, { ...header, builds })
 }
-
-const VERSION = 0x43
-const VERSION_WITH_BUILDS = 0x44
-const writer = new ByteWriter(256)

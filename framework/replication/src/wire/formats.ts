@@ -1,0 +1,31 @@
+/**
+ * The first byte of each top-level format in this package. Released values must never change.
+ *
+ * A group runs one mode, so two modes may use the same byte. A new format must differ from every format that
+ * can arrive on the same subject or be read from the same file. That includes the formats of
+ * `@lockstep/core`: log entries (0x4c), peer reports (0x52), signed messages (0x53) and votes (0x56, 0x57).
+ */
+export const Format = {
+  StateMachineCheckpoint: 0x43,
+  StateMachineCheckpointWithBuilds: 0x44,
+
+  /** Client requests and their replies. */
+  PrimaryBackupCall: 0x51,
+  PrimaryBackupPeer: 0x4d,
+  PrimaryBackupRecord: 0x53,
+  PrimaryBackupCheckpoint: 0x53,
+
+  /** Client requests and their replies. */
+  MultiMasterCall: 0x57,
+  MultiMasterPeer: 0x4d,
+  MultiMasterRecord: 0x4f,
+  /** Shares the journal with `MultiMasterRecord`. */
+  MultiMasterJoinEntry: 0x4a,
+  MultiMasterCheckpoint: 0x4c,
+
+  /** Client requests and their replies. */
+  LeaderlessCall: 0x58,
+  LeaderlessPeer: 0x51,
+  LeaderlessRecord: 0x71,
+  LeaderlessCheckpoint: 0x72,
+} as const
