@@ -3,11 +3,11 @@ import type { Mutant } from "./mutant-list.ts"
 const STATED = "replication/src/modes/state-machine/active-build-tracker.ts"
 const TURN = "replication/src/modes/state-machine/build-cutover.ts"
 
-/** Deliberate bugs of rolling restarts: whose turn it is to execute. */
+/** Deliberate bugs in rolling restarts, where the log decides which build executes. */
 export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "tail-executed-by-the-new-build",
-    bug: "a replica that is started with new code executes what follows its checkpoint with that",
+    bug: "a replica restarted with a new build uses it to execute the entries after its checkpoint",
     file: TURN,
     find: "this.#isFollowing = this.#takesOverAt === undefined && !this.#isOwnBuildActive",
     replace: "this.#isFollowing = false",
@@ -16,7 +16,7 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "two-builds-vote-together",
-    bug: "answers are told at once although voters run two builds",
+    bug: "results are sent before certification although the voters run two builds",
     file: STATED,
     find: "this.#isImmediate || seq <=",
     replace: "true || seq <=",
@@ -25,7 +25,7 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "old-build-keeps-the-turn",
-    bug: "a replica goes on executing after the log has stated another build",
+    bug: "a replica keeps executing after the log has activated another build",
     file: TURN,
     find: "this.#isFollowing || change.since > 0 || !this.#isOwnBuildActive",
     replace: "false",
@@ -34,7 +34,7 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "void-work-attested",
-    bug: "what a replica attested with one build counts for the next one",
+    bug: "an attestation made with one build counts for the next build",
     file: STATED,
     find: "if (this.counts(attestation) && ",
     replace: "if (",
@@ -43,7 +43,7 @@ export const BUILD_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "attestations-left-out",
-    bug: "a replica that begins at a checkpoint does not know what was attested before",
+    bug: "a replica restored from a checkpoint forgets earlier attestations",
     file: STATED,
     find: "    this.#certificates.read(reader)\n    reader.end()",
     replace: "",

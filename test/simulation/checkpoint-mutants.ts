@@ -12,11 +12,11 @@ const REPLICA = "replication/src/modes/state-machine/replica.ts"
 const TRANSFER = "replication/src/modes/state-machine/state-transfer.ts"
 const STABILITY = "replication/src/modes/state-machine/attestation-tally.ts"
 
-/** Deliberate bugs of checkpoints, and of what replicas say of them. */
+/** Deliberate bugs in checkpoints, attestations and state transfer. */
 export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "sessions-left-out",
-    bug: "a checkpoint does not hold the sessions",
+    bug: "a checkpoint omits the sessions",
     file: CHECKPOINTS,
     find: "gather({ sessions: this.#sessions.takeChanges() })",
     replace: "gather({ sessions: new Map() })",
@@ -25,7 +25,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "checkpoint-off-by-one",
-    bug: "a checkpoint says that it was taken one entry earlier",
+    bug: "a checkpoint header names a position one entry too early",
     file: CHECKPOINT,
     find: "encodeCheckpointHeader({ ...position, root",
     replace: "encodeCheckpointHeader({ ...position, seq: position.seq - 1, root",
@@ -34,7 +34,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "restored-before-its-entry",
-    bug: "a replica that begins at a checkpoint executes its last entry again",
+    bug: "a replica restored from a checkpoint executes the checkpoint's last entry again",
     file: PAST,
     find: "this.#seq = seq\n    this.#chain = chain\n",
     replace: "this.#seq = seq - 1\n    this.#chain = chainBefore\n",
@@ -43,7 +43,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "changes-forgotten",
-    bug: "a checkpoint does not hold what the commands since the last one changed",
+    bug: "a checkpoint omits some changes made since the previous checkpoint",
     file: ACTORS,
     find: 'if (resident.change !== "touched" && target.touched',
     replace: 'if (position.index > 0 && resident.change !== "touched" && target.touched',
@@ -52,7 +52,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "checkpoint-runs-late",
-    bug: "an actor is taken into a checkpoint as it is when its turn comes, and not as it was at the checkpoint's position",
+    bug: "a checkpoint captures an actor's current state instead of its state at the checkpoint's position",
     file: CHANGES,
     find: 'if (resident.change === "owed") this.#saved.push(this.#rowOf(touched.definition, resident))',
     replace: "",
@@ -61,7 +61,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "checkpoint-cut-short",
-    bug: "a checkpoint is complete although some of its actors are still to be taken",
+    bug: "a checkpoint completes before all its actors are captured",
     file: CHECKPOINTS,
     find: "if (this.#changes.owed > 0 || ",
     replace: "if (",
@@ -70,7 +70,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "leaves-while-it-is-owed",
-    bug: "an actor leaves memory although the checkpoint that is under way has not taken it yet",
+    bug: "an actor is evicted before the checkpoint in progress has captured it",
     file: ACTORS,
     find: 'resident.change !== "none"',
     replace: 'resident.change === "touched"',
@@ -79,7 +79,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "damaged-checkpoint-taken",
-    bug: "a replica begins at a checkpoint whose rows are not those of its header",
+    bug: "a replica restores a checkpoint whose rows do not match its header",
     file: CHECKPOINT,
     find: "if (this.#tree.root() !== header.root)",
     replace: "if (header.seq < 0)",
@@ -88,7 +88,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "one-attestation-suffices",
-    bug: "a checkpoint is stable when one replica attests it",
+    bug: "a single attestation makes a checkpoint stable",
     file: STABILITY,
     find: "if (alike.length >= this.#quorum.votes && seq",
     replace: "if (alike.length >= 1 && seq",
@@ -97,7 +97,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "chunk-not-verified",
-    bug: "rows that a peer sends are taken without comparing them with the digest of their bucket",
+    bug: "rows from a peer are accepted without checking their bucket's digest",
     file: TRANSFER,
     find: "return bucketDigest(rows) === wanted ? rows : undefined",
     replace: "return rows",
@@ -106,7 +106,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "one-peer-trusted",
-    bug: "what one peer says a checkpoint is, is taken without comparing it with what f+1 replicas attest",
+    bug: "a peer's checkpoint is accepted without checking the digest that f+1 replicas attested",
     file: TRANSFER,
     find: "find((known) => known.state === state)",
     replace: "find((known) => known.state !== undefined)",
@@ -115,7 +115,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "shards-not-verified",
-    bug: "what shards come to is taken without comparing it with the digest of its bucket",
+    bug: "rows rebuilt from shards are accepted without checking their bucket's digest",
     file: SHARDS,
     find: "if (rows !== undefined && bucketDigest(rows) === wanted) return rows",
     replace: "if (rows !== undefined) return rows",
@@ -124,7 +124,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "leaves-with-changes",
-    bug: "an actor leaves memory although it has changed since its checkpoint",
+    bug: "an actor is evicted although it has changed since the last checkpoint",
     file: ACTORS,
     find: 'if (resident.change !== "none") return false',
     replace: "",
@@ -133,7 +133,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "leaves-before-it-is-kept",
-    bug: "an actor leaves memory before its checkpoint is on the disk",
+    bug: "an actor is evicted before its checkpoint is persisted",
     file: RESIDENTS,
     find: " || resident.checkpointSeq > seq) return",
     replace: ") return",
@@ -142,7 +142,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "truncated-too-early",
-    bug: "the log is truncated behind a checkpoint that replicas agree on, and do not hold yet",
+    bug: "the log is truncated past the last checkpoint that the replicas have persisted",
     file: CHECKPOINTS,
     find: "return { ...compared, truncatable: durable.seq }",
     replace: "return { ...compared, truncatable: this.stable + 400 }",
@@ -151,7 +151,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "log-not-followed-after-transfer",
-    bug: "a replica that installed a checkpoint does not read on from there",
+    bug: "a replica does not resume the log from a checkpoint that it fetched",
     file: REPLICA,
     find: 'outputs.push({ _tag: "Install", checkpoint, ...(takesOverAt !== undefined && { takesOverAt }) })',
     replace: "",
@@ -160,7 +160,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "probation-skipped",
-    bug: "a replica that was wrong votes at once",
+    bug: "a replica that diverged votes again without probation",
     file: VOTER,
     find: 'return this.isVoter && this.#probation !== "open"',
     replace: "return this.isVoter",
@@ -169,7 +169,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "no-other-server",
-    bug: "a replica that halted at a broken log stays halted although the others go on",
+    bug: "a replica that halted on a damaged log stays halted although the others make progress",
     file: REPLICA,
     find: "if (this.#peers.handleReportAfterHalt(from, bytes, this.#cursor.seq))\n      this.#rejoin",
     replace: "if (this.#peers.handleReportAfterHalt(from, bytes, 1e9)) this.#rejoin",
@@ -178,7 +178,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "probation-for-life",
-    bug: "a replica that was wrong never votes again",
+    bug: "a replica that diverged never leaves probation",
     file: CHECKPOINTS,
     find: "const confirmed = own !== undefined && !own.isReplayed",
     replace: "const confirmed = false",
@@ -187,7 +187,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "reads-on-after-a-halt",
-    bug: "a replica that halted at an entry goes on to the next one",
+    bug: "a replica that halted at an entry still processes the next one",
     file: REPLICA,
     find: "return this.#halted === undefined && !this.#isDone",
     replace: "return true",
@@ -196,7 +196,7 @@ export const CHECKPOINT_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "divergence-ignored",
-    bug: "a replica goes on although f+1 replicas attest another state",
+    bug: "a replica continues although f+1 replicas attest a different state",
     file: CHECKPOINTS,
     find: "own.state !== stable.state",
     replace: "own.state.length !== stable.state.length",

@@ -1,10 +1,10 @@
 import type { Mutant } from "./mutant-list.ts"
 
-/** Deliberate bugs of the leaderless mode. */
+/** Deliberate bugs in the leaderless mode. */
 export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "hint-counted-towards-w",
-    bug: "an owner that is away counts towards w, since it will be handed a hint",
+    bug: "an unreachable owner counts towards w because it will receive a hint",
     file: "replication/src/modes/leaderless/write-rounds.ts",
     find: "holders.size >= write.needed",
     replace:
@@ -15,7 +15,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "repaired-with-an-older-version",
-    bug: "a row that is sent to an owner replaces a newer one there",
+    bug: "an older row that is sent to an owner overwrites a newer one",
     file: "replication/src/modes/leaderless/row.ts",
     find: "if (this.version.covers(theirs)) return this",
     replace:
@@ -26,7 +26,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "version-without-dot",
-    bug: "a version counts the writes of an actor, and does not say who made them",
+    bug: "a version counts an actor's writes without recording which replica made them",
     file: "replication/src/modes/leaderless/replica-state.ts",
     find: "WriterId(this.replica, this.incarnation)",
     replace: 'WriterId("any", "00000000")',
@@ -36,7 +36,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "tree-skips-a-bucket",
-    bug: "anti-entropy does not list the first bucket of a range that has anything in it",
+    bug: "anti-entropy skips the first non-empty bucket of a range",
     file: "replication/src/modes/leaderless/owner.ts",
     find: "of tree.buckets(range))",
     replace: "of tree.buckets(range).slice(1))",
@@ -46,7 +46,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "write-back-left-out",
-    bug: "a linearizable query is answered before what it saw is on w disks",
+    bug: "a linearizable query returns before the state that it read is on w disks",
     file: "replication/src/modes/leaderless/coordinator.ts",
     find: "job.request.writesBack",
     replace: "false",
@@ -56,7 +56,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "old-owner-forgotten",
-    bug: "after a change of the roster, a new owner that is not filled reads without the former ones",
+    bug: "after a roster change, a read counts a new owner that is still missing its rows and skips the previous owners",
     file: "replication/src/modes/leaderless/read-rounds.ts",
     find: "isFilled && route.owners.includes(replica) ?",
     replace: "true ?",
@@ -66,7 +66,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "fenced-witness-takes",
-    bug: "a witness takes a write that its caller has fenced",
+    bug: "a witness accepts a write that the client has fenced",
     file: "replication/src/modes/leaderless/owner.ts",
     find: 'typeof attempt === "object" ? attempt._tag === "Taken" :',
     replace: 'typeof attempt === "object" ||',
@@ -76,7 +76,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "empty-owner-counts",
-    bug: "a replica with a lost disk stops waiting for silent peers, and counts in quorums",
+    bug: "a replica that lost its disk stops waiting for silent peers and counts in quorums",
     file: "replication/src/modes/leaderless/replica-state.ts",
     find: "this.options.acceptsDataLoss === true && this.peers.isAway(peer)",
     replace: "this.isLost && !this.isDiscovering && !this.peers.isPresent(peer)",
@@ -86,7 +86,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "no-change-no-quorum",
-    bug: "a command that changes nothing is answered without a write quorum",
+    bug: "a command that changes nothing returns without a write quorum",
     file: "replication/src/modes/leaderless/coordinator.ts",
     find: 'if (job.kind === "command") return',
     replace: "if (executed.rows.some((row) => row !== undefined)) return",
@@ -96,7 +96,7 @@ export const LEADERLESS_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "owner-refuses-without-cause",
-    bug: "a replica refuses calls while any voter is away, although a quorum is there",
+    bug: "a replica refuses calls while any voter is unreachable, although a quorum is available",
     file: "replication/src/modes/leaderless/replica.ts",
     find: 'if (this.#isLeaving) return "is shutting down"',
     replace:

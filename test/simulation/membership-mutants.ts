@@ -8,11 +8,11 @@ const ROSTER_NEWS = "replication/src/client/roster-refresh-backoff.ts"
 const STABILITY = "replication/src/modes/state-machine/attestation-tally.ts"
 const CERTIFICATES = "replication/src/modes/state-machine/certificate-reader.ts"
 
-/** Deliberate bugs of membership: who votes, and whose votes count. */
+/** Deliberate bugs in rosters and quorum sizes. */
 export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "caller-quorum-trusted",
-    bug: "a client decides by the quorum in its own copy of the class",
+    bug: "a client uses the quorum from its own copy of the class and ignores the replicas' quorum",
     file: "replication/src/modes/state-machine/client.ts",
     find: "Math.max(this.#neededMin, ...stated)",
     replace: "this.#neededMin",
@@ -21,7 +21,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "one-contract-believed",
-    bug: "one replica that states a smaller quorum lowers a client's",
+    bug: "a single replica that reports a smaller quorum lowers the client's quorum",
     file: "replication/src/protocol/replica-contracts.ts",
     find: "smaller >= Math.min(votes, majorityOf(voters))",
     replace: "smaller >= 1",
@@ -30,7 +30,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "epoch-not-bound",
-    bug: "a client counts votes of whatever epoch",
+    bug: "a client counts votes from any epoch",
     file: INBOX,
     find: 'if (statement.epoch > this.#roster.epoch) return "later"\n      const counts = statement.epoch === this.#roster.epoch && ',
     replace: "const counts = ",
@@ -39,7 +39,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "fenced-attestation-counts",
-    bug: "what a replica attests counts, although it has no vote",
+    bug: "an attestation from a replica that is not a voter is counted",
     file: STABILITY,
     find: "!this.#voters.includes(replica) || ",
     replace: "",
@@ -48,7 +48,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "roster-left-out",
-    bug: "a replica that begins at a checkpoint begins with the first roster",
+    bug: "a replica restored from a checkpoint uses the initial roster",
     file: REPLICA,
     find: "this.#voter.restore(header.roster)",
     replace: "",
@@ -57,7 +57,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "compare-and-set-ignored",
-    bug: "of two operators who change the same roster, both succeed",
+    bug: "two concurrent changes to the same roster both succeed",
     file: ROSTER,
     find: "if (next.epoch !== current.epoch + 1)",
     replace: "if (next.epoch < current.epoch)",
@@ -66,7 +66,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "anybody-is-an-operator",
-    bug: "a roster takes effect whoever wrote it",
+    bug: "a roster takes effect even if no operator wrote it",
     file: ROSTER,
     find: "if (source !== OPERATOR) return",
     replace: "if (source.length === 0) return",
@@ -75,7 +75,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "roster-never-read-again",
-    bug: "a client does not look whether others vote by now",
+    bug: "a client never refreshes the roster",
     file: ROSTER_NEWS,
     find: "return true",
     replace: "return false",
@@ -84,7 +84,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "tally-kept-over-epochs",
-    bug: "a client goes on with the votes of the old epoch when it learns of a new one",
+    bug: "a client keeps the old epoch's votes after it learns of a new epoch",
     file: PENDING,
     find: "this.ballot = this.#newBallot()\n    this.requests",
     replace: "this.requests",
@@ -93,7 +93,7 @@ export const MEMBERSHIP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "transfer-with-the-first-roster",
-    bug: "a replica that fetches a checkpoint knows only the roster that it began with",
+    bug: "a replica that fetches a checkpoint ignores roster changes",
     file: CERTIFICATES,
     find: "if (roster.epoch <= this.#roster.epoch) return",
     replace: "return",

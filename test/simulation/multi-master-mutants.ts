@@ -3,11 +3,11 @@ import type { Mutant } from "./mutant-list.ts"
 const EXECUTIONS = "replication/src/modes/multi-master/request-executor.ts"
 const PARTS = "replication/src/crdt/leaf-node.ts"
 
-/** Deliberate bugs of the multi-master mode. */
+/** Deliberate bugs in the multi-master mode. */
 export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "applied-before-its-cause",
-    bug: "a replica applies a record before what its commands had seen",
+    bug: "a replica applies a record before its causal dependencies",
     file: "replication/src/modes/multi-master/causal-buffer.ts",
     find: "applied.last(dot.writer) + 1 && applied.covers(after)",
     replace: "applied.last(dot.writer) + 1",
@@ -17,7 +17,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "ties-not-broken",
-    bug: "of two assignments at one time, any wins",
+    bug: "two assignments with the same timestamp have no deterministic winner",
     file: PARTS,
     find: "a.count - b.count || compareWriters(a.writer, b.writer)",
     replace: "a.count - b.count",
@@ -27,7 +27,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "retries-executed",
-    bug: "a command that is sent again is executed again while the first one is on its way to the disk",
+    bug: "a retried command is executed again while its first execution is being persisted",
     file: EXECUTIONS,
     find: "if (this.#inFlight.has(batchKeyOf(batch))) return true",
     replace: "if (this.#inFlight.has(batchKeyOf(batch)) && batch.number < 0) return true",
@@ -37,7 +37,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "removed-returns",
-    bug: "what was removed here comes back with the state of a replica that was away",
+    bug: "a removed value reappears after a merge with the state of a replica that was offline",
     file: PARTS,
     find: "order > 0 && !ours.has(b)",
     replace: "order > 0",
@@ -47,7 +47,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "folded-too-early",
-    bug: "what tells concurrent changes apart is dropped before all replicas have it",
+    bug: "CRDT metadata is compacted before all replicas have the changes",
     file: "replication/src/modes/multi-master/peer-tracker.ts",
     find: "stable.meet(peer.known)",
     replace: "stable.copy()",
@@ -57,7 +57,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "clock-persisted-after-use",
-    bug: "the clock outlives a crash only as of the last checkpoint, although later stamps were given out",
+    bug: "after a crash, the clock restarts from the last checkpoint although later timestamps were issued",
     file: "replication/src/modes/multi-master/store.ts",
     find: "this.durable.merge(this.applied)",
     replace: "this.durable.merge(this.applied); this.#ms = snapshot?.ms ?? 0",
@@ -67,7 +67,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "dots-reused",
-    bug: "after a crash a replica goes on counting under its name, although its disk may have lost records",
+    bug: "after a crash, a replica reuses its writer id although its disk may have lost records",
     file: "replication/src/modes/multi-master/writer-identity.ts",
     find: " && this.#canReuse(this.#previousWriter, applied)",
     replace: "",
@@ -97,7 +97,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "clock-stays-ahead",
-    bug: "a replica goes on stamping in the future after its clock is corrected",
+    bug: "a replica keeps issuing future timestamps after its clock is corrected",
     file: "replication/src/modes/multi-master/replica.ts",
     find: "this.#clock.correct(now.wallMs)",
     replace: "void now",
@@ -107,7 +107,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "future-record-waits",
-    bug: "a record from a clock that was ahead is not applied before its time",
+    bug: "a record with a future timestamp is not applied until that time",
     file: "replication/src/modes/multi-master/replica.ts",
     find: "if (written === undefined) break",
     replace:
@@ -129,7 +129,7 @@ export const MULTI_MASTER_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "unavailable-when-alone",
-    bug: "a replica sends its callers away after 3 s without a peer",
+    bug: "a replica reports itself unavailable after 3 s without a peer",
     file: "replication/src/modes/multi-master/readiness.ts",
     find: "const waitedMs = nowMs - (this.#startedAtMs ??= nowMs)",
     replace:

@@ -23,7 +23,7 @@ const TALLY = "core/src/tally.ts"
 const ACTORS = "actor/src/actor-table.ts"
 const CONTEXT = "actor/src/context.ts"
 
-/** The mutation gate of the state machine mode: the simulator is worth what it finds. */
+/** All deliberate bugs that the simulator must find, for all modes. */
 export const MUTANTS: ReadonlyArray<Mutant> = [
   ...CHECKPOINT_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
@@ -34,7 +34,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   ...LEADERLESS_MUTANTS,
   {
     name: "first-vote-decides",
-    bug: "a client believes the first answer",
+    bug: "a client accepts the first vote without waiting for a quorum",
     file: MODE,
     find: "new StateMachineClient<Call>(init, votes)",
     replace: "new StateMachineClient<Call>(init, 1)",
@@ -43,7 +43,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "false-names-count",
-    bug: "a replica may vote under another's name",
+    bug: "a replica can vote under another replica's name",
     file: INBOX,
     find: "if (vote.replica !== from) return undefined",
     replace: "",
@@ -52,7 +52,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "repeated-votes-count",
-    bug: "one replica's vote counts each time that it arrives",
+    bug: "duplicate votes from one replica are all counted",
     file: TALLY,
     find: 'if (earlier === statement) return "repeated"',
     replace:
@@ -62,7 +62,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "bytes-unchecked",
-    bug: "outcomes are believed although they do not have the digest that was voted on",
+    bug: "a client accepts outcomes that do not match the digest that was voted on",
     file: BALLOT,
     find: "if (digest(bytes) === wanted) return",
     replace: "if (digest(bytes).length > wanted.length - 1) return",
@@ -71,7 +71,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "session-table-forgotten",
-    bug: "a batch that comes twice is executed twice",
+    bug: "a duplicate batch is executed twice",
     file: EXECUTION,
     find: "const admission = this.#sessions.admit(batch, this.#cursor.seq)",
     replace:
@@ -81,7 +81,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "settled-forgotten",
-    bug: "a batch whose answer was let go is executed when it comes again",
+    bug: "a duplicate batch is executed again after its result was released",
     file: SESSION,
     find: "if (number < this.#floor) return SETTLED",
     replace: "",
@@ -90,7 +90,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "settles-what-is-open",
-    bug: "a client says that it knows answers which it still waits for",
+    bug: "a client acknowledges results that it is still waiting for",
     file: CLIENT_SESSION,
     find: "for (const batches of [this.inFlight.values(), open])",
     replace: "for (const batches of [open])",
@@ -99,7 +99,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "answers-not-kept",
-    bug: "a batch that is repeated finds no answer, and is executed again",
+    bug: "a session does not store results, so a retried batch is executed again",
     file: SESSION,
     find: "this.answers.set(answer.number, answer)\n    this.answerBytes",
     replace: "this.answerBytes",
@@ -108,7 +108,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "dropped-forgotten",
-    bug: "a batch whose answer was dropped for want of room is executed when it comes again",
+    bug: "a duplicate batch is executed again after its result was evicted to free memory",
     file: SESSION,
     find: "this.#dropped.set(number, answer.count)",
     replace: "",
@@ -117,7 +117,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "answers-anew",
-    bug: "a repeated batch is answered with the position of its repetition",
+    bug: "the reply to a duplicate batch carries the duplicate's log position, not the original's",
     file: EXECUTION,
     find: "return admission.answer",
     replace: "return { ...admission.answer, seq: this.#cursor.seq, chain: this.#cursor.chain }",
@@ -126,7 +126,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "numbers-overlap",
-    bug: "a client gives the same number to two commands",
+    bug: "a client gives two commands the same sequence number",
     file: CLIENT_SESSION,
     find: "this.#number += calls.length",
     replace: "this.#number += 1",
@@ -135,7 +135,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "gaps-skipped",
-    bug: "a replica goes on after a position that is missing",
+    bug: "a replica continues past a gap in the log",
     file: PAST,
     find: "if (entry.seq !== this.#seq + 1 || this.#tail.isAwaited) {",
     replace: "if (entry.seq <= this.#seq || this.#tail.isAwaited) {",
@@ -144,7 +144,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "overlap-unchecked",
-    bug: "a replica does not compare its last entry with the log after it attached again",
+    bug: "a replica does not compare its last entry with the log after reattaching",
     file: PAST,
     find: "if (extendChain(this.#chainBefore, entry) !== this.#chain)",
     replace: "if (entry.seq < 0)",
@@ -153,7 +153,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "log-id-unchecked",
-    bug: "a log that was deleted and made again is taken for the old one",
+    bug: "a log that was deleted and recreated is mistaken for the old one",
     file: REPLICA,
     find: "if (log.logId !== this.#options.logId)",
     replace: "if (log.logId === undefined)",
@@ -162,7 +162,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "lost-tail-ignored",
-    bug: "a replica waits for ever for an entry that the log has lost",
+    bug: "a replica waits forever for an entry that the log has lost",
     file: OVERLAP,
     find: 'if (this.#missed >= LOST_TAIL_ATTACHMENTS) return "lost"',
     replace: "",
@@ -171,7 +171,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "outage-judged",
-    bug: "a log that is away for some time is taken for one that lost its tail",
+    bug: "a temporary log outage is mistaken for a lost log tail",
     file: OVERLAP,
     find: "this.#missed = this.#endsTooEarly ? this.#missed + 1 : 0",
     replace: "this.#missed++",
@@ -180,7 +180,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "forks-ignored",
-    bug: "replicas do not compare what their peers read",
+    bug: "a replica ignores peers that report a different hash chain",
     file: FORK,
     find: "if (this.#differing.size < this.#needed) return undefined",
     replace: "if (this.#differing.size < 99) return undefined",
@@ -198,7 +198,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "time-goes-back",
-    bug: "a command may see an earlier time than the one before it",
+    bug: "a command can see an earlier time than the previous command",
     file: PAST,
     find: "this.#timeNs = entry.timeNs > this.#timeNs ? entry.timeNs : this.#timeNs + 1n",
     replace: "this.#timeNs = entry.timeNs",
@@ -207,7 +207,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "chance-differs",
-    bug: "replicas draw different random numbers",
+    bug: "replicas generate different random numbers",
     file: CONTEXT,
     find: "new RandomStream(`${log}/${seq}/${index}`)",
     replace:
@@ -217,7 +217,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "batch-reversed",
-    bug: "the commands of a batch are executed from the last to the first",
+    bug: "the commands of a batch are executed in reverse order",
     file: EXECUTION,
     find: "for (let index = 0; index < batch.commands.length; index++) {",
     replace: "for (let index = batch.commands.length - 1; index >= 0; index--) {",
@@ -226,7 +226,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "answers-crossed",
-    bug: "callers of one batch get each other's answers",
+    bug: "callers in one batch receive each other's results",
     file: CLIENT,
     find: "const answer = { outcomes, seq",
     replace: "const answer = { outcomes: outcomes.toReversed(), seq",
@@ -235,7 +235,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "spans-voted-on",
-    bug: "where a replica tells of commands is a part of what it votes for",
+    bug: "tracing data is included in the digest that a replica votes on",
     file: VOTER,
     find: ": digest(outcomes),",
     replace: ": digest(spans === undefined ? outcomes : [...spans].join()),",
@@ -244,7 +244,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "actors-forgotten",
-    bug: "an actor begins anew with every command",
+    bug: "an actor's state is reset for every command",
     file: ACTORS,
     find: "residents.set(resident.key, resident)\n    this.#size++",
     replace: "this.#size++",
@@ -253,7 +253,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "expired-sent-again",
-    bug: "a command of a forgotten session goes out again although it may have been executed",
+    bug: "a client resends a command of an expired session although it may have been executed",
     file: CLIENT_SESSION,
     find: "if (isOnlyCopy && !batch.calls.includes(undefined)) this.#putBack(batch)",
     replace: "if (batch.calls.length > 0) this.#putBack(batch)",
@@ -262,7 +262,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "refusal-always-final",
-    bug: "a client says 'not executed' when only the second copy of its batch was refused",
+    bug: "a client reports 'not executed' although only the second copy of its batch was refused",
     file: CLIENT,
     find: "if (pending.appends > 1) return this.#appendUnknown(token, nowMs, detail)",
     replace: "",
@@ -271,16 +271,16 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "session-kept-after-expiry",
-    bug: "a client goes on in a session that the replicas have forgotten",
+    bug: "a client keeps using a session that the replicas have expired",
     file: CLIENT_SESSION,
     find: "    this.#dropSession(batch.session)\n    if (isOnlyCopy",
     replace: "    if (isOnlyCopy",
-    seed: 578, // the first one, 24, takes a minute
+    seed: 578, // seed 24 also finds it, but takes a minute
     seedsMax: 500,
   },
   {
     name: "bytes-never-sent-again",
-    bug: "a replica that is asked for a large result repeats its digest only",
+    bug: "a replica replies to a request for a large result with only its digest",
     file: VOTER,
     find: 'send === "bytes" || ',
     replace: "",
@@ -289,7 +289,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "rollback-skipped",
-    bug: "a failed command keeps its changes although its class asks for rollback",
+    bug: "a failed command keeps its changes although its class requires rollback",
     file: ACTORS,
     find: "this.#rollBack(definition, resident, undo)",
     replace: "",
@@ -317,7 +317,7 @@ export const MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "sends-once",
-    bug: "a client does not send an unconfirmed batch again",
+    bug: "a client never resends an unconfirmed batch",
     file: CLIENT,
     find: "if (pending.unconfirmed && !ballot.ordered && heardMs >= pending.appendAtMs)",
     replace: "if (nowMs < 0)",

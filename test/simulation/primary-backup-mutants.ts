@@ -9,11 +9,11 @@ const TERMS = "replication/src/modes/primary-backup/term-tracker.ts"
 const ROWS = "replication/src/storage/dirty-rows.ts"
 const LEASE = "replication/src/modes/primary-backup/lease.ts"
 
-/** Deliberate bugs of the primary-backup mode. */
+/** Deliberate bugs in the primary-backup mode. */
 export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "acknowledged-before-persisted",
-    bug: "a primary counts what is not on its own disk yet",
+    bug: "a primary counts its own copy of a record before persisting it",
     file: LEASE,
     find: "here: ledger.durable,",
     replace: "here: ledger.history.last,",
@@ -23,7 +23,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "backup-before-persisting",
-    bug: "a backup acknowledges what is not on its disk yet",
+    bug: "a backup acknowledges records before persisting them",
     file: BACKUP,
     find: "position: ledger.durable,",
     replace: "position: ledger.history.last,",
@@ -33,7 +33,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "primary-epoch-not-checked",
-    bug: "a backup takes what an earlier primary ships",
+    bug: "a backup accepts records from the primary of an earlier term",
     file: BACKUP,
     find: "if (ship.term !== term || !isPrimary) return undefined",
     replace: "if (ship.term > term) return undefined",
@@ -43,7 +43,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "shrunk-after-acknowledging",
-    bug: "a primary acknowledges without a backup before the log shows that it is out",
+    bug: "a primary stops waiting for a backup before the log has removed it from the in-sync set",
     file: LEASE,
     find: "[shown, ...this.#proposals].map(",
     replace: "[this.#proposals.at(-1) ?? shown].map(",
@@ -53,7 +53,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "too-few-candidacies",
-    bug: "one candidacy elects, whatever k is",
+    bug: "a single candidacy wins an election, however many the in-sync set requires",
     file: TERMS,
     find: "isLossy ? 1 : Math.max(1, inSync.length - acknowledgements)",
     replace: "1",
@@ -63,7 +63,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "earlier-life-believed",
-    bug: "the candidacy of a replica that was restarted counts like that of the one that was in sync",
+    bug: "the candidacy of a restarted replica counts as if its in-sync incarnation had made it",
     file: TERMS,
     find: "allAreCandidates\n      ? candidacies\n      : candidacies.filter(({ candidate }) => this.isInSync(candidate))",
     replace: "candidacies",
@@ -73,7 +73,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "promise-broken",
-    bug: "a backup that has candidacy still takes what the old primary ships",
+    bug: "a backup that stands for election still accepts records from the old primary",
     file: BACKUP,
     find: "    if (this.#hasPromised) return undefined\n",
     replace: "",
@@ -93,7 +93,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "silent-degradation",
-    bug: "a semi-synchronous primary acknowledges with fewer backups than its class asks for",
+    bug: "a semi-synchronous primary acknowledges with fewer backups than its class requires",
     file: TERMS,
     find: 'below === "refuse" ? k : Math.min(',
     replace: "Math.min(",
@@ -103,7 +103,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "read-before-acknowledged",
-    bug: "a query is answered with what may still be lost",
+    bug: "a query returns unacknowledged state that may still be lost",
     file: PRIMARY,
     find: "this.#reads.filter((read) => read.position <= ledger.committed)",
     replace: "[...this.#reads]",
@@ -113,7 +113,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "handed-over-too-early",
-    bug: "a primary steps down although its successor lacks records",
+    bug: "a primary hands over although its successor is missing records",
     file: LEASE,
     find: "||\n      durablePositionOf(this.#followers.get(identity)) < last ||\n      ledger.committed < last",
     replace: "",
@@ -123,7 +123,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "executed-while-executing",
-    bug: "a batch that comes again while it is executed is executed again",
+    bug: "a duplicate batch is executed again while the original is still running",
     file: PRIMARY,
     find: "if (this.#inFlight.has(key)) return // the reply",
     replace: "// the reply",
@@ -133,7 +133,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "row-persisted-too-early",
-    bug: "a row that has changed since a checkpoint was taken is read from the disk once that is there",
+    bug: "a row that changed after a checkpoint began is read from that checkpoint once it is persisted",
     file: ROWS,
     find: "row.bytes !== undefined && row.position <= position",
     replace: "row.bytes !== undefined",
@@ -143,7 +143,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "record-not-kept",
-    bug: "a batch that comes again after it was acknowledged is executed again",
+    bug: "a duplicate of an acknowledged batch is executed again",
     file: LEDGER,
     find: 'if (admission._tag === "Fresh") this.#sessions.record(answer)',
     replace: "",
@@ -153,7 +153,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "own-writes-not-read",
-    bug: "a backup answers a query that has not what its client was told",
+    bug: "a backup serves a query although it is missing writes that the client has observed",
     file: BACKUP,
     find: " && ledger.committed >= atLeast",
     replace: "",
@@ -163,7 +163,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "lease-outlived",
-    bug: "a primary answers queries by itself after its lease",
+    bug: "a primary serves queries locally after its lease has expired",
     file: LEASE,
     find: "return this.#state.nowMs < this.#leaseEndMs && !this.#mayHaveEnded",
     replace: "return !this.#mayHaveEnded",
@@ -173,7 +173,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "stale-without-bound",
-    bug: "a backup answers queries however old its news are",
+    bug: "a backup serves queries regardless of their staleness bound",
     file: BACKUP,
     find: "nowMs - this.#fresh.atMs <= (maxStalenessMs ?? -1) && ",
     replace: "",
@@ -183,7 +183,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "horizon-ignored",
-    bug: "an asynchronous primary acknowledges more than the log says it may",
+    bug: "an asynchronous primary acknowledges positions beyond the horizon in the log",
     file: LEASE,
     find: 'rules.replication === "asynchronous" ? current.horizon : Number.POSITIVE_INFINITY',
     replace: "Number.POSITIVE_INFINITY",
@@ -193,7 +193,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "sessions-taken-for-gone",
-    bug: "a new primary says of a session that it does not know yet that it is gone",
+    bug: "a new primary reports a session as expired although it has not caught up yet",
     file: PRIMARY,
     find: 'found._tag === "Expired" && !this.#isFresh',
     replace: "false",
@@ -203,7 +203,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "batch-mates-forgotten",
-    bug: "a client forgets the outcome of a batch when one of its undecided callers has asked for it",
+    bug: "a client forgets a batch's outcome once one of its undecided callers has retried",
     file: "replication/src/client/client-session.ts",
     find: "    if (batch.calls.includes(undefined)) this.undecided.add(batch)\n",
     replace: "",
@@ -213,7 +213,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "copies-not-counted",
-    bug: "one copy of a batch that was not executed stands for all of them",
+    bug: "a client treats a batch as not executed although only one of its copies was refused",
     file: PENDING,
     find: "|| this.copies.size > 0) return false",
     replace: ") return false",
@@ -223,7 +223,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "holder-silent-once-removed",
-    bug: "a backup that an operator has removed does not offer what it holds, although no primary has let it go",
+    bug: "a backup removed from the roster does not stand for election although it is still in sync",
     file: BACKUP,
     find: "!inSync.some(({ replica }) => replica === life.replica)) return false",
     replace:
@@ -234,7 +234,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "removed-primary-stays",
-    bug: "a primary that an operator has removed hands over to nobody",
+    bug: "a primary removed from the roster never hands over",
     file: LEASE,
     find: "if (isRemoved && !this.isEnding && this.#mostUpToDateBackup !== undefined) this.handOver()",
     replace: "",
@@ -244,7 +244,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "in-sync-without-a-vote",
-    bug: "a primary calls a standby in sync",
+    bug: "a primary adds a standby to the in-sync set",
     file: IN_SYNC,
     find: "      terms.roster.voters.includes(identity.replica) &&\n      !terms.isInSync(identity) &&",
     replace: "      !terms.isInSync(identity) &&",
@@ -254,7 +254,7 @@ export const PRIMARY_BACKUP_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "silent-left-out",
-    bug: "an election leaves out whoever was not heard of, although one more disk may be lost then",
+    bug: "an election drops silent replicas from the in-sync set although another disk may still fail",
     file: TERMS,
     find: "areAll || areAsMany ? current.inSync.filter(({ incarnation }) => incarnation !== ANY_INCARNATION) : []",
     replace: "[]",

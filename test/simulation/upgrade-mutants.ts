@@ -5,11 +5,11 @@ const CHECKPOINTS = "replication/src/modes/state-machine/checkpoint-tracker.ts"
 const REPLICA = "replication/src/modes/state-machine/replica.ts"
 const SCHEMA = "core/src/schema.ts"
 
-/** Deliberate bugs of upgrades: which build executes what. */
+/** Deliberate bugs in schema upgrades. */
 export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
   {
     name: "old-build-goes-on",
-    bug: "a replica executes what the log says that another build executes",
+    bug: "a replica executes entries that the log assigns to another build",
     file: REPLICA,
     find: 'if (effect === "stops") this.#stoppedAt = { seq, chain }',
     replace: "",
@@ -18,7 +18,7 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "schema-left-out",
-    bug: "a replica that begins at a checkpoint does not know which upgrades came before it",
+    bug: "a replica restored from a checkpoint forgets earlier schema upgrades",
     file: BUILD,
     find: 'this.adopt(header)\n      return "goes-on"',
     replace: 'return "goes-on"',
@@ -27,7 +27,7 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "new-build-executes-the-old",
-    bug: "a replica begins with a checkpoint of another build, and executes what that one should",
+    bug: "a replica restores another build's checkpoint and executes that build's entries",
     file: BUILD,
     find: "if (this.fits(header)) {",
     replace: 'if (kept === "whole") {',
@@ -36,7 +36,7 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "past-of-another-build-kept",
-    bug: "a replica keeps what it has executed, although the log says that another build should have",
+    bug: "a replica keeps its state although the log assigns the executed entries to another build",
     file: BUILD,
     find: 'return current.number === 0 ? "wrong-past" : "stops"',
     replace: 'return "stops"',
@@ -45,7 +45,7 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "no-checkpoint-at-the-upgrade",
-    bug: "the old build stops without a checkpoint that the new one could begin with",
+    bug: "the old build stops without taking the checkpoint that the new build starts from",
     file: CHECKPOINTS,
     find: "= this.#mark(isReplayed, Number.POSITIVE_INFINITY)",
     replace: ": ReadonlyArray<CheckpointChanges> = NONE",
@@ -54,7 +54,7 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "upgrade-kept-once",
-    bug: "the checkpoint at an upgrade is lost where the disk was full just then",
+    bug: "a failed write of the checkpoint at an upgrade is never retried",
     file: CHECKPOINTS,
     find: "=== ATTEST_RETRY_TICKS - 1\n",
     replace: "=== ATTEST_RETRY_TICKS\n",
@@ -63,7 +63,7 @@ export const UPGRADE_MUTANTS: ReadonlyArray<Mutant> = [
   },
   {
     name: "upgraded-by-anybody",
-    bug: "a schema takes effect whoever wrote it",
+    bug: "a schema takes effect even if no operator wrote it",
     file: SCHEMA,
     find: "if (source !== OPERATOR) return",
     replace: "if (source.length === 0) return",
