@@ -74,7 +74,7 @@ export const determinismGuard = {
 
   /**
    * Runs code on the framework's behalf, such as the second run of a checked command. Methods passed to
-   * `exempt` emit nothing meanwhile.
+   * `admit` emit nothing meanwhile.
    */
   silently<Result>(run: () => Result): Result {
     const before = isSilent

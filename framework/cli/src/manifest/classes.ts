@@ -19,7 +19,7 @@ export interface LoadedClasses {
 export async function loadClasses({ folder, actors: module, placeOf }: Manifest): Promise<LoadedClasses> {
   guardProcess() // install the guard before the classes load, as a replica does
   try {
-    const { actors } = (await import(pathToFileURL(resolve(folder, module)).href)) as Partial<LoadedClasses> // `define` checks each
+    const { actors } = (await import(pathToFileURL(resolve(folder, module)).href)) as Partial<LoadedClasses> // `defineActor` checks each
     const [mode] = (Array.isArray(actors) ? actors : []).map(modeOf).toSorted((a, b) => b.quorum - a.quorum)
     if (actors !== undefined && mode !== undefined) return { actors, mode }
   } catch (cause) {

@@ -31,7 +31,7 @@ export function dependenciesOfFiles(entries: ReadonlyArray<string>): ModuleDepen
 /** Maximum number of modules to analyse. A larger service must set an explicit build name. */
 const FILES_MAX = 5000
 /**
- * Matches Lockstep's own packages. They are skipped, because the build includes the `SEMANTICS` version
+ * Matches Lockstep's own packages. They are skipped, because the build includes the `SEMANTICS_VERSION` version
  * instead.
  */
 const LOCKSTEP_PACKAGE = /^(lockstep|@lockstep\/[^/]+)(\/|$)/

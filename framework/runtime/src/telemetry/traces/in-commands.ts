@@ -131,10 +131,9 @@ const startActiveSpan: ExemptCallHandler = ({ self, args, isSilent }) => {
   const parent = parentOf(given)
   if (isSilent || parent === undefined) return Reflect.apply(run, undefined, [NO_SPAN]) as unknown // avoids `any`
   const span = (self as Tracer).startSpan(name, options, parent) // wraps a Tracer method
-  return runInCommandContext(
-    trace.setSpan(parent, span),
-    () => Reflect.apply(run, undefined, [span]) as unknown,
-  ) // avoids `any`
+  return runInCommandContext(trace.setSpan(parent, span), (): unknown =>
+    Reflect.apply(run, undefined, [span]),
+  )
 }
 
 const emitInCommand: ExemptCallHandler = ({ args, isSilent, original }) => {
