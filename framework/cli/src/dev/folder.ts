@@ -52,6 +52,10 @@ export class DevStateFolder implements Disposable {
   }
 }
 
+/**
+ * Holds the process ID of the lock's owner, and is stale only if that process is gone. A lock that expires
+ * after a timeout, such as proper-lockfile's, would be lost while its owner is suspended or in a debugger.
+ */
 const LOCK_FILE = "pid"
 
 function findProjectRoot(folder: string): string | undefined {

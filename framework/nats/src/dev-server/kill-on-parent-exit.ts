@@ -32,6 +32,11 @@ export function killOnParentExit(child: ChildProcess, directory?: string): void 
   })
 }
 
+/**
+ * Does not use the signal-exit package. That package counts listeners after an application's earlier `once`
+ * listener has removed itself, so it would kill a process that is shutting down gracefully. It also cannot
+ * cover SIGKILL.
+ */
 function listen(): void {
   process.on("exit", killAll)
   // Run first, while the application's `once` listeners are still registered and can be counted.

@@ -44,6 +44,9 @@ const SQLITE_BUSY = 5
 /**
  * Takes an exclusive file lock through SQLite. The lock is released on close or when the process exits.
  * Throws if another process holds it.
+ *
+ * This must be an operating system lock. Libraries such as proper-lockfile treat a lock as stale after a
+ * timeout, which would let a second process write the journal of a replica that is only paused.
  */
 function acquireLock(dataDir: string, name: string): DatabaseSync {
   mkdirSync(dataDir, { recursive: true })
