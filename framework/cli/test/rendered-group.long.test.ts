@@ -72,7 +72,7 @@ describe("a group of rendered units, step by step", () => {
 
   it("truncates its log", async () => {
     await using client = await caller()
-    for (let i = 0; i < 40; i++) await client.actor(Counter, "large").add(1, "x".repeat(100_000))
+    for (let i = 0; i < 50; i++) await client.actor(Counter, "large").add(1, "x".repeat(100_000))
     const firstSeq = async () => (await survey(operator())).logs[0]?.firstSeq
     expect(await firstSeq()).toBe(1)
     supervisor.start("truncation")

@@ -1,15 +1,7 @@
 import type { GroupName, Partition } from "@lockstep/core"
 import { type Connection, readLogSize, truncateLog } from "@lockstep/nats"
+import { automaticCutoffOf, needsTruncation } from "./truncation-policy.ts"
 
-/** Without a configured margin, truncation starts once this fraction of the log's capacity is used. */
-const USED_FRACTION_MIN = 0.5
-/**
- * Without a configured margin, this fraction of the removable entries is retained, so slightly lagging
- * replicas need not fetch a checkpoint.
- */
-const RETAINED_FRACTION = 0.25
-/** Assumed capacity of a log that has no size limit and would otherwise fill the disk. */
-const UNBOUNDED_CAPACITY_BYTES = 1024 ** 3
 /**
  * Automatic truncation pauses this long after a failure, because this NATS user may not have permission to
  * purge.
@@ -55,10 +47,7 @@ export class LogTruncator {
 
   async #automaticCutoff(seq: number): Promise<number> {
     if (performance.now() < this.#pausedUntilMs) return 0
-    const { bytes, bytesMax, firstSeq } = await readLogSize(this.#connection, this.#log)
-    const capacityBytes = Number.isFinite(bytesMax) ? bytesMax : UNBOUNDED_CAPACITY_BYTES
-    return bytes < USED_FRACTION_MIN * capacityBytes || seq <= firstSeq
-      ? 0
-      : Math.floor(seq - RETAINED_FRACTION * (seq - firstSeq))
+    const size = await readLogSize(this.#connection, this.#log)
+    return needsTruncation(size) ? automaticCutoffOf(seq, size.firstSeq) : 0
   }
 }

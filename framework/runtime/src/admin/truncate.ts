@@ -7,9 +7,11 @@ import {
   LogUnavailable,
   openConnection,
   openLogTail,
+  readLogSize,
   truncateLog,
 } from "@lockstep/nats"
 import type { CheckpointCertificates, ReplicationMode } from "@lockstep/replication"
+import { automaticCutoffOf, needsTruncation } from "./truncation-policy.ts"
 
 /** Options for {@link truncateLogs}. */
 export interface TruncateOptions extends Omit<ConnectionOptions, "name"> {
@@ -60,17 +62,53 @@ export interface TruncatedLog {
  * ```
  */
 export async function truncateLogs(options: TruncateOptions): Promise<ReadonlyArray<TruncatedLog>> {
-  const { mode, marginEntries } = options
+  const { marginEntries } = options
   checkMarginEntries(marginEntries)
+  return await truncatePartitions(options, {
+    isDue: () => Promise.resolve(true),
+    cutoffOf: (checkpointSeq) => checkpointSeq - marginEntries,
+  })
+}
+
+/**
+ * Like {@link truncateLogs}, but applies the replicas' automatic policy instead of a fixed margin. Returns
+ * only the logs that were full enough to need truncation.
+ */
+export function truncateFillingLogs(
+  options: Omit<TruncateOptions, "marginEntries">,
+): Promise<ReadonlyArray<TruncatedLog>> {
+  return truncatePartitions(options, {
+    isDue: async (connection, log) => needsTruncation(await readLogSize(connection, log)),
+    cutoffOf: automaticCutoffOf,
+  })
+}
+
+/** Decides which logs to truncate, and how far. */
+interface TruncationRule {
+  isDue(
+    connection: Connection,
+    log: { readonly group: GroupName; readonly partition: Partition },
+  ): Promise<boolean>
+  /** Returns the position below which entries are removed. */
+  cutoffOf(checkpointSeq: number, firstSeq: number): number
+}
+
+async function truncatePartitions(
+  options: Omit<TruncateOptions, "marginEntries">,
+  rule: TruncationRule,
+): Promise<ReadonlyArray<TruncatedLog>> {
+  const { mode } = options
   const connection = await openConnection({ ...options, name: "lockstep-truncate" })
   try {
     const group = await describeGroup(connection, GroupName(options.group ?? "main"))
     const logs: Array<TruncatedLog> = []
     for (let index = 0; index < group.partitions; index++) {
       const partition = Partition(index)
+      const log = { group: group.group, partition }
+      if (!(await rule.isDue(connection, log))) continue
       const { certificates, firstSeq, lastSeq } = await readCertificates(connection, group, partition, mode)
-      const below = (certificates.durable?.seq ?? 0) - marginEntries
-      if (below > firstSeq) await truncateLog(connection, { group: group.group, partition }, below)
+      const below = rule.cutoffOf(certificates.durable?.seq ?? 0, firstSeq)
+      if (below > firstSeq) await truncateLog(connection, log, below)
       logs.push({ partition, firstSeq: Math.max(below, firstSeq), lastSeq })
     }
     return logs

@@ -1,0 +1,32 @@
+// The automatic truncation policy. Replicas and `lockstep truncate` both apply it.
+
+/** The size of a log, as returned by `readLogSize`. */
+interface LogSize {
+  readonly bytes: number
+  /** Infinity if the log has no size limit. */
+  readonly bytesMax: number
+}
+
+/** Truncation starts once this fraction of the log's capacity is used. */
+const USED_FRACTION_MIN = 0.5
+/**
+ * This fraction of the removable entries is retained, so slightly lagging replicas need not fetch a
+ * checkpoint.
+ */
+const RETAINED_FRACTION = 0.25
+/** Assumed capacity of a log that has no size limit and would otherwise fill the disk. */
+const UNBOUNDED_CAPACITY_BYTES = 1024 ** 3
+
+/** Returns whether a log is full enough to be truncated automatically. */
+export function needsTruncation({ bytes, bytesMax }: LogSize): boolean {
+  return bytes >= USED_FRACTION_MIN * (Number.isFinite(bytesMax) ? bytesMax : UNBOUNDED_CAPACITY_BYTES)
+}
+
+/**
+ * Returns the position below which to remove entries from a log that starts at `firstSeq`, given that no
+ * replica needs the entries below `checkpointSeq`. Returns 0 if no entry is removable.
+ */
+export function automaticCutoffOf(checkpointSeq: number, firstSeq: number): number {
+  if (checkpointSeq <= firstSeq) return 0
+  return Math.floor(checkpointSeq - RETAINED_FRACTION * (checkpointSeq - firstSeq))
+}
