@@ -2,7 +2,7 @@ import { SpanStatusCode } from "@opentelemetry/api"
 import { NoQuorum } from "lockstep"
 import { expect, it } from "vitest"
 import { type MetricDefinition, METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
-import { Line } from "../../samples/06-sessions/src/line.ts"
+import { TcpRelay } from "lockstep/develop"
 import { HostGroup } from "../groups/hosts.ts"
 import { inMemory, isBelow } from "../telemetry/in-memory.ts"
 import { Meters } from "../telemetry/meters.ts"
@@ -65,7 +65,7 @@ it("metrics show the hints for an owner that is away, and how long it took to ha
 it("a read that finds an owner stale names it, and counts the repair", async () => {
   await using meters = new Meters()
   await using group = await HostGroup.start([Turnstile])
-  await using line = await Line.to(group.server.url)
+  await using line = await TcpRelay.start(group.server.url)
   await group.stop("r2")
   await group.start("r2", { servers: line.url })
   await using client = await group.connect()
@@ -78,7 +78,7 @@ it("a read that finds an owner stale names it, and counts the repair", async () 
     await client.actor(Turnstile, "a").pass()
     await Promise.all([group.stop("r0"), group.stop("r1")]) // their hints are gone
     await group.startAll(["r0", "r1"])
-    line.mend()
+    line.restore()
     await client.actor(Turnstile, "a", { r: 3 }).count()
   }
   expect(await total(meters, METRICS.quorumStale)).toBeGreaterThan(0)

@@ -8,7 +8,7 @@ export {
   type DevelopOptions,
   developSites,
 } from "@lockstep/runtime"
-export { killOnParentExit, type Server, startServer } from "@lockstep/nats"
+export { killOnParentExit, type Server, startServer, TcpRelay } from "@lockstep/nats"
 
 /** @deprecated Use {@link killOnParentExit}. */
 export const endWithUs: typeof killOnParentExit = killOnParentExit

@@ -65,7 +65,7 @@ const VALUES = {
     "truncateLogs",
     "upgradeSchema",
   ],
-  "lockstep/develop": ["develop", "developSites", "endWithUs", "killOnParentExit", "startServer"],
+  "lockstep/develop": ["TcpRelay", "develop", "developSites", "endWithUs", "killOnParentExit", "startServer"],
   "lockstep/effect": ["ConnectError", "Lockstep", "connect", "fromEnvironment"],
   "lockstep/replica": ["ReplicaProcess"],
   "lockstep/testing": [

@@ -1,3 +1,4 @@
+import { TcpRelay } from "lockstep/develop"
 import { ReplicaProcess } from "lockstep/replica"
 import { mkdtemp, rm } from "node:fs/promises"
 import { tmpdir } from "node:os"
@@ -5,7 +6,6 @@ import { join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { fileURLToPath } from "node:url"
 import type { Replication } from "./inventory.ts"
-import { Line } from "./line.ts"
 
 const NAMES = ["r0", "r1", "r2"]
 
@@ -25,7 +25,7 @@ export class Group implements AsyncDisposable {
   /** Where the carrier keeps its bookings. */
   readonly carrierFile: string
   readonly #replicas = new Map<string, ReplicaProcess>()
-  readonly #lines = new Map<string, Line>()
+  readonly #relays = new Map<string, TcpRelay>()
   readonly #stack = new AsyncDisposableStack()
 
   private constructor(folder: string) {
@@ -38,9 +38,9 @@ export class Group implements AsyncDisposable {
     const group = new Group(folder)
     try {
       for (const name of NAMES) {
-        const line = group.#stack.use(await Line.to(server))
+        const relay = group.#stack.use(await TcpRelay.start(server))
         const settings = {
-          servers: line.url,
+          servers: relay.url,
           group: replication,
           replica: name,
           createReplicas: NAMES.join(","),
@@ -48,7 +48,7 @@ export class Group implements AsyncDisposable {
           dataDir: join(folder, name),
         }
         const env = { REPLICATION: replication, CARRIER: group.carrierFile }
-        group.#lines.set(name, line)
+        group.#relays.set(name, relay)
         group.#replicas.set(name, group.#stack.use(new ReplicaProcess(settings, env)))
       }
       await Promise.all([...group.#replicas.values()].map((replica) => replica.start()))
@@ -73,11 +73,11 @@ export class Group implements AsyncDisposable {
 
   /** The lines of the others are cut, and a moment later the primary is killed: what it does in between, nobody else hears of. */
   async strike(primary: string, { aheadMs }: { readonly aheadMs: number }): Promise<void> {
-    const others = [...this.#lines].filter(([name]) => name !== primary).map(([, line]) => line)
-    for (const line of others) line.cut()
+    const others = [...this.#relays].filter(([name]) => name !== primary).map(([, relay]) => relay)
+    for (const relay of others) relay.cut()
     await sleep(aheadMs)
     await this.#replicas.get(primary)?.kill()
-    for (const line of others) line.mend()
+    for (const relay of others) relay.restore()
   }
 
   /** All primaries that there were, as the replicas have logged it. */

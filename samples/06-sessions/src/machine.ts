@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { fileURLToPath } from "node:url"
+import type { TcpRelay } from "lockstep/develop"
 import { ReplicaProcess } from "lockstep/replica"
-import type { Line } from "./line.ts"
 
 export const NAMES = ["r0", "r1", "r2", "r3", "r4"]
 
@@ -20,14 +20,14 @@ export interface Counts {
 
 /** One replica in a process, with a folder and a network line of its own. */
 export class Machine implements AsyncDisposable {
-  readonly line: Line
+  readonly relay: TcpRelay
   readonly process: ReplicaProcess
   readonly #folder = mkdtempSync(join(tmpdir(), "lockstep-sessions-"))
 
-  constructor(replica: string, line: Line) {
-    this.line = line
+  constructor(replica: string, relay: TcpRelay) {
+    this.relay = relay
     this.process = new ReplicaProcess({
-      servers: line.url,
+      servers: relay.url,
       replica,
       createReplicas: NAMES.join(),
       module: fileURLToPath(new URL("./session.js", import.meta.url)),
@@ -50,7 +50,7 @@ export class Machine implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.process.kill()
-    await this.line[Symbol.asyncDispose]()
+    await this.relay[Symbol.asyncDispose]()
     rmSync(this.#folder, { recursive: true, force: true })
   }
 }

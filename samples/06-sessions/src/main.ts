@@ -1,6 +1,5 @@
 import { connect, NoQuorum, OutcomeUnknown } from "lockstep"
-import { startServer } from "lockstep/develop"
-import { Line } from "./line.ts"
+import { startServer, TcpRelay } from "lockstep/develop"
 import { Machine, NAMES } from "./machine.ts"
 import { say, show } from "./report.ts"
 import { Session } from "./session.ts"
@@ -10,7 +9,7 @@ const KEYS = Array.from({ length: 100 }, (_, i) => `visitor-${i}`)
 await using server = await startServer()
 await using stack = new AsyncDisposableStack()
 const machines = await Promise.all(
-  NAMES.map(async (name) => stack.use(new Machine(name, await Line.to(server.url)))),
+  NAMES.map(async (name) => stack.use(new Machine(name, await TcpRelay.start(server.url)))),
 )
 await Promise.all(machines.map((machine) => machine.process.start()))
 await using client = await connect({ servers: server.url, limits: { deadlineMs: 5000 } })
@@ -21,7 +20,7 @@ await show(machines, ["sessions"], (total) => total("sessions") === 3 * KEYS.len
 
 const [killed, cutOff] = machines
 await killed?.process.kill()
-cutOff?.line.cut()
+cutOff?.relay.cut()
 const failed = (await Promise.all(KEYS.map(openCart))).filter((error) => error !== undefined)
 say(
   "r0 is killed, and r1 is cut off. Everybody opens /cart.",
@@ -30,7 +29,7 @@ say(
 )
 await show(machines, ["hints"], (total) => total("hints") > 0)
 
-cutOff?.line.mend()
+cutOff?.relay.restore()
 await killed?.process.start()
 await Promise.all(failed.map((error) => client.retry(error)))
 say(`Both are back, and the ${failed.length} calls are retried.`)

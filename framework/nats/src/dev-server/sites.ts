@@ -1,7 +1,7 @@
-import { type AddressInfo, connect, createServer, type Socket } from "node:net"
 import { openConnection } from "../connection/connection.ts"
 import { findFreePorts } from "./free-ports.ts"
 import { type Cluster, type ServerOptions, startServer } from "./server.ts"
+import { TcpRelay } from "./tcp-relay.ts"
 import { readStreamInfo } from "../log/stream.ts"
 
 /**
@@ -24,12 +24,13 @@ export async function startSiteCluster(
   const stack = new AsyncDisposableStack()
   try {
     const ports = await findFreePorts(options.sites ?? 3)
-    const proxies = await Promise.all(ports.map((port) => RouteProxy.to(port)))
-    for (const proxy of proxies) stack.use(proxy)
-    const starting = proxies.map((own, site) => {
-      const routes = proxies.filter((proxy) => proxy !== own).map(({ address }) => `"nats://${address}"`)
-      // Advertise the proxy's address, so that routes discovered by gossip also go through the proxies.
-      const listening = `host: "127.0.0.1", port: ${ports[site]}, cluster_advertise: "${own.address}"`
+    // One relay in front of each server's cluster port.
+    const relays = await Promise.all(ports.map((port) => TcpRelay.start(`nats://127.0.0.1:${port}`)))
+    for (const relay of relays) stack.use(relay)
+    const starting = relays.map((own, site) => {
+      const routes = relays.filter((relay) => relay !== own).map(({ url }) => `"${url}"`)
+      // Advertise the relay's address, so that routes discovered by gossip also go through the relays.
+      const listening = `host: "127.0.0.1", port: ${ports[site]}, cluster_advertise: "${new URL(own.url).host}"`
       const config = `server_name: site${site}\ncluster { name: lockstep, ${listening}, routes: [${routes.join(", ")}] }`
       return startServer({ ...options, config: `${config}\n${options.config ?? ""}` })
     })
@@ -40,8 +41,8 @@ export async function startSiteCluster(
     return {
       servers,
       urls: servers.map(({ url }) => url),
-      cut: () => proxies.forEach((proxy) => proxy.cut()),
-      join: () => proxies.forEach((proxy) => proxy.restore()),
+      cut: () => relays.forEach((relay) => relay.cut()),
+      join: () => relays.forEach((relay) => relay.restore()),
       stop,
       [Symbol.asyncDispose]: stop,
     }
@@ -67,54 +68,3 @@ async function waitForElection(servers: string): Promise<void> {
 }
 
 const ELECTIONS_MAX = 4
-
-/** A TCP proxy in front of one server's cluster port. Cutting it blocks routes from the other servers. */
-class RouteProxy implements AsyncDisposable {
-  readonly #sockets = new Set<Socket>()
-  #isCut = false
-  readonly #listener = createServer({ noDelay: true }, (near) => {
-    if (this.#isCut) return near.destroy()
-    const far = connect({ host: "127.0.0.1", port: this.#port, noDelay: true })
-    this.#forward(near, far)
-    this.#forward(far, near)
-  })
-  readonly #port: number
-
-  private constructor(port: number) {
-    this.#port = port
-  }
-
-  static async to(port: number): Promise<RouteProxy> {
-    const proxy = new RouteProxy(port)
-    await new Promise<void>((resolve) => proxy.#listener.listen(0, "127.0.0.1", resolve))
-    return proxy
-  }
-
-  get address(): string {
-    return `127.0.0.1:${(this.#listener.address() as AddressInfo).port}` // a TCP listener
-  }
-
-  cut(): void {
-    this.#isCut = true
-    for (const socket of this.#sockets) socket.destroy()
-  }
-
-  restore(): void {
-    this.#isCut = false
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.cut()
-    await new Promise((resolve) => this.#listener.close(resolve))
-  }
-
-  #forward(from: Socket, to: Socket): void {
-    this.#sockets.add(from)
-    from.pipe(to)
-    from.on("error", () => undefined) // "close" follows and cleans up
-    from.on("close", () => {
-      this.#sockets.delete(from)
-      to.destroy()
-    })
-  }
-}
