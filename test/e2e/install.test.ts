@@ -11,7 +11,9 @@ describe("the installed package", () => {
   it("compiles and runs the README's example with the README's tsconfig.json", () => {
     const readme = readFileSync(join(installed, "README.md"), "utf8")
     const block = (language: string): string =>
-      new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, "ms").exec(readme)?.[1] ?? ""
+      [...readme.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, "gms"))]
+        .map(([, code]) => code)
+        .join("\n")
     writeFileSync(join(folder, "counter.mts"), block("ts"))
     writeFileSync(join(folder, "tsconfig.json"), block("json"))
     run(folder, process.execPath, TSC, "--skipLibCheck", "false")
