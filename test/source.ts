@@ -65,13 +65,14 @@ export class Source {
 
 /** Every text file that is committed, or would be by `git add --all`. */
 export function sources(): ReadonlyArray<Source> {
-  return paths()
+  return filePaths()
     .filter((path) => !/\.(png|jpe?g|gif|ico|pdf|woff2?|wasm|gz|bin)$/.test(path))
     .map((path) => new Source(path))
     .filter((source) => !source.text.includes("\0"))
 }
 
-function paths(): ReadonlyArray<string> {
+/** The path of every file that is committed, or would be by `git add --all`, including binary files. */
+export function filePaths(): ReadonlyArray<string> {
   return execFileSync("git", ["ls-files", "--cached", "--others", "--exclude-standard", "-z"], {
     cwd: root,
     encoding: "utf8",

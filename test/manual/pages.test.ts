@@ -4,18 +4,17 @@ import { existsSync } from "node:fs"
 import { join, matchesGlob, posix } from "node:path"
 import { describe, expect, it } from "vitest"
 import { manifest } from "../e2e/installation.ts"
-import { root, Source, sources } from "../source.ts"
+import { filePaths, root, Source, sources } from "../source.ts"
 import { examplesOfPage } from "./examples.ts"
 import { anchorsOf, codeBlocksOf, isManualPage, type Link, proseOf, relativeLinksOf } from "./markdown.ts"
 
 const all = sources()
 const pages = new Map(all.filter(({ path }) => path.endsWith(".md")).map((page) => [page.path, page]))
 /** Every file and folder of the repository. */
-const paths = [...new Set(all.flatMap(({ path }) => withAncestors(path)))]
+const paths = [...new Set(filePaths().flatMap(withAncestors))]
 /** Every file and folder of the published package. npm always adds the first three files. */
 const shipped = new Set(
-  all
-    .map(({ path }) => path)
+  filePaths()
     .filter((path) =>
       ["README.md", "LICENSE", "package.json", ...manifest.files].some(
         (pattern) => matchesGlob(path, pattern) || matchesGlob(path, `${pattern}/**`),
