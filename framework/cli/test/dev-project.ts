@@ -4,7 +4,7 @@ import { vi } from "vitest"
 import type { GroupOverview } from "../src/status/observer.ts"
 import type { Project } from "./program.ts"
 
-export const PATIENTLY = { timeout: 60_000, interval: 50 }
+export const LONG_POLL = { timeout: 60_000, interval: 50 }
 export const VOTING = 'stateMachine({ faults: 1, faultModel: "byzantine" })'
 
 /** Returns a user's source files: a counter whose step is defined in a second file. */
@@ -36,25 +36,25 @@ export async function startDev(project: Project, ...flags: ReadonlyArray<string>
   stack.defer(async () => void (dev.child.kill(), await dev.ended))
   let read = 0
   /** Waits for `text` on stderr, after the previous match. */
-  const says = (text: string) =>
+  const waitForOutput = (text: string) =>
     vi.waitFor(() => {
       const at = dev.output.stderr.indexOf(text, read)
-      if (at < 0) throw new Error(`it does not say "${text}": ${dev.output.stderr}`)
+      if (at < 0) throw new Error(`stderr does not contain "${text}": ${dev.output.stderr}`)
       read = at + text.length
-    }, PATIENTLY)
-  await says("Ready in")
+    }, LONG_POLL)
+  await waitForOutput("Ready in")
   const [servers = "", page = ""] = dev.output.stdout.match(/\w+:\/\/\S+/g) ?? []
   const module = pathToFileURL(project.path(".lockstep/actors/actors.mjs")).href
   const { Counter }: { Counter: CounterClass } = await import(module)
-  const client = stack.use(await connect({ servers, limits: { deadlineMs: PATIENTLY.timeout } }))
-  const look = async () => (await (await fetch(`${page}status.json`)).json()) as GroupOverview // served by the code under test
+  const client = stack.use(await connect({ servers, limits: { deadlineMs: LONG_POLL.timeout } }))
+  const overview = async () => (await (await fetch(`${page}status.json`)).json()) as GroupOverview // served by the code under test
   const kept = stack.move()
   return {
     ...dev,
     servers,
     page,
-    says,
-    look,
+    waitForOutput,
+    overview,
     counter: client.actor(Counter, "a"),
     [Symbol.asyncDispose]: () => kept.disposeAsync(),
   }

@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process"
 import { expect, it } from "vitest"
-import { counterFiles, PATIENTLY, startDev, VOTING } from "./dev-project.ts"
+import { counterFiles, LONG_POLL, startDev, VOTING } from "./dev-project.ts"
 import { Project } from "./program.ts"
 
 const WITH_PRIMARY = 'primaryBackup({ replication: "synchronous" })'
@@ -14,17 +14,17 @@ it.each([
   using project = new Project(counterFiles(mode))
   await using dev = await startDev(project)
   expect(await dev.counter.add()).toBe(1)
-  const { replicas } = await dev.look()
+  const { replicas } = await dev.overview()
   // The call rate is computed from this count.
   const executed = replicas.reduce((sum, { partitions }) => sum + (partitions[0]?.executed ?? 0), 0)
   expect(mode === VOTING ? [2, 3] : [1]).toContain(executed)
   const lags = replicas.flatMap(({ partitions }) => Object.keys(partitions[0]?.term?.lag ?? {}))
   expect(lags.length > 0).toBe(mode === WITH_PRIMARY)
   project.write("step.ts", "export const STEP = 10")
-  await dev.says("Reloading")
+  await dev.waitForOutput("Reloading")
   expect(await dev.counter.add()).toBe(11)
-  await dev.says("Reloaded")
-  await expect.poll(dev.look, PATIENTLY).toMatchObject({ health: "healthy", problems: [] })
+  await dev.waitForOutput("Reloaded")
+  await expect.poll(dev.overview, LONG_POLL).toMatchObject({ health: "healthy", problems: [] })
 })
 
 it("keeps the old code running after broken edits, and reports the line at which a class threw", async () => {
@@ -34,23 +34,23 @@ it("keeps the old code running after broken edits, and reports the line at which
   await using dev = await startDev(project)
   let count = await dev.counter.add()
   await expect(dev.counter.fail()).rejects.toThrow()
-  await dev.says("actors.ts:8:")
-  for (const [edit, said] of [
+  await dev.waitForOutput("actors.ts:8:")
+  for (const [edit, message] of [
     [`${source}\nconst = 1`, "actors.ts:11:7"],
     [`${source}\nthrow new Error("while loading")`, "while loading"],
-    [`${source}\nprocess.exit(0)`, "it ends while it is loaded"],
+    [`${source}\nprocess.exit(0)`, "the module exited while loading"],
     [source.replace(VOTING, WITH_PRIMARY), "--fresh"],
-    [source.replace("count = 0", "count = 0; notes = []"), "give the class version 2"],
+    [source.replace("count = 0", "count = 0; notes = []"), "raise the class to version 2"],
     [source.replace("./step.js", "./later.ts"), "later.ts"],
   ] as const) {
     project.write("actors.ts", edit)
-    await dev.says("the old code goes on")
-    await dev.says(said)
+    await dev.waitForOutput("the old code is still running")
+    await dev.waitForOutput(message)
     expect(await dev.counter.add()).toBe(++count)
-    expect((await dev.look()).problems[0]).toContain(said)
+    expect((await dev.overview()).problems[0]).toContain(message)
   }
   project.write("later.ts", "export const STEP = 100")
-  await dev.says("Reloaded")
+  await dev.waitForOutput("Reloaded")
   expect(await dev.counter.add()).toBe(count + 100)
 })
 
@@ -64,12 +64,12 @@ it("leaves no process behind when killed, and keeps state and addresses until --
     .filter(({ line }) => line.endsWith("main.js"))
     .slice(1))
     process.kill(pid, "SIGKILL")
-  await first.says("starts again")
+  await first.waitForOutput("exited. Restarting it")
   expect(await first.counter.add()).toBe(2)
   const pids = children().map(({ pid }) => pid)
   expect(pids.length).toBeGreaterThanOrEqual(4)
   first.child.kill("SIGKILL")
-  await expect.poll(() => processes().filter(({ pid }) => pids.includes(pid)), PATIENTLY).toEqual([])
+  await expect.poll(() => processes().filter(({ pid }) => pids.includes(pid)), LONG_POLL).toEqual([])
 
   project.write("step.ts", "export const STEP = 10")
   await using second = await startDev(project)

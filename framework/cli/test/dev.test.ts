@@ -3,7 +3,7 @@ import { SourceBundler } from "../src/dev/sources.ts"
 import { Project } from "./program.ts"
 
 it.each([
-  ["there is no file other.ts", "", ["other.ts"]],
+  ["file other.ts does not exist", "", ["other.ts"]],
   ["a port from 0 to 65535", "", ["actors.ts", "--port", "70000"]],
   ["actors.ts:1:7", "const = 1", ["actors.ts"]],
   ["export const actors = [YourClass]", "export const actor = 1", ["actors.ts"]],

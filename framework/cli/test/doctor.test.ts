@@ -12,7 +12,7 @@ import { ACTORS, writeManifest } from "./supervisor.ts"
 // Checks against a running group are in rendered-group.long.test.ts.
 
 const MIB = 1024 ** 2
-const told = (...all: ReadonlyArray<Iterable<DoctorFinding>>) =>
+const findingsOf = (...all: ReadonlyArray<Iterable<DoctorFinding>>) =>
   all.flatMap((some) => Array.from(some, ({ found }) => found))
 const containing = (...texts: ReadonlyArray<string>) => texts.map((text) => expect.stringContaining(text))
 
@@ -63,26 +63,26 @@ describe("lockstep doctor", () => {
     await writeManifest(project)
     const manifest = readManifest(project.path("lockstep.yaml"))
     await makeKeys(manifest)
-    const after = (days: number) => told(checkCertificates(manifest, Date.now() + days * 86_400_000))
+    const after = (days: number) => findingsOf(checkCertificates(manifest, Date.now() + days * 86_400_000))
     expect(after(690)).toEqual([])
-    expect(after(710)).toEqual(containing("n0.pem ends on", "n1.pem ends on", "n2.pem ends on"))
-    expect(after(4000)[0]).toContain("ca.pem ended on")
+    expect(after(710)).toEqual(containing("n0.pem expires on", "n1.pem expires on", "n2.pem expires on"))
+    expect(after(4000)[0]).toContain("ca.pem expired on")
   })
 
   it("finds problems in the reports of servers and replicas", async () => {
     using project = new Project()
     await writeManifest(project)
     const manifest = readManifest(project.path("lockstep.yaml"))
-    expect(told(checkServerVersions([SERVER]), checkClockSkew([SERVER], SURVEY))).toEqual(
+    expect(findingsOf(checkServerVersions([SERVER]), checkClockSkew([SERVER], SURVEY))).toEqual(
       containing("2.9.30", "r0 is 3 s behind"),
     )
-    expect(told(checkLogCopies(manifest, SURVEY))).toEqual(
-      containing("1 of the manifest's 3", "lacks entries"),
+    expect(findingsOf(checkLogCopies(manifest, SURVEY))).toEqual(
+      containing("configured with 1 copies, but the manifest specifies 3", "is missing entries"),
     )
-    expect(told(checkReplicaHealth(SURVEY))).toEqual(
-      containing("r0 has halted: a gap", "r1 is on probation", "r2 runs, and is no voter"),
+    expect(findingsOf(checkReplicaHealth(SURVEY))).toEqual(
+      containing("r0 has halted: a gap", "r1 is on probation", "r2 is running but is not a voter"),
     )
-    expect(told(checkDiskSpace(manifest, [SERVER], SURVEY))).toEqual(
+    expect(findingsOf(checkDiskSpace(manifest, [SERVER], SURVEY))).toEqual(
       containing("need 260 MiB", "60 MiB of 64 MiB"),
     )
   })

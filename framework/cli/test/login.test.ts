@@ -6,7 +6,7 @@ import { type ConnectionOptions, generateKeyFileText, openConnection } from "@lo
 import { describe, expect, it } from "vitest"
 import { startClosed } from "./closed.ts"
 
-const PATIENT = { timeout: 30_000 }
+const LONG_TIMEOUT = { timeout: 30_000 }
 
 /** Tries to connect. Returns "in" on success, otherwise the error as it would be printed. */
 function attempt(options: ConnectionOptions): Promise<string> {
@@ -22,18 +22,18 @@ describe("a server configured from a manifest", { timeout: 60_000 }, () => {
     const { keyFile, ...nobody } = closed.as("caller-shop")
     const [key, stranger] = [readFileSync(keyFile, "utf8"), generateKeyFileText()]
     expect(await attempt({ ...nobody, key: `\uFEFF${key.replaceAll("\n", "\r\n")}` })).toBe("in")
-    for (const [options, told] of [
+    for (const [options, expected] of [
       [{}, "Authorization"],
       [{ key: stranger }, "Authorization"],
       [{ key, tls: {} }, "tls.caFile"],
-      [{ key: key.slice(0, 57) }, "no intact nkey seed"],
-      [{ key: key.slice(0, -5) }, "credential is damaged"],
-      [{ keyFile: key.slice(0, 58) }, "not its text"],
+      [{ key: key.slice(0, 57) }, "no valid user nkey seed"],
+      [{ key: key.slice(0, -5) }, "credential is corrupt"],
+      [{ keyFile: key.slice(0, 58) }, "not the file's contents"],
       [{ key, tls: { caFile: keyFile } }, "not in PEM format"],
-      [{ key, user: "shop" }, "give one"],
+      [{ key, user: "shop" }, "Set only one of them"],
     ] as const) {
       const said = await attempt({ ...nobody, ...options })
-      expect(said).toContain(told)
+      expect(said).toContain(expected)
       for (const secret of [key, stranger]) expect(said).not.toContain(secret.slice(4, 24))
     }
   })
@@ -60,9 +60,10 @@ describe("a server configured from a manifest", { timeout: 60_000 }, () => {
       LOCKSTEP_TLS_CERT_FILE: tls.certFile,
       LOCKSTEP_TLS_KEY_FILE: tls.keyFile,
     }
-    const log = spawnSync(process.execPath, [join(service, "dist/main.js")], { env, ...PATIENT }).output.join(
-      "",
-    )
+    const log = spawnSync(process.execPath, [join(service, "dist/main.js")], {
+      env,
+      ...LONG_TIMEOUT,
+    }).output.join("")
     expect(log).toContain("UnknownGroup") // proves that the login succeeded
     expect(log).not.toMatch(/SU[A-Z2-7]{56}|PRIVATE KEY/)
   })
@@ -78,12 +79,12 @@ describe("a server configured from a manifest", { timeout: 60_000 }, () => {
     office.onReconnect(() => reconnected.push("office"))
     await closed.reload({ rotate: "n0" })
     await closed.reload({ rotate: "shop" })
-    await expect.poll(() => attempt(closed.as("caller-shop")), PATIENT).toBe("in")
+    await expect.poll(() => attempt(closed.as("caller-shop")), LONG_TIMEOUT).toBe("in")
     await Promise.all([shop.flush(), office.flush()])
     expect([await attempt(old), reconnected]).toEqual(["in", []])
     await closed.reload({ retire: "shop" })
-    await expect.poll(() => attempt(old), PATIENT).toContain("Authorization")
-    await expect.poll(() => reconnected, PATIENT).toEqual(["shop"]) // with the new key from its file
+    await expect.poll(() => attempt(old), LONG_TIMEOUT).toContain("Authorization")
+    await expect.poll(() => reconnected, LONG_TIMEOUT).toEqual(["shop"]) // with the new key from its file
     await Promise.all([shop.flush(), office.flush()])
   })
 
@@ -109,6 +110,6 @@ describe("a server configured from a manifest", { timeout: 60_000 }, () => {
     const forbidden: Array<string> = []
     await using connection = await openConnection(closed.as(holder), (_, subject) => forbidden.push(subject))
     for (const subject of list.split(" ")) connection.nats[verb](subject)
-    await expect.poll(() => forbidden.join(" "), PATIENT).toBe(list)
+    await expect.poll(() => forbidden.join(" "), LONG_TIMEOUT).toBe(list)
   })
 })

@@ -60,21 +60,21 @@ describe("a manifest", () => {
     ["partitions: 4", "partitions: yes", "3:13: partitions must be a whole number"],
     ["{ ca: ca.pem }", "yes", "16:6: tls must be a map"],
     ["50GiB", "50", "6:13: log.maxBytes must be a size"],
-    ["copies", "copys", '5:3: there is no setting "copys" here, only copies'],
-    ["partitions: 4", "Group: b", "3:1: group stands here twice"],
+    ["copies", "copys", '5:3: unknown setting "copys"; expected one of copies'],
+    ["partitions: 4", "Group: b", "3:1: group is set twice"],
     ["name: r1, ", "", "13:5: replicas.1.name is missing"],
-    ["name: r1", "name: R0", "12:3: two replicas are called r0"],
+    ["name: r1", "name: R0", "12:3: two replicas are named r0"],
     ["n1.example", "n0.example", "8:5: n0.example port 4222 is used twice"],
     ["group", "```yaml\ngroup", "1:1: remove the Markdown fence"],
     ["copies: 3", "copies: 2", "5:11: log.copies must be 1, 3 or 5"],
-    ["copies: 3", "copies: 5", "5:11: 5 copies need as many servers"],
-    ["tls: { ca: ca.pem }", "", "8:25: a server off loopback needs TLS"],
-  ])("is rejected with line and column if %j is replaced by %j", (right, wrong, told) => {
-    expect(() => read(CLEAN.replace(right, wrong))).toThrow(`lockstep.yaml:${told}`)
+    ["copies: 3", "copies: 5", "5:11: 5 copies need 5 servers"],
+    ["tls: { ca: ca.pem }", "", "8:25: a server on a non-loopback address needs TLS"],
+  ])("is rejected with line and column if %j is replaced by %j", (right, wrong, expected) => {
+    expect(() => read(CLEAN.replace(right, wrong))).toThrow(`lockstep.yaml:${expected}`)
   })
 
   it("is rejected in a legacy code page, or if its module is missing", async () => {
-    expect(() => read(Buffer.from(`${CLEAN}data: /bücher`, "latin1"))).toThrow("save it as UTF-8")
+    expect(() => read(Buffer.from(`${CLEAN}data: /bücher`, "latin1"))).toThrow("save the file as UTF-8")
     await expect(loadClasses(read(CLEAN))).rejects.toThrow("2:9: dist/actors.js cannot be loaded")
   })
 
@@ -99,11 +99,15 @@ class Account {
 describe("the fault tolerance of a class", () => {
   it.each([
     ["", "", []],
-    [/ {2}- \{ name: r2.*\n/, "", ["Account needs 3 replicas, and there are 2"]],
+    [/ {2}- \{ name: r2.*\n/, "", ["Account needs 3 replicas, but the manifest lists 2"]],
     [/zone: b/g, "zone: A", ["zone a holds 2 replicas", "zone a may hold 2 of the log's 3 copies"]],
-    ["copies: 3", "copies: 1", ["a log with 1 of 3 copies"]],
-  ])("is checked against a manifest in which %s is replaced by %j", (right, wrong, told) => {
+    [
+      "copies: 3",
+      "copies: 1",
+      ["needs 3 log copies to tolerate its declared faults, but the manifest specifies 1"],
+    ],
+  ])("is checked against a manifest in which %s is replaced by %j", (right, wrong, expected) => {
     const found = findFaultToleranceGaps(read(CLEAN.replace(right, wrong)), { actors: [Account], mode })
-    expect(found).toEqual(told.map((text) => expect.stringContaining(text)))
+    expect(found).toEqual(expected.map((text) => expect.stringContaining(text)))
   })
 })

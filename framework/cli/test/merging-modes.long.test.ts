@@ -11,7 +11,7 @@ it("creates a leaderless group, upgrades it, and removes a replica under load", 
   using misreading = group.upgrade(counter({ mode, fields: "value = 1" }), "--watch", "0")
   expect(await misreading.ended).toMatchObject({
     code: 3,
-    stderr: expect.stringMatching(/Counter.*`value` has another default.*new name/),
+    stderr: expect.stringMatching(/Counter.*`value` has a different default value.*new name/),
   })
   expect(group.restarts).toEqual([])
   using upgrade = group.upgrade(counter({ mode, before: "// new" }))
@@ -37,7 +37,7 @@ it("creates a multi-master group, upgrades it, and replaces a lost site", async 
   using misreading = group.upgrade(counter({ mode, fields: "total = 0" }), "--watch", "0")
   expect(await misreading.ended).toMatchObject({
     code: 3,
-    stderr: expect.stringMatching(/Counter.*`value` is gone.*keep the field/),
+    stderr: expect.stringMatching(/Counter.*`value` was removed.*keep the old field/),
   })
   expect(group.restarts).toEqual([])
   using upgrade = group.upgrade(counter({ mode, before: "// new" }))

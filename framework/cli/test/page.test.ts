@@ -5,7 +5,7 @@ import { expect, it } from "vitest"
 import { serveStatusPage } from "../src/page/server.ts"
 import { observeGroup } from "../src/status/observer.ts"
 import { formatOverview } from "../src/status/terminal.ts"
-import { PATIENTLY } from "./dev-project.ts"
+import { LONG_POLL } from "./dev-project.ts"
 
 function echoOn(replica: string) {
   @Replicated({ name: "Echo", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
@@ -37,7 +37,7 @@ it("shows the call with differing results, escapes it, and serves only loopback 
     { replicas: ["r2"], text: "'<B>'" },
   ]
   await expect
-    .poll(() => observer.look(), PATIENTLY)
+    .poll(() => observer.look(), LONG_POLL)
     .toMatchObject({ health: "diverged", dissents: [{ call: 'Echo("<i>\u009B").say', answers }] })
   expect(formatOverview(await observer.look())).toMatch(/Echo\("<i> "\)\.say +r2 +dissent +'<B>'/)
   const html = await (await fetch(page.url)).text()

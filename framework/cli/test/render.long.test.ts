@@ -93,18 +93,18 @@ describe("lockstep render", () => {
   it.each([
     ["systemd", { replicas: three("r").slice(1) }, 2, "Counter needs 3 replicas"],
     ["systemd", {}, 3, "Next: lockstep keys"],
-    ["compose", {}, 2, "n0 needs a host name of its own"],
-    ["kubernetes", {}, 2, "must be its pod, bank-nats-0.bank-nats-headless.default.svc"],
-    ["kubernetes", { replicas: three("r").toReversed() }, 2, "replicas need names in a row"],
+    ["compose", {}, 2, "n0 needs a unique host name"],
+    ["kubernetes", {}, 2, "must be its pod's DNS name, bank-nats-0.bank-nats-headless.default.svc"],
+    ["kubernetes", { replicas: three("r").toReversed() }, 2, "replica names must be numbered consecutively"],
   ])(
     "rejects a manifest that %s cannot run, and writes nothing (%#)",
-    async (target, changes, code, told) => {
+    async (target, changes, code, expected) => {
       using own = new Project({ "actors.js": ACTORS })
       await writeManifest(own, changes)
       expect(await own.run("render", target)).toEqual({
         code,
         stdout: "",
-        stderr: expect.stringContaining(told),
+        stderr: expect.stringContaining(expected),
       })
       expect(existsSync(own.path("deploy"))).toBe(false)
     },

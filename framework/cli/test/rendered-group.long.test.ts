@@ -21,7 +21,7 @@ class Counter {
   }
 }
 
-const PATIENCE = { timeout: 90_000, interval: 500 }
+const LONG_POLL = { timeout: 90_000, interval: 500 }
 const project = new Project({ "actors.js": ACTORS.replace("add(amount)", "add(amount, _ballast)") })
 const supervisor = new Supervisor(project.path("deploy"))
 const { replicas } = await writeManifest(project, { data: 'da ta "%h" $HOME' })
@@ -36,11 +36,11 @@ const edit = (path: string, from: RegExp, to: string) =>
 
 async function ready({ healthPort }: (typeof replicas)[number]): Promise<void> {
   await expect
-    .poll(async () => (await fetch(`http://127.0.0.1:${healthPort}/ready`)).status, PATIENCE)
+    .poll(async () => (await fetch(`http://127.0.0.1:${healthPort}/ready`)).status, LONG_POLL)
     .toBe(200)
   const env = { LOCKSTEP_HEALTH_PORT: String(healthPort) }
   await expect
-    .poll(() => spawnSync(process.execPath, REPLICA_READINESS_COMMAND.slice(1), { env }).status, PATIENCE)
+    .poll(() => spawnSync(process.execPath, REPLICA_READINESS_COMMAND.slice(1), { env }).status, LONG_POLL)
     .toBe(0)
 }
 
@@ -54,12 +54,12 @@ describe("a group of rendered units, step by step", () => {
     expect(await project.run("keys")).toMatchObject({ code: 0 })
     expect(await project.run("render", "systemd")).toMatchObject({ code: 0 })
     supervisor.start()
-    await expect.poll(() => supervisor.output["replica-r0"], PATIENCE).toContain("UnknownGroup")
+    await expect.poll(() => supervisor.output["replica-r0"], LONG_POLL).toContain("UnknownGroup")
     const log = { copies: 3, maxBytes: 8 * 1024 ** 2, maxEntryBytes: 256 * 1024 } as const
     await createGroup({ ...operator(), replicas: replicas.map(({ name }) => name), log, signed: true })
     for (const replica of replicas) await ready(replica)
     await expect
-      .poll(doctor, PATIENCE)
+      .poll(doctor, LONG_POLL)
       .toEqual({ code: 0, stdout: expect.stringMatching(/^(ok .+\n){11}$/), stderr: "" })
   })
 
@@ -76,7 +76,7 @@ describe("a group of rendered units, step by step", () => {
     const firstSeq = async () => (await survey(operator())).logs[0]?.firstSeq
     expect(await firstSeq()).toBe(1)
     supervisor.start("truncation")
-    await expect.poll(firstSeq, PATIENCE).toBeGreaterThan(1)
+    await expect.poll(firstSeq, LONG_POLL).toBeGreaterThan(1)
     expect(await supervisor.stop("truncation")).toBe(0)
   })
 
@@ -93,8 +93,8 @@ describe("a group of rendered units, step by step", () => {
 
   it("fails the doctor while a copy of the log is not current", async () => {
     await supervisor.stop("server-n2")
-    const stdout = expect.stringMatching(/server n2 does not answer.*2 of 3 copies of log 0 are current/s)
-    await expect.poll(doctor, PATIENCE).toMatchObject({ code: 1, stdout })
+    const stdout = expect.stringMatching(/server n2 does not respond.*2 of 3 copies of log 0 are up to date/s)
+    await expect.poll(doctor, LONG_POLL).toMatchObject({ code: 1, stdout })
   })
 
   it("passes a server's container readiness probe only after the server has caught up", async () => {
@@ -108,7 +108,7 @@ describe("a group of rendered units, step by step", () => {
       spawnSync("sh", serverReadinessCommand(`127.0.0.1:${port}`).slice(1), {
         env: { PATH: process.env["PATH"] },
       }).status
-    await expect.poll(probe, { ...PATIENCE, interval: 5 }).toBe(0)
+    await expect.poll(probe, { ...LONG_POLL, interval: 5 }).toBe(0)
     const [, held] = /"last_seq": ?(\d+)/.exec(await (await ask("jsz?streams=true")).text()) ?? []
     expect(Number(held)).toBeGreaterThanOrEqual(logs[0]?.lastSeq ?? Number.NaN)
   })
@@ -120,16 +120,16 @@ describe("a group of rendered units, step by step", () => {
     chmodSync(project.path("keys/caller-shop.key"), 0o644)
     supervisor.start()
     await supervisor.stop("replica-r1")
-    const told = [
+    const findings = [
       "caller-shop.key has mode 644",
       "n2 acknowledges",
       "ok +copies",
-      "r1 does not answer",
-      "n2 has room for 32 MiB",
+      "r1 does not respond",
+      "n2 can store 32 MiB",
       "killed after 10 s",
     ]
     await expect
-      .poll(doctor, PATIENCE)
-      .toMatchObject({ code: 1, stdout: expect.stringMatching(new RegExp(told.join(".*"), "s")) })
+      .poll(doctor, LONG_POLL)
+      .toMatchObject({ code: 1, stdout: expect.stringMatching(new RegExp(findings.join(".*"), "s")) })
   })
 })

@@ -32,7 +32,7 @@ const GROUP = {
   log: { copies: 1, maxBytes: 2 ** 30, maxEntryBytes: 2 ** 20 },
   environment: "development",
 } as const
-const PATIENT = { timeout: 30_000 }
+const LONG_TIMEOUT = { timeout: 30_000 }
 
 async function startSigned(kind: keyof typeof MODES = "stateMachine") {
   @Replicated({ name: "Counter", version: 1, mode: MODES[kind] })
@@ -69,9 +69,9 @@ async function startSigned(kind: keyof typeof MODES = "stateMachine") {
     open: async (holder: Parameters<typeof as>[0]) => all.use(await openConnection(as(holder))),
     signer: ({ key }: Connection) => signerOf(key, logIdentityOf(group, 0)) ?? assert.fail("it cannot sign"),
     /** Waits until the replicas have discarded `count` malformed messages in total. */
-    garbage: (count: number) =>
+    expectMalformed: (count: number) =>
       expect
-        .poll(() => hosts.reduce((sum, { status }) => sum + (status[0]?.malformed ?? 0), 0), PATIENT)
+        .poll(() => hosts.reduce((sum, { status }) => sum + (status[0]?.malformed ?? 0), 0), LONG_TIMEOUT)
         .toBe(count),
     [Symbol.asyncDispose]: () => all.disposeAsync(),
   }
@@ -85,7 +85,7 @@ async function lastBatch({ nats }: Connection): Promise<{ subject: string; bytes
   const answer = await nats.request(
     "$JS.API.STREAM.MSG.GET.LOG_main_0",
     '{"last_by_subj":"cmd.main.0.client.*"}',
-    PATIENT,
+    LONG_TIMEOUT,
   )
   const { subject, data } = answer.json<{ message: { subject: string; data: string } }>().message
   return { subject, bytes: Buffer.from(data, "base64") }
@@ -108,7 +108,7 @@ describe("a signed group", () => {
     const office = await group.open("caller-office")
     const forged = group.signer(office).signEntry(subject.slice("cmd.main.0.".length), unsigned(bytes))
     for (const sent of [bytes, unsigned(bytes), forged]) office.publish(subject, sent)
-    await group.garbage(2 * 3)
+    await group.expectMalformed(2 * 3)
     expect(await group.counter.add()).toBe(2)
   })
 
@@ -116,23 +116,23 @@ describe("a signed group", () => {
     "executes neither forged nor replayed requests with %s",
     async (kind) => {
       await using group = await startSigned(kind)
-      const heard: Array<{ subject: string; to: ReplicaId; bytes: Uint8Array }> = []
-      const ears = await Promise.all(
+      const received: Array<{ subject: string; to: ReplicaId; bytes: Uint8Array }> = []
+      const listeners = await Promise.all(
         REPLICAS.map(ReplicaId).map(async (to) => {
-          const ear = await group.open(`replica-${to}`)
-          ear.subscribe(`ask.main.0.${to}`, (subject, bytes) => heard.push({ subject, to, bytes }))
-          return ear
+          const listener = await group.open(`replica-${to}`)
+          listener.subscribe(`ask.main.0.${to}`, (subject, bytes) => received.push({ subject, to, bytes }))
+          return listener
         }),
       )
-      await Promise.all(ears.map((ear) => ear.flush()))
+      await Promise.all(listeners.map((listener) => listener.flush()))
       expect(await group.counter.add()).toBe(1)
-      await Promise.all(ears.map((ear) => ear.close()))
-      expect(heard.some(({ bytes }) => Buffer.from(bytes).includes("Counter"))).toBe(true)
+      await Promise.all(listeners.map((listener) => listener.close()))
+      expect(received.some(({ bytes }) => Buffer.from(bytes).includes("Counter"))).toBe(true)
       const office = await group.open("caller-office")
-      for (const { subject, to, bytes } of heard)
+      for (const { subject, to, bytes } of received)
         for (const sent of [bytes, unsigned(bytes), group.signer(office).signRequest(to, unsigned(bytes))])
           office.publish(subject, sent)
-      await group.garbage(2 * heard.length)
+      await group.expectMalformed(2 * received.length)
       expect(await group.counter.add()).toBe(2)
     },
   )
@@ -148,7 +148,7 @@ describe("a signed group", () => {
     for (const sent of [roster, group.signer(r0).signEntry("operator", roster)])
       operator.publish("cmd.main.0.operator", sent)
     r0.nats.publish("$JS.API.STREAM.NAMES", "", { reply: "cmd.main.0.operator" })
-    await group.garbage(3 * 3)
+    await group.expectMalformed(3 * 3)
     const { rosters } = await changeMembership({
       ...group.as("operator"),
       mode: MODES.stateMachine,
@@ -163,18 +163,18 @@ describe("a signed group", () => {
     await using group = await startSigned()
     await group.counter.add()
     const [r0, shop] = [await group.open("replica-r0"), await group.open("caller-shop")]
-    const [subject, heard] = ["answer.main.r1.shop.c", new Array<string>()]
-    shop.subscribe("answer.main.*.shop.c", (from) => heard.push(from))
+    const [subject, received] = ["answer.main.r1.shop.c", new Array<string>()]
+    shop.subscribe("answer.main.*.shop.c", (from) => received.push(from))
     const raw = shop.nats.subscribe(subject)
     await shop.flush()
     const config = { name: "c", deliver_subject: subject, ack_policy: "none" }
     await r0.nats.request(
       "$JS.API.CONSUMER.CREATE.LOG_main_0.c",
       JSON.stringify({ stream_name: "LOG_main_0", config }),
-      PATIENT,
+      LONG_TIMEOUT,
     )
-    await expect.poll(() => raw.getReceived(), PATIENT).toBeGreaterThan(1)
-    expect(heard).toEqual([])
+    await expect.poll(() => raw.getReceived(), LONG_TIMEOUT).toBeGreaterThan(1)
+    expect(received).toEqual([])
   })
 
   it("keeps its log if a reply subject or a consumer targets the purge or delete API", async () => {
@@ -190,25 +190,25 @@ describe("a signed group", () => {
       await r0.nats.request(
         `$JS.API.CONSUMER.CREATE.LOG_main_0.${name}`,
         JSON.stringify({ stream_name: "LOG_main_0", config }),
-        PATIENT,
+        LONG_TIMEOUT,
       )
     }
-    await group.garbage(2 * 3)
+    await group.expectMalformed(2 * 3)
     expect(await group.counter.add()).toBe(2)
-    expect((await operator.nats.request("$JS.API.STREAM.INFO.LOG_main_0", "", PATIENT)).json()).toMatchObject(
-      { state: { first_seq: 1 } },
-    )
+    expect(
+      (await operator.nats.request("$JS.API.STREAM.INFO.LOG_main_0", "", LONG_TIMEOUT)).json(),
+    ).toMatchObject({ state: { first_seq: 1 } })
   })
 
   it("delivers no caller's replies to another caller, whatever that caller subscribes to", async () => {
     await using group = await startSigned()
-    const [office, heard] = [await group.open("caller-office"), new Array<string>()]
+    const [office, received] = [await group.open("caller-office"), new Array<string>()]
     for (const subject of [">", "vote.main.*.>", "answer.main.>", "answer.main.*.>", "answer.main.*.*.*"])
-      office.subscribe(subject, (from) => heard.push(from))
+      office.subscribe(subject, (from) => received.push(from))
     await office.flush()
     await group.counter.add()
     await office.flush()
-    expect(heard).toEqual([])
+    expect(received).toEqual([])
   })
 
   it("serves other callers during a flood of forgeries, in bounded memory", async () => {
@@ -224,7 +224,7 @@ describe("a signed group", () => {
     }
     // The flood is close to a gigabyte. The server drops requests that a replica is too slow to read.
     for (const replica of group.hosts)
-      await expect.poll(() => replica.status[0]?.malformed, PATIENT).toBeGreaterThanOrEqual(2000)
+      await expect.poll(() => replica.status[0]?.malformed, LONG_TIMEOUT).toBeGreaterThanOrEqual(2000)
     expect(process.resourceUsage().maxRSS - beforeKb).toBeLessThan(400 * 1024)
   })
 
@@ -233,7 +233,7 @@ describe("a signed group", () => {
     for (let i = 0; i < 30; i++) await voting.counter.add()
     const truncate = () =>
       truncateLogs({ ...voting.as("operator"), mode: MODES.stateMachine, marginEntries: 0 })
-    await expect.poll(async () => (await truncate())[0]?.firstSeq, PATIENT).toBeGreaterThan(10)
+    await expect.poll(async () => (await truncate())[0]?.firstSeq, LONG_TIMEOUT).toBeGreaterThan(10)
     await using led = await startSigned("primaryBackup")
     await led.counter.add()
     await handOver({ ...led.as("operator"), to: "r1", deadlineMs: 30_000 })
@@ -243,9 +243,9 @@ describe("a signed group", () => {
   it("names the key it needs, and is never mistaken for an unsigned group", async () => {
     await using group = await startSigned()
     const operator = group.as("operator")
-    await expect(connect(operator)).rejects.toThrow("the key is of operator")
+    await expect(connect(operator)).rejects.toThrow("the provided key belongs to operator")
     await expect(host({ ...group.as("replica-r0"), replica: "r1", actors: [group.Counter] })).rejects.toThrow(
-      "Give the replica-r1 key",
+      "Use the replica-r1 key",
     )
     const { keyFile, ...nobody } = operator
     const key = readFileSync(keyFile, "utf8").slice(0, 58)
@@ -258,7 +258,7 @@ describe("a signed group", () => {
     // Earlier releases reject a log without `log_id`.
     const info = await (
       await group.open("operator")
-    ).nats.request("$JS.API.STREAM.INFO.LOG_main_0", "", PATIENT)
+    ).nats.request("$JS.API.STREAM.INFO.LOG_main_0", "", LONG_TIMEOUT)
     expect(info.json<{ config: { metadata: object } }>().config.metadata).not.toHaveProperty("log_id")
   })
 })

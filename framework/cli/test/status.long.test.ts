@@ -5,7 +5,7 @@ import { operatorConnectionOf } from "../src/keys/operator.ts"
 import { serverConfig } from "../src/keys/server-config.ts"
 import { keyFile } from "../src/manifest/manifest.ts"
 import { readManifest } from "../src/manifest/read.ts"
-import { PATIENTLY } from "./dev-project.ts"
+import { LONG_POLL } from "./dev-project.ts"
 import { Project } from "./program.ts"
 
 function counterBy(step: number) {
@@ -31,11 +31,11 @@ it("reports the status of a signed group from before its creation until it is do
       callers: ["shop"],
     }),
   })
-  const says = (text: string) => expect.stringContaining(text)
+  const containing = (text: string) => expect.stringContaining(text)
   expect(await project.run("status", "--page", "--json")).toMatchObject({ code: 2, stdout: "" })
   expect((await project.run("status")).stderr).toContain("Next: lockstep keys")
   await project.run("keys")
-  expect(await project.run("status")).toEqual({ code: 1, stdout: "", stderr: says("no NATS server") })
+  expect(await project.run("status")).toEqual({ code: 1, stdout: "", stderr: containing("Cannot use NATS") })
 
   const manifest = readManifest(project.path("lockstep.yaml"))
   const [config = ""] = manifest.log.servers.map((one) =>
@@ -43,7 +43,11 @@ it("reports the status of a signed group from before its creation until it is do
   )
   project.write("nats.conf", config)
   await using server = await startServer({ port, configFile: project.path("nats.conf") })
-  expect(await project.run("status")).toEqual({ code: 1, stdout: "", stderr: says("Next: lockstep apply") })
+  expect(await project.run("status")).toEqual({
+    code: 1,
+    stdout: "",
+    stderr: containing("Next: lockstep apply"),
+  })
 
   const bank = { ...operatorConnectionOf(manifest), group: "bank", environment: "development" } as const
   const log = { copies: 1, maxBytes: 2 ** 26, maxEntryBytes: 2 ** 20 } as const
@@ -59,51 +63,58 @@ it("reports the status of a signed group from before its creation until it is do
   await using r1 = await start("r1", 1)
   await using wrong = await start("r2", 2)
   const healthy = await project.run("status")
-  expect(healthy).toEqual({ code: 0, stdout: says("bank: healthy"), stderr: "" })
+  expect(healthy).toEqual({ code: 0, stdout: containing("bank: healthy"), stderr: "" })
   expect(healthy.stdout).toMatch(/^r2 +0 +voter +ready .* of 64 MiB +n0 +1 of 1$/ms)
 
   using page = project.start("status", "--page")
-  await expect.poll(() => page.output.stdout, PATIENTLY).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/\n$/)
+  await expect.poll(() => page.output.stdout, LONG_POLL).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/\n$/)
   expect(await (await fetch(page.output.stdout)).text()).toContain("<title>bank: healthy")
   page.child.kill("SIGINT")
   expect((await page.ended).code).toBe(0)
 
   using watch = project.start("status", "--watch", "--json")
-  const looks = () =>
+  const overviews = () =>
     watch.output.stdout
       .split("\n")
       .slice(0, -1)
       .map((line) => JSON.parse(line))
-  await expect.poll(() => looks().at(-1), PATIENTLY).toMatchObject({ health: "healthy", callsPerSecond: 0 })
+  await expect
+    .poll(() => overviews().at(-1), LONG_POLL)
+    .toMatchObject({ health: "healthy", callsPerSecond: 0 })
   await using client = await connect({ ...bank, keyFile: keyFile(manifest, "caller-shop", "key") })
   const counter = client.actor(counterBy(1), "a")
   while (wrong.live) await counter.add()
   const diverged = await project.run("status")
   expect(diverged).toEqual({
     code: 5,
-    stdout: says("r2 is halted"),
-    stderr: says("replicas of bank diverge"),
+    stdout: containing("r2 is halted"),
+    stderr: containing("replicas of group bank have diverged"),
   })
-  await expect.poll(() => looks().some(({ callsPerSecond }) => callsPerSecond > 0), PATIENTLY).toBe(true)
+  await expect.poll(() => overviews().some(({ callsPerSecond }) => callsPerSecond > 0), LONG_POLL).toBe(true)
 
   const answers = [
     { replicas: ["r0", "r1"], text: "1" },
     { replicas: ["r2"], text: "2" },
   ]
   await expect
-    .poll(() => looks().at(-1).dissents.at(-1), PATIENTLY)
+    .poll(() => overviews().at(-1).dissents.at(-1), LONG_POLL)
     .toMatchObject({ call: 'Counter("a").add', answers })
 
   await wrong.drain()
   expect(await project.run("status")).toEqual({
     code: 0,
-    stdout: says("degraded\n  r2 does not answer"),
+    stdout: containing("degraded\n  r2 does not respond"),
     stderr: "",
   })
   await r1.drain()
-  expect(await project.run("status")).toMatchObject({ code: 1, stdout: says("needs 2 votes, and has 1") })
+  expect(await project.run("status")).toMatchObject({
+    code: 1,
+    stdout: containing("needs 2 votes, but only 1 of its replicas can vote"),
+  })
   await server.kill()
-  await expect.poll(() => looks().at(-1).problems, PATIENTLY).toContainEqual(says("the log cannot be read"))
+  await expect
+    .poll(() => overviews().at(-1).problems, LONG_POLL)
+    .toContainEqual(containing("the log cannot be read"))
   await server.restart()
-  await expect.poll(() => looks().at(-1).silent, PATIENTLY).toEqual(["r1", "r2"])
+  await expect.poll(() => overviews().at(-1).silent, LONG_POLL).toEqual(["r1", "r2"])
 })

@@ -26,12 +26,12 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
     const log = { ...manifest.log, maxBytes: "128MiB" }
     const renamed = log.servers.map((one) => ({ ...one, name: one.name.replace("2", "3") }))
     for (const [change, why] of [
-      [{ partitions: 2 }, "partitions is for good"],
-      [{ log: { ...log, maxBytes: "32MiB" } }, "logs only grow"],
-      [{ log: { ...log, servers: renamed } }, "call its replacement n2"],
+      [{ partitions: 2 }, "partitions of an existing group cannot be changed"],
+      [{ log: { ...log, maxBytes: "32MiB" } }, "higher maxBytes, which cannot be lowered"],
+      [{ log: { ...log, servers: renamed } }, "name its replacement n2"],
       [
         { replicas: [...manifest.replicas, { name: "r3", host: "localhost", zone: "d" }] },
-        "r3 does not answer",
+        "r3 does not respond",
       ],
     ] as const) {
       await writeManifest(project, { ...manifest, log, ...change })
@@ -43,7 +43,7 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
   })
 
   it("is not upgraded without calls to compare, nor to new fields without a new version", async () => {
-    expect(await group.upgrade(BONUS).ended).toMatchObject(refused("could compare 0 calls"))
+    expect(await group.upgrade(BONUS).ended).toMatchObject(refused("only 0 calls could be compared"))
     const forgotten = counter({ fields: "value = 0; notes = []" })
     expect(await group.upgrade(forgotten).ended).toMatchObject(refused("also has `notes`"))
   })
@@ -68,7 +68,7 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
     const { ended } = group.upgrade(counter({ before: "// new" }), "--restart", "exit 7 # {replica}")
     expect(await ended).toMatchObject({
       code: 4,
-      stderr: expect.stringContaining("restarts r0 ended with 7"),
+      stderr: expect.stringContaining("restart command for r0 exited with 7"),
     })
   })
 
@@ -78,7 +78,7 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
     const broken = counter({ before: "if (process.env.LOCKSTEP_REPLICA) throw new Error('not here')" })
     expect(await group.upgrade(broken, "--timeout", "6").ended).toMatchObject({
       code: 4,
-      stderr: expect.stringContaining(`Build ${old} answers calls`),
+      stderr: expect.stringContaining(`Build ${old} is serving calls`),
     })
     expect(await caller.add("ada")).toBe(2)
     expect(await group.upgrade(counter()).ended).toMatchObject({
@@ -104,13 +104,13 @@ it(
     using misreading = group.upgrade(counter({ mode, fields: "value = 0; fee = 2" }), "--watch", "0")
     expect(await misreading.ended).toMatchObject({
       code: 3,
-      stderr: expect.stringMatching(/Counter.*`fee` is new.*version 2/),
+      stderr: expect.stringMatching(/Counter.*`fee` was added.*version 2/),
     })
     expect(group.restarts).toEqual([])
     using upgrade = group.upgrade(counter({ mode, before: "// new" }))
     expect(await upgrade.ended).toMatchObject({
       code: 0,
-      stderr: expect.stringContaining("There is no gate"),
+      stderr: expect.stringContaining("Skipping the comparison of results"),
     })
     await load.round()
     expect(group.restarts.slice(2)).toEqual([primary])

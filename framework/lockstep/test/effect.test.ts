@@ -102,7 +102,7 @@ describe("a connection", () => {
     Effect.gen(function* () {
       const error = yield* Effect.flip(connect({ servers: "nats://127.0.0.1:1" }))
       expect(error).toBeInstanceOf(ConnectError)
-      expect(error.message).toMatch(/no NATS server could be used at nats:\/\/127\.0\.0\.1:1/)
+      expect(error.message).toMatch(/Cannot use NATS at nats:\/\/127\.0\.0\.1:1/)
       expect(error.cause).toBeInstanceOf(LogUnavailable)
     }),
   )

@@ -97,7 +97,7 @@ describe("a Yjs document in an actor", () => {
 
   it("cannot be a map value, because edits concurrent with a removal would lose their base", () => {
     expect(() => new ORMap(() => new YDoc())).toThrow(
-      "an ORMap cannot hold a YDoc: make it a field of an actor",
+      "An ORMap cannot hold a YDoc. Make it a field of an actor",
     )
   })
 })
@@ -179,7 +179,7 @@ describe("the Yjs document in memory", () => {
     const edit = (change: (map: YMap<object>) => unknown): unknown =>
       a.run((page) => void change(page.content.doc.getMap("map")))
     edit((map) => map.set("k", { n: 1 }))
-    expect(() => edit((map) => Object.assign(map.get("k") ?? {}, { n: 2 }))).toThrow("changed in place")
+    expect(() => edit((map) => Object.assign(map.get("k") ?? {}, { n: 2 }))).toThrow("mutated in place")
     expect(() => edit((map) => map.set("sub", new Doc()).getText().insert(0, "x"))).toThrow("subdocument")
     edit((map) => expect(map.toJSON()).toEqual({ k: { n: 1 } }))
     edit((map) => map.set("k", Object.assign(map.get("k") ?? {}, { n: 3 })))

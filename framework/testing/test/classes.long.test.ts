@@ -13,6 +13,6 @@ describe.each(["synchronous", "semi-synchronous", "asynchronous"] as const)("a %
 
   it("has its invariant checked after commands that read their context", () => {
     const run = () => simulate(Shop, { commands: trade, firstSeed: 2, seeds: 20, invariants: fewAreSold })
-    expect(run).toThrow(/few are sold does not hold/)
+    expect(run).toThrow(/few are sold" does not hold/)
   })
 })

@@ -17,7 +17,7 @@ describe("a shop with one primary", () => {
   it("has its invariant checked after commands that read their context", () => {
     // This seed generates a small world, which shrinks quickly.
     const run = () => simulate(Shop, { commands: trade, firstSeed: 1050, seeds: 1, invariants: fewAreSold })
-    expect(run).toThrow(/few are sold does not hold/)
+    expect(run).toThrow(/few are sold" does not hold/)
   })
 })
 
@@ -97,7 +97,7 @@ describe("a user's class", () => {
     }
     const run = () =>
       simulate(shopOf("test/Few", voted), { commands: [(shop) => shop.add(1)], seeds: 1, invariants })
-    expect(run).toThrow(/few does not hold.*firstSeed: 0/s)
+    expect(run).toThrow(/few" does not hold.*firstSeed: 0/s)
   })
 
   it("passes if a default parameter precedes the context and no type metadata is emitted", () => {

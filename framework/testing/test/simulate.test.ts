@@ -120,7 +120,7 @@ describe("simulate", () => {
     )
     expect(failure).toBeInstanceOf(SimulationFailed)
     expect(String(failure)).toMatch(
-      /few are sold does not hold.*smallest scenario.*firstSeed: 936, seeds: 1/s,
+      /few are sold" does not hold.*smallest scenario.*firstSeed: 936, seeds: 1/s,
     )
   })
 
@@ -130,9 +130,9 @@ describe("simulate", () => {
       simulate(Purse, { commands: [(purse) => purse.put(3n)], keys: ["ann"], seeds: 1, invariants }),
     )
     expect(String(failure)).toMatch(
-      /entry \d+: put\(3n\) → 3n\n +entry \d+: put\(3n\) → 6n\n +entry \d+: put\(3n\) → 9n\n +then "ann" is Purse \{ coins: 9n \}/,
+      /entry \d+: put\(3n\) → 3n\n +entry \d+: put\(3n\) → 6n\n +entry \d+: put\(3n\) → 9n\n +resulting state of "ann" on every correct replica: Purse \{ coins: 9n \}/,
     )
-    expect(String(failure)).toContain("smallest scenario: 1 clients with 1 callers each, no faults")
+    expect(String(failure)).toContain("smallest scenario: clients: 1, callers per client: 1; no faults")
   })
 
   it.each([mode, primaryBackup({ replication: "synchronous" })])(
@@ -216,7 +216,7 @@ describe("simulate", () => {
 
   it("rejects a command generator that does not make exactly one call", () => {
     const none: SimulateOptions<Stock> = { commands: [() => Promise.resolve()] }
-    expect(() => simulate(Stock, none)).toThrow(/makes one valid call.*made 0/)
+    expect(() => simulate(Stock, none)).toThrow(/make exactly one call with valid arguments.*made 0/)
     const two: SimulateOptions<Stock> = { commands: [(stock) => Promise.all([stock.left(), stock.left()])] }
     expect(() => simulate(Stock, two)).toThrow(/made 2/)
   })

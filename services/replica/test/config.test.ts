@@ -114,11 +114,11 @@ describe("the settings", () => {
   const littleEndian = (characters: string): Buffer => Buffer.from(characters, "utf16le")
   it.effect.each<readonly [encoding: string, bytes: Buffer]>([
     ["UTF-8", Buffer.from(text)],
-    ["UTF-8 with a mark", Buffer.from(`\uFEFF${text}`)],
-    ["UTF-16 with a mark", littleEndian(`\uFEFF${text}`)],
-    ["UTF-16 without a mark", littleEndian(text)],
-    ["UTF-16, big end first, with a mark", littleEndian(`\uFEFF${text}`).swap16()],
-    ["UTF-16, big end first, without a mark", littleEndian(text).swap16()],
+    ["UTF-8 with a BOM", Buffer.from(`\uFEFF${text}`)],
+    ["UTF-16 with a BOM", littleEndian(`\uFEFF${text}`)],
+    ["UTF-16 without a BOM", littleEndian(text)],
+    ["UTF-16 big-endian with a BOM", littleEndian(`\uFEFF${text}`).swap16()],
+    ["UTF-16 big-endian without a BOM", littleEndian(text).swap16()],
   ])("come from a file in %s", ([, bytes]) =>
     Effect.gen(function* () {
       expect(yield* readConfig({ ...required, ...file(bytes) })).toMatchObject({ password: "grün €" })
@@ -136,61 +136,64 @@ describe("the settings", () => {
 
 describe("a setting is rejected by name", () => {
   it.effect.each<readonly [name: string, meaning: string]>([
-    ["LOCKSTEP_SERVERS", "the NATS servers, comma separated, such as nats://127.0.0.1:4222"],
-    ["LOCKSTEP_REPLICA", "the name of this replica, which is one of the group's"],
-    ["LOCKSTEP_MODULE", "the file of a JavaScript module that exports `actors`, a list of decorated classes"],
+    ["LOCKSTEP_SERVERS", "a comma-separated list of NATS servers, such as nats://127.0.0.1:4222"],
+    ["LOCKSTEP_REPLICA", "the name of this replica in its group"],
+    [
+      "LOCKSTEP_MODULE",
+      "the path of a JavaScript module that exports `actors`, an array of decorated classes",
+    ],
   ])("if it is missing: %s", ([name, meaning]) =>
     Effect.gen(function* () {
-      expect(yield* refusal({ ...required, [name]: "" })).toBe(`${name} is not set. It is ${meaning}`)
+      expect(yield* refusal({ ...required, [name]: "" })).toBe(`${name} is not set. Expected ${meaning}`)
     }),
   )
 
   it.effect.each<readonly [name: string, given: string, wanted: RegExp]>([
-    ["SERVERS", " , ", /must be the NATS servers, comma separated/],
-    ["HEALTH_PORT", "http", /must be the port of the health server: 0 to 65535/],
+    ["SERVERS", " , ", /Expected a comma-separated list of NATS servers/],
+    ["HEALTH_PORT", "http", /Expected a port from 0 to 65535 for the health server/],
     ["HEALTH_PORT", "80.5", /0 to 65535/],
     ["HEALTH_PORT", "65536", /0 to 65535/],
     ["HEALTH_PORT", "-1", /0 to 65535/],
-    ["CREATE_PARTITIONS", "many", /must be a whole number: the partitions of the group/],
-    ["CREATE_REPLICAS", "r0,,r2", /must be the names of the group's replicas, comma separated/],
-    ["TRUNCATE_MARGIN_ENTRIES", "-1", /must be a whole number from 0: this replica truncates/],
-    ["DETERMINISM", "yes", /must be guarded or checked, and the same for all replicas/],
+    ["CREATE_PARTITIONS", "many", /Expected an integer: the number of partitions/],
+    ["CREATE_REPLICAS", "r0,,r2", /Expected a comma-separated list of replica names/],
+    ["TRUNCATE_MARGIN_ENTRIES", "-1", /Expected a non-negative integer: .* this replica truncates/],
+    ["DETERMINISM", "yes", /Expected guarded or checked, with the same value on all replicas/],
     [
       "ACCEPT",
       "all",
-      /out of single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
+      /from: single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
     ],
     [
       "ACCEPT",
       "single-copy-log,sync",
-      /out of single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
+      /from: single-copy-log, sync-interval, unverified-sync-interval, other-engine, unverified-callers$/,
     ],
   ])("if it is invalid: LOCKSTEP_%s=%s", ([name, given, wanted]) =>
     Effect.gen(function* () {
       const message = yield* refusal({ ...required, [`LOCKSTEP_${name}`]: given })
-      expect(message).toContain(`LOCKSTEP_${name} is ${JSON.stringify(given)}, and must be `)
+      expect(message).toContain(`LOCKSTEP_${name} has the invalid value ${JSON.stringify(given)}. Expected `)
       expect(message).toMatch(wanted)
     }),
   )
 
   it.effect.each<readonly [what: string, content: unknown, complaint: RegExp]>([
     [
-      "no JSON",
+      "invalid JSON",
       "servers: nats://a:4222",
-      /\.json, which LOCKSTEP_CONFIG names, is not JSON: Unexpected token/,
+      /\.json \(LOCKSTEP_CONFIG\) is not valid JSON: Unexpected token/,
     ],
-    ["no object", ["nats://a:4222"], /is not a JSON object of settings$/],
+    ["an array", ["nats://a:4222"], /must contain a JSON object of settings\.$/],
     [
-      "a setting that there is not",
+      "an unknown setting",
       { healthport: 1 },
-      /a setting "healthport", and there are only servers, group, /,
+      /unknown setting "healthport"\. Valid settings: servers, group, /,
     ],
     [
       "a setting that is an object",
       { servers: { a: 1 } },
-      /: servers is neither a text nor a number nor a list/,
+      /Setting servers in .* must be a string, a number, a boolean or an array/,
     ],
-    ["a setting that is wrong", { healthPort: -1 }, /^LOCKSTEP_HEALTH_PORT is "-1", and must be/],
+    ["an invalid value", { healthPort: -1 }, /^LOCKSTEP_HEALTH_PORT has the invalid value "-1"\. Expected/],
   ])("if the file holds %s", ([, content, complaint]) =>
     Effect.gen(function* () {
       expect(yield* refusal({ ...required, ...file(content) })).toMatch(complaint)
@@ -201,21 +204,21 @@ describe("a setting is rejected by name", () => {
     Effect.gen(function* () {
       const content = Buffer.from(JSON.stringify({ password: "grün" }), "latin1")
       const message = yield* refusal({ ...required, ...file(content) })
-      expect(message).toMatch(/\.json, which LOCKSTEP_CONFIG names, is neither UTF-8 nor UTF-16: save it as/)
+      expect(message).toMatch(/\.json \(LOCKSTEP_CONFIG\) is neither UTF-8 nor UTF-16\. Save it as/)
     }),
   )
 
   it.effect("if the variable is not valid UTF-8", () =>
     Effect.gen(function* () {
       const message = yield* refusal({ ...required, LOCKSTEP_PASSWORD: "gr\uFFFDn" })
-      expect(message).toMatch(/^LOCKSTEP_PASSWORD has bytes that are not UTF-8/)
+      expect(message).toMatch(/^LOCKSTEP_PASSWORD is not valid UTF-8/)
     }),
   )
 
   it.effect("if the file does not exist", () =>
     Effect.gen(function* () {
       const message = yield* refusal({ ...required, LOCKSTEP_CONFIG: join(folder, "nowhere.json") })
-      expect(message).toMatch(/nowhere\.json, which LOCKSTEP_CONFIG names, cannot be read: ENOENT/)
+      expect(message).toMatch(/Cannot read config file .*nowhere\.json \(LOCKSTEP_CONFIG\): ENOENT/)
     }),
   )
 })

@@ -59,7 +59,7 @@ describe("the health server", () => {
     Effect.gen(function* () {
       const url = yield* serveHealth(hosting({ live: true, caughtUp: true }), free)
       const answer = yield* get(`${url}/metrics`)
-      expect(answer).toEqual({ status: 404, body: { error: "ask for /live, /ready or /status" } })
+      expect(answer).toEqual({ status: 404, body: { error: "Unknown path. Use /live, /ready or /status." } })
     }),
   )
 
@@ -94,7 +94,7 @@ describe("the health server", () => {
         serveHealth(hosting({ live: true, caughtUp: true }), { host: "127.0.0.1", port }),
       )
       expect(error.message).toMatch(
-        new RegExp(`the health server cannot listen on 127\\.0\\.0\\.1, port ${port}: .*EADDRINUSE`),
+        new RegExp(`The health server cannot listen on 127\\.0\\.0\\.1, port ${port}: .*EADDRINUSE`),
       )
     }),
   )

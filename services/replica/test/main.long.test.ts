@@ -55,7 +55,7 @@ describe("the replica program", () => {
       MODULE: module("talkative.mjs", `${says}\nexport { actors } from "${actors}"`),
     })
     await replica.saw("started")
-    replica.deafen()
+    replica.closeStdout()
     expect(await replica.ended).toBe(1)
   })
 
@@ -115,44 +115,48 @@ describe("the replica program exits with 1 and logs one line with the reason", (
     [
       "a risk is unknown",
       () => ({ ACCEPT: "all" }),
-      /is "all", .* out of single-copy-log, sync-interval, unver/,
+      /invalid value "all"\. .* from: single-copy-log, sync-interval, unver/,
     ],
     [
       "there is no module",
       () => ({ MODULE: "no.js" }),
-      /^there is no module \/.*no\.js, which LOCKSTEP_MODULE/,
+      /^Module \/.*no\.js \(LOCKSTEP_MODULE\) does not exist/,
     ],
     [
-      "it has no actors",
+      "the module exports no actors",
       () => ({ MODULE: module("a.mjs", "") }),
-      /a\.mjs exports no list of classes as `actors`/,
+      /a\.mjs does not export an array of classes named `actors`/,
     ],
     [
-      "it has other things",
+      "the module's actors are not classes",
       () => ({ MODULE: module("b.mjs", "export const actors = [1]") }),
-      /no list of classes/,
+      /does not export an array of classes/,
     ],
     [
-      "it is broken",
+      "the module has a syntax error",
       () => ({ MODULE: module("c.mjs", "export nonsense") }),
-      /c\.mjs, .* cannot be loaded: SyntaxE/,
+      /Cannot load module .*c\.mjs .*: SyntaxE/,
     ],
     [
-      "it needs others",
+      "the module imports a missing package",
       () => ({ MODULE: module("d.mjs", "import 'no-one'") }),
-      /cannot be loaded: .*'no-one'/,
+      /Cannot load module .*: .*'no-one'/,
     ],
     [
       "there is no group",
       () => ({ CREATE_REPLICAS: "" }),
-      /^UnknownGroup: there is no group "refused" on these/,
+      /^UnknownGroup: Group "refused" does not exist on these/,
     ],
     [
-      "it is not in the list",
+      "the replica is not in the group",
       () => ({ REPLICA: "r9" }),
-      /^replica r9 is none of the replicas .* which are r0$/,
+      /^Replica r9 is not in `create\.replicas` \(r0\)\. /,
     ],
-    ["its name is none", () => ({ REPLICA: "r 9" }), /^replica id "r 9" must be 1 to 64 letters/],
+    [
+      "the replica name is invalid",
+      () => ({ REPLICA: "r 9" }),
+      /^Invalid replica id "r 9"\. Use 1 to 64 letters/,
+    ],
   ])("if %s", async (_, settings, error) => {
     await using replica = start("refused", settings())
     expect(await replica.ended).toBe(1)

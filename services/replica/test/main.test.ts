@@ -105,7 +105,9 @@ describe("the replica program", () => {
       {
         time: expect.any(String),
         event: "failed",
-        error: expect.stringMatching(/^WrongSetting: LOCKSTEP_SERVERS is not set\. It is the NATS/),
+        error: expect.stringMatching(
+          /^WrongSetting: LOCKSTEP_SERVERS is not set\. Expected a comma-separated list of NATS/,
+        ),
       },
     ])
   })

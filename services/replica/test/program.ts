@@ -16,7 +16,7 @@ export interface Program extends AsyncDisposable {
   /** Resolves with the exit code, whether or not the log was read. */
   readonly exited: Promise<number | null>
   /** Closes the stdout pipe. */
-  deafen(): void
+  closeStdout(): void
   /** Stops reading stdout, and leaves the pipe open. */
   stall(): void
   /** Closes the IPC channel. */
@@ -47,9 +47,9 @@ export function run(settings: Readonly<Record<string, string>>): Program {
     stdio: ["ignore", "pipe", "pipe", "ipc"],
     env: { PATH: process.env["PATH"], ...Object.fromEntries(variables) },
   })
-  const endWithUs = (): void => void child.kill("SIGKILL")
-  process.once("exit", endWithUs)
-  child.once("exit", () => process.off("exit", endWithUs))
+  const killChild = (): void => void child.kill("SIGKILL")
+  process.once("exit", killChild)
+  child.once("exit", () => process.off("exit", killChild))
   const lines: Array<Line> = []
   const stdout = child.stdout as Readable // a pipe, see `stdio`
   const stderr = child.stderr as Readable // a pipe, see `stdio`
@@ -74,7 +74,7 @@ export function run(settings: Readonly<Record<string, string>>): Program {
       return find() ?? { time: "", event }
     },
     kill: (signal) => void child.kill(signal),
-    deafen: () => void stdout.destroy(),
+    closeStdout: () => void stdout.destroy(),
     stall() {
       log.removeAllListeners("line") // the last line is incomplete
       stdout.removeAllListeners("data").pause()

@@ -3,34 +3,34 @@ import { FailoverTimer, FAILOVER_TIMEOUT_MS } from "../../src/connection/failove
 
 describe("FailoverTimer", () => {
   function counted() {
-    const left = { times: 0 }
-    return { left, patience: new FailoverTimer(() => left.times++) }
+    const failovers = { times: 0 }
+    return { failovers, timer: new FailoverTimer(() => failovers.times++) }
   }
 
   it("fires when repeated requests get no reply, and restarts for the next server", () => {
-    const { left, patience } = counted()
-    for (let nowMs = 0; nowMs <= FAILOVER_TIMEOUT_MS; nowMs += 1000) patience.requestSent(nowMs)
-    expect(left.times).toBe(0)
-    patience.requestSent(FAILOVER_TIMEOUT_MS + 1)
-    expect(left.times).toBe(1)
-    patience.requestSent(FAILOVER_TIMEOUT_MS + 2)
-    expect(left.times).toBe(1)
+    const { failovers, timer } = counted()
+    for (let nowMs = 0; nowMs <= FAILOVER_TIMEOUT_MS; nowMs += 1000) timer.requestSent(nowMs)
+    expect(failovers.times).toBe(0)
+    timer.requestSent(FAILOVER_TIMEOUT_MS + 1)
+    expect(failovers.times).toBe(1)
+    timer.requestSent(FAILOVER_TIMEOUT_MS + 2)
+    expect(failovers.times).toBe(1)
   })
 
   it("never fires while the log replies", () => {
-    const { left, patience } = counted()
+    const { failovers, timer } = counted()
     for (let nowMs = 0; nowMs < 100_000; nowMs += 1000) {
-      patience.requestSent(nowMs)
-      patience.replyReceived()
+      timer.requestSent(nowMs)
+      timer.replyReceived()
     }
-    expect(left.times).toBe(0)
+    expect(failovers.times).toBe(0)
   })
 
   it("ignores an old unanswered request that was not repeated", () => {
-    const { left, patience } = counted()
-    patience.requestSent(0)
-    patience.requestSent(10 * FAILOVER_TIMEOUT_MS)
-    patience.requestSent(10 * FAILOVER_TIMEOUT_MS + 1)
-    expect(left.times).toBe(0)
+    const { failovers, timer } = counted()
+    timer.requestSent(0)
+    timer.requestSent(10 * FAILOVER_TIMEOUT_MS)
+    timer.requestSent(10 * FAILOVER_TIMEOUT_MS + 1)
+    expect(failovers.times).toBe(0)
   })
 })

@@ -62,7 +62,7 @@ describe("a reconnecting connection", () => {
     }
     const info = JSON.stringify({ server_id: "X", version: "2.15.1", max_payload: 1024, headers: true })
     const servers = await Promise.all([listen(""), listen(`INFO ${info}\r\n`)])
-    await expect(openConnection({ servers, name: "test" })).rejects.toThrow(/timeout.*nothing was sent/)
+    await expect(openConnection({ servers, name: "test" })).rejects.toThrow(/timeout.*Nothing was sent/)
     expect(sockets.length).toBeGreaterThanOrEqual(2)
     await expect.poll(() => sockets.filter(({ destroyed }) => !destroyed)).toEqual([])
   })
@@ -89,7 +89,9 @@ describe("a connection with several servers", () => {
       `nats://user:4@${up}/`,
     ])
       await (await openConnection({ servers, name: "test" })).close()
-    await expect(openConnection({ servers: " , ", name: "test" })).rejects.toThrow("no server was named")
+    await expect(openConnection({ servers: " , ", name: "test" })).rejects.toThrow(
+      "no server address was configured",
+    )
   })
 
   it("switches to a different server, not to an alias of the same one", async () => {

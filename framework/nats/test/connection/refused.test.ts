@@ -39,7 +39,7 @@ it("a connection reports that the server's certificate has expired", { timeout: 
   const server = await startServer({ port, config: `tls { cert_file: ${file}, key_file: ${file} }` })
   await expect
     .poll(() => connection.refusal, { timeout: 10_000 })
-    .toMatch(/^the servers cannot be used: .*certificate/)
+    .toMatch(/^cannot connect to the NATS servers: .*certificate/)
   await expect(openConnection({ servers: server.url, name: "x" })).rejects.toThrow(
     /certificate.*NODE_EXTRA_CA_CERTS/,
   )
@@ -102,11 +102,9 @@ it("a log reader is notified when its password is revoked", { timeout: 60_000 },
   await expect.poll(() => told, { timeout: 10_000 }).toEqual(["attached"])
   give("new")
   process.kill(server.pid, "SIGHUP")
-  const refused = /^the servers refuse this user: .*Authorization Violation/i
+  const refused = /^the NATS servers rejected this user's credentials: .*Authorization Violation/i
   await expect.poll(() => told.at(-1), { timeout: 20_000 }).toMatch(refused)
-  await expect(openConnection({ ...given, password: "old" })).rejects.toThrow(
-    /Give the right `user` and `password`/,
-  )
+  await expect(openConnection({ ...given, password: "old" })).rejects.toThrow(/Check `user` and `password`/)
   tail.close()
   rmSync(folder, { recursive: true, force: true })
 })

@@ -6,11 +6,11 @@ import { expect, it, onTestFinished } from "vitest"
 const NAMES = ["n0", "n1", "n2"]
 
 /** Simulates a vanished machine at `url`: counts connection attempts and never replies. */
-async function silenceAt(url: string): Promise<{ readonly knocks: number }> {
+async function blackholeAt(url: string): Promise<{ readonly dials: number }> {
   const open = new Set<Socket>()
-  const heard = { knocks: 0 }
+  const counts = { dials: 0 }
   const listener = createServer((socket) => {
-    heard.knocks++
+    counts.dials++
     open.add(socket.on("error", () => undefined).resume())
   })
   listener.listen(Number(new URL(url).port), "127.0.0.1")
@@ -19,7 +19,7 @@ async function silenceAt(url: string): Promise<{ readonly knocks: number }> {
     listener.close()
     for (const socket of open) socket.destroy()
   })
-  return heard
+  return counts
 }
 
 /** Starts one server of the cluster. `others` are the route ports of its peers. */
@@ -40,14 +40,14 @@ it("a connection fails over quickly after every server was replaced three times,
   await using connection = await openConnection({ servers: servers.map(({ url }) => url), name: "test" })
   let reconnections = 0
   connection.onReconnect(() => reconnections++)
-  const gone: Array<{ readonly knocks: number }> = []
+  const gone: Array<{ readonly dials: number }> = []
   for (let round = 1; round <= 3; round++) {
     for (const [node, name] of NAMES.entries()) {
       const old = servers[node]
       await old?.stop()
-      const silence = await silenceAt(old?.url ?? "")
+      const blackhole = await blackholeAt(old?.url ?? "")
       // The addresses of the first round were configured, so they are never dropped.
-      if (round > 1) gone.push(silence)
+      if (round > 1) gone.push(blackhole)
       const [port = 0] = await findFreePorts(1)
       ports[node] = port
       servers[node] = await startNode(name, port, ports)
@@ -58,7 +58,7 @@ it("a connection fails over quickly after every server was replaced three times,
     await expect.poll(() => reconnections, { timeout: 30_000 }).toBeGreaterThan(before)
   }
   await expect.poll(() => announced(connection), { timeout: 30_000 }).toEqual(hosts())
-  const knocked = gone.map(({ knocks }) => knocks)
+  const dialsBefore = gone.map(({ dials }) => dials)
   for (let times = 0; times < 4; times++) {
     const current = servers.find(({ url }) => new URL(url).port === String(connection.nats.info?.port))
     const before = reconnections
@@ -71,5 +71,5 @@ it("a connection fails over quickly after every server was replaced three times,
     await current?.restart()
     await expect.poll(() => announced(connection), { timeout: 30_000 }).toEqual(hosts())
   }
-  expect(gone.map(({ knocks }) => knocks)).toEqual(knocked)
+  expect(gone.map(({ dials }) => dials)).toEqual(dialsBefore)
 })

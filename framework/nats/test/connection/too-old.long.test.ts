@@ -30,7 +30,7 @@ it.each(["2.9.10", "2.12.0", "2.14.7", "2.15.0"])(
     await using server = await greeting(version)
     const opened = openConnection({ servers: server.url, name: "test" })
     await expect(opened).rejects.toThrow(ServerTooOld)
-    await expect(opened).rejects.toThrow(`nats-server ${version} is too old: 2.15.1 or newer`)
+    await expect(opened).rejects.toThrow(`nats-server ${version} is too old. Upgrade to 2.15.1 or newer`)
   },
 )
 

@@ -87,7 +87,7 @@ describe("a group", () => {
     await createGroup(connection, wanted("fixed"))
     const smaller = createGroup(connection, wanted("fixed", { replicas: replicas.slice(0, 2) }))
     await expect(smaller).rejects.toThrow(GroupMismatch)
-    await expect(smaller).rejects.toThrow(/replicas r0,r1,r2, and r0,r1 was asked for/)
+    await expect(smaller).rejects.toThrow(/replicas r0,r1,r2, but r0,r1 was requested/)
     await expect(createGroup(connection, wanted("fixed", { partitions: 3 }))).rejects.toThrow(/partitions 2/)
   })
 
@@ -156,7 +156,7 @@ describe("a group", () => {
   it("is rejected in production with a single log copy, unless the risk is accepted", async () => {
     const production = { environment: "production" }
     await expect(createGroup(connection, wanted("prod", production))).rejects.toThrow(
-      /num_replicas is 1 .*accept "single-copy-log"/,
+      /num_replicas is 1 .*add "single-copy-log" to `accept`/,
     )
     const accepted = { ...production, accept: ["single-copy-log"] }
     await expect(createGroup(connection, wanted("prod", accepted))).resolves.toMatchObject({ group: "prod" })
@@ -231,9 +231,13 @@ describe("the servers' fsync setting", () => {
     await using lax = await startServer({ syncInterval: "2m" })
     await using other = await openConnection({ servers: lax.url, name: "test" })
     const settings = await readSyncSettings(other)
-    expect(() => checkSyncSettings(settings, production)).toThrow(/sync_interval.*accept "sync-interval"/)
+    expect(() => checkSyncSettings(settings, production)).toThrow(
+      /sync_interval.*add "sync-interval" to `accept`/,
+    )
     expect(() => checkSyncSettings(settings, { ...production, accept: ["sync-interval"] })).not.toThrow()
-    expect(() => checkSyncSettings(undefined, production)).toThrow(/accept "unverified-sync-interval"/)
+    expect(() => checkSyncSettings(undefined, production)).toThrow(
+      /add "unverified-sync-interval" to `accept`/,
+    )
     expect(() => checkSyncSettings(settings, development)).not.toThrow()
   })
 
@@ -241,7 +245,7 @@ describe("the servers' fsync setting", () => {
     const silent = { server: "n0", always: undefined }
     const accept = ["unverified-sync-interval"] as const
     expect(() => checkSyncSettings([silent], production)).toThrow(
-      /server n0: .*accept "unverified-sync-interval"/,
+      /server n0: .*add "unverified-sync-interval" to `accept`/,
     )
     expect(() => checkSyncSettings([silent], { ...production, accept })).not.toThrow()
     const lax = { server: "n1", always: false }

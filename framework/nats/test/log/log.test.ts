@@ -22,7 +22,7 @@ afterAll(() => server.stop())
 
 /** Wraps a connection so that it drops the first delivery of each position in `lost`. */
 function losing(connection: Connection, lost: Set<number>): Connection {
-  return hearing(connection, (message) => {
+  return intercepting(connection, (message) => {
     const seq = Number(message.reply?.split(".")[5])
     return lost.delete(seq) ? undefined : message
   })
@@ -30,14 +30,14 @@ function losing(connection: Connection, lost: Set<number>): Connection {
 
 /** Wraps a connection so that deliveries have a reply subject in an unknown format. */
 function renaming(connection: Connection): Connection {
-  return hearing(connection, (message) => {
+  return intercepting(connection, (message) => {
     const reply = message.reply?.startsWith("$JS.ACK.") === true ? "$JS.ACK.unheard.of" : message.reply
     return { reply, subject: message.subject, data: message.data, headers: message.headers } as Msg // the fields that a tail reads
   })
 }
 
 /** Wraps a connection so that `change` rewrites or drops each incoming message. */
-function hearing(connection: Connection, change: (message: Msg) => Msg | undefined): Connection {
+function intercepting(connection: Connection, change: (message: Msg) => Msg | undefined): Connection {
   const { nats } = connection
   const subscribe: NatsConnection["subscribe"] = (subject, options) =>
     nats.subscribe(subject, {

@@ -65,7 +65,7 @@ describe("a group", () => {
     const { differences } = await create("grown", { log: { ...log, maxBytes: 1024 ** 2 } })
     expect(differences).toEqual(
       [0, 1].map((partition) =>
-        expect.stringMatching(`^LOG_grown_${partition} has log.maxBytes 67108864, and 1048576`),
+        expect.stringMatching(`^stream LOG_grown_${partition} has log.maxBytes 67108864, but 1048576`),
       ),
     )
     expect(await warned).toMatchObject([{ message: expect.stringContaining("LOG_grown_1 has log.maxBytes") }])
@@ -76,7 +76,7 @@ describe("a group", () => {
     await create("steady", { partitions: 1 })
     const { differences } = await create("steady", { partitions: 1, checkpointEveryBatches: 500 })
     expect(differences).toEqual([
-      expect.stringMatching(/checkpointEveryBatches 10000, and 500 was asked for/),
+      expect.stringMatching(/checkpointEveryBatches 10000, but 500 was requested/),
     ])
     const events: Array<HostEvent> = []
     await using _ = await host({
@@ -89,8 +89,8 @@ describe("a group", () => {
     })
     const told = events.flatMap((event) => (event.event === "group-differs" ? [event.detail] : []))
     expect(told).toEqual([
-      expect.stringMatching(/log\.maxBytes 67108864, and 1073741824 was asked for: say so to createGroup/),
-      expect.stringMatching(/checkpointEveryBatches 10000, and 500/),
+      expect.stringMatching(/log\.maxBytes 67108864, but 1073741824 was requested: call createGroup/),
+      expect.stringMatching(/checkpointEveryBatches 10000, but 500/),
     ])
   })
 
@@ -114,42 +114,44 @@ describe("a group", () => {
     const made = await create("kept")
     const other = await rejection(create("kept", { replicas: ["r0", "r1"] }))
     expect(other).toBeInstanceOf(GroupMismatch)
-    expect(other.message).toMatch(/"kept" exists with replicas r0,r1,r2, and r0,r1 was asked for/)
+    expect(other.message).toMatch(/"kept" already exists with replicas r0,r1,r2, but r0,r1 was requested/)
     expect(await create("kept")).toEqual(made)
   })
 
   it("defaults to production, which rejects a single log copy", async () => {
     const error = await rejection(create("safe", { environment: undefined as never }))
     expect(error).toBeInstanceOf(UnsafeSetting)
-    expect(error.message).toMatch(/num_replicas is 1 and must be 3 or 5/)
+    expect(error.message).toMatch(/num_replicas is 1 but must be 3 or 5/)
   })
 
   it.each([
-    ["without replicas", { replicas: [] }, /each have a name of their own, and these are none$/],
-    ["with a name twice", { replicas: ["r0", "r1", "r0"] }, /a name of their own, and these are r0, r1, r0$/],
-    ["with a name that is none", { replicas: ["r0", "r.1"] }, /replica id "r\.1" must be 1 to 64 letters/],
+    ["without replicas", { replicas: [] }, /needs at least one replica.* got: none\.$/],
+    ["with a duplicate name", { replicas: ["r0", "r1", "r0"] }, /names must be unique; got: r0, r1, r0\.$/],
+    ["with an invalid name", { replicas: ["r0", "r.1"] }, /Invalid replica id "r\.1"\. Use 1 to 64 letters/],
     [
-      "with entries of no bytes",
+      "with an entry size limit of 0",
       { log: { ...log, maxEntryBytes: 0 } },
-      /log\.maxEntryBytes must be a whole number from/,
+      /log\.maxEntryBytes must be an integer of at least/,
     ],
-    ["with a size in words", { log: { ...log, maxBytes: "1GB" as never } }, /log\.maxBytes .* not "1GB"$/],
     [
-      "with replicas in one text",
+      "with a size given as a string",
+      { log: { ...log, maxBytes: "1GB" as never } },
+      /log\.maxBytes .* not "1GB"$/,
+    ],
+    [
+      "with replicas given as one string",
       { replicas: "r0,r1" as never },
-      /the names of replicas are a list, not "r0,r1"/,
+      /Replica names must be an array; got "r0,r1"/,
     ],
-    ["with a number in a text", { partitions: "2" as never }, /a whole number from 1 to 256, not "2"/],
-    [
-      "in an environment that there is not",
-      { environment: "prod" as never },
-      /num_replicas is 1 and must be 3/,
-    ],
-    ["of half a partition", { partitions: 0.5 }, /partitions must be a whole number from 1 to 256/],
+    ["with a number given as a string", { partitions: "2" as never }, /an integer from 1 to 256, not "2"/],
+    ["in an unknown environment", { environment: "prod" as never }, /num_replicas is 1 but must be 3/],
+    ["with half a partition", { partitions: 0.5 }, /partitions must be an integer from 1 to 256/],
   ])("is rejected and not created %s", async (_, options, complaint) => {
     const error = await rejection(create("wrong", options))
     expect(error.message).toMatch(complaint)
-    await expect(connect({ servers: server.url, group: "wrong" })).rejects.toThrow(/no group "wrong"/)
+    await expect(connect({ servers: server.url, group: "wrong" })).rejects.toThrow(
+      /Group "wrong" does not exist/,
+    )
   })
 
   it("whose creation was interrupted reports the remedy, and is completed by a retry", async () => {
@@ -159,7 +161,7 @@ describe("a group", () => {
     await streams.delete("LOG_cut_1")
     const error = await rejection(connect({ servers: server.url, group: "cut" }))
     expect(error.message).toMatch(
-      /the log of partition 1 missing.* where createGroup was cut off, say it again/,
+      /no log for partition 1.* if createGroup\(\) was interrupted, call it again/,
     )
     expect(await create("cut")).toMatchObject({ partitions: 2 })
   })

@@ -109,7 +109,7 @@ describe("a membership change", () => {
       const refused = await change(["r0", "r1", "r9"]).catch((cause: unknown) => cause)
       expect(refused).toBeInstanceOf(MarginTooSmall)
       expect(refused).toMatchObject({ unfit: [{ replica: "r9", applied: 1_000_000, onProbation: true }] })
-      expect(String(refused)).toMatch(/r9 was wrong, and its votes do not count until/)
+      expect(String(refused)).toMatch(/r9 is on probation after diverging \(its votes do not count until/)
     } finally {
       clearInterval(timer)
     }
@@ -118,13 +118,13 @@ describe("a membership change", () => {
   it("is rejected if the group's real mode needs more voters than the mode passed in", async () => {
     const crashes = stateMachine({ faults: 0, faultModel: "crash" })
     const wrong = changeMembership({ servers: server.url, mode: crashes, voters: ["r0"] })
-    await expect(wrong).rejects.toThrow(/1 voters cannot decide anything where 2 equal votes/)
+    await expect(wrong).rejects.toThrow(/At least 2 voters are required to form a quorum; got 1/)
     await using client = await connect({ servers: server.url, limits: { deadlineMs: 10_000 } })
     expect(await client.actor(Counter, "e").add(1)).toBe(1)
   })
 
   it("with too few voters for a quorum is rejected before anything is sent", async () => {
-    await expect(change(["r0"])).rejects.toThrow(/1 voters cannot decide anything where 2 equal votes/)
-    await expect(change(["r0", "r1"], ["r1"])).rejects.toThrow(/a name of their own/)
+    await expect(change(["r0"])).rejects.toThrow(/At least 2 voters are required to form a quorum; got 1/)
+    await expect(change(["r0", "r1"], ["r1"])).rejects.toThrow(/names must be unique/)
   })
 })

@@ -10,9 +10,9 @@ const { servers, start, stop, upgrade, add } = upgrades()
 describe("an upgrade", () => {
   it("is rejected without blocking calls if it omits a class or no replica is running", async () => {
     await start([Tally, Clerk])
-    await expect(upgrade([TallyOfTenths])).rejects.toThrow(/leaves out test\/Clerk/)
+    await expect(upgrade([TallyOfTenths])).rejects.toThrow(/omits test\/Clerk/)
     await stop()
-    await expect(upgrade([TallyOfTenths, Clerk])).rejects.toThrow(/none is heard of/)
+    await expect(upgrade([TallyOfTenths, Clerk])).rejects.toThrow(/no replica responded/)
     expect(await upgrade([Tally, Clerk]).catch((cause: unknown) => cause)).toBeInstanceOf(UpgradeRefused)
     await start([Tally, Clerk])
     expect(await add(Tally)).toEqual(["1"])
@@ -20,7 +20,9 @@ describe("an upgrade", () => {
 
   it("is rejected if replicas persist nothing, because the new build would have no checkpoint", async () => {
     await start([Tally], { keep: "nothing" })
-    await expect(upgrade([TallyOfTenths], 500)).rejects.toThrow(/on the disks of nobody, where 2 replicas/)
+    await expect(upgrade([TallyOfTenths], 500)).rejects.toThrow(
+      /only 0 of the required 2 replicas have persisted/,
+    )
     expect(await add(Tally)).toEqual(["1"])
   })
 
@@ -56,6 +58,8 @@ describe("an upgrade", () => {
     await start([Tally], { replicas: ["r1"] })
     const seqs = await upgrade([TallyOfTenths])
     expect(seqs.length).toBe(2)
-    expect(new UpgradeUnfinished(Partition(0), 7, { holders: [], needed: 2 }).message).toMatch(/nobody/)
+    expect(new UpgradeUnfinished(Partition(0), 7, { holders: [], needed: 2 }).message).toMatch(
+      /only 0 of the required 2 .*\(none\)/,
+    )
   })
 })

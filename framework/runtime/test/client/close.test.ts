@@ -70,7 +70,7 @@ describe("closing a client", () => {
       _tag: "Overloaded",
       tookEffect: "no",
       message: expect.stringMatching(
-        /^The client was closed before it sent the command\. Nothing was executed; make the call with a client that is open\.$/,
+        /^The client was closed before it sent the command\. Nothing was executed; connect a new client and repeat the call\.$/,
       ),
     })
   })
@@ -85,7 +85,7 @@ describe("closing a client", () => {
       const error = await atOnce(call)
       expect(error).toMatchObject({ _tag: "Overloaded", tookEffect: "no" })
       expect(error.message).toMatch(
-        /^The client was closed before it sent the command\. Nothing was executed; make the call with a client that is open\.$/,
+        /^The client was closed before it sent the command\. Nothing was executed; connect a new client and repeat the call\.$/,
       )
     }
     await client.close()

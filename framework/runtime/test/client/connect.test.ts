@@ -119,7 +119,7 @@ describe("large values", () => {
     expect(await book.write("x".repeat(500_000))).toBe(500_000)
     const error = await rejection(book.write("x".repeat(600_000)))
     expect(error).toBeInstanceOf(InvalidArgument)
-    const [, limit] = /take 6\d{5} bytes, and (\d+) are allowed/.exec(error.message) ?? []
+    const [, limit] = /are 6\d{5} bytes, but the limit is (\d+) bytes/.exec(error.message) ?? []
     expect(await book.write("x".repeat(Number(limit) - 16))).toBe(500_000 + Number(limit) - 16)
   })
 
@@ -176,21 +176,23 @@ describe("an invalid call", () => {
   it.each([
     ["too long", "k".repeat(257)],
     ["empty", ""],
-    ["no text in UTF-8", "\uD800"],
+    ["not well-formed Unicode", "\uD800"],
   ])("with a key that is %s is an InvalidArgument", async (_, key) => {
     await using caller = await client()
     expect(() => caller.actor(Counter, key)).toThrow(InvalidArgument)
-    expect(() => caller.actor(Counter, key)).toThrow(/key of an actor is a text of 1 to 256 characters/)
+    expect(() => caller.actor(Counter, key)).toThrow(
+      /actor key must be a well-formed string of 1 to 256 characters/,
+    )
   })
 
   it.each<readonly [what: string, call: (on: Callable) => Promise<unknown>, complaint: RegExp]>([
     ["of another type", (on) => on.add("1"), /^test\/Counter\/add: argument 1 is a string, not a number\. /],
     [
-      "that are too many",
+      "that exceed the parameter count",
       (on) => on.add(1, 2, 3),
-      /^test\/Counter\/add: takes at most 1 arguments, not 3\. /,
+      /^test\/Counter\/add: expected at most 1 arguments, got 3\. /,
     ],
-    ["that its schema refuses", (on) => on.put(-1n), /^test\/Purse\/put: argument 1: /],
+    ["that its schema rejects", (on) => on.put(-1n), /^test\/Purse\/put: argument 1: /],
     ["with a function in them", (on) => on.bind({ a: [1, () => 2] }), /arguments\[0\]\.a\[1\] is a function/],
     ["with a class in them", (on) => on.bind({ a: new Purse() }), /arguments\[0\]\.a is an? .*Purse/],
     ["with a symbol in them", (on) => on.bind({ a: Symbol("b") }), /arguments\[0\]\.a is a symbol/],
@@ -221,9 +223,9 @@ describe("an invalid call", () => {
   it("to a class that needs more replicas than the group has fails before anything is sent", async () => {
     await using caller = await client()
     expect(() => caller.actor(Wide, "w")).toThrow(
-      /Wide: its mode needs 5 replicas, and the group main has 3\. Use a larger group/,
+      /Wide: its mode needs 5 replicas, but group main has only 3\. Use a larger group/,
     )
-    expect(() => caller.actor(Map, "m")).toThrow(/Map: it has no @Replicated decorator/)
+    expect(() => caller.actor(Map, "m")).toThrow(/Map: the class has no @Replicated decorator/)
   })
 })
 
@@ -233,9 +235,11 @@ describe("reads", () => {
     const make = (reads: Reads) => () => caller.actor(Counter, "read", { reads })
     expect(make({ maxStalenessMs: 100 })).toThrow(TypeError)
     expect(make({ maxStalenessMs: 100 })).toThrow(
-      /reads of Counter cannot be bounded: its mode is state-machine, in which they are linearizable/,
+      /Counter does not support bounded reads: its state-machine mode offers only linearizable/,
     )
-    expect(make({ maxStalenessMs: -1 })).toThrow(/maxStalenessMs is -1, and must be a number of milliseconds/)
+    expect(make({ maxStalenessMs: -1 })).toThrow(
+      /maxStalenessMs must be a finite, non-negative number; got -1/,
+    )
     expect(await make("linearizable")().add(2)).toBe(2)
     expect(await make("linearizable")().read()).toBe(2)
   })
@@ -248,17 +252,17 @@ describe("classes of two modes", () => {
     caller.actor(Quick, "q") // same kind of mode
     expect(() => caller.actor(Primary, "p")).toThrow(DefinitionError)
     expect(() => caller.actor(Primary, "p")).toThrow(
-      /Primary: its mode is primary-backup, and the group main hosts only state-machine classes/,
+      /Primary: its mode is primary-backup, but group main hosts only state-machine classes/,
     )
   })
 
   it("cannot share a group if their primary-backup settings differ", async () => {
     const options = { servers: group.servers, replica: "r0" }
     await expect(host({ ...options, actors: [Primary, Synchronous] })).rejects.toThrow(
-      /^Synchronous: its mode is primary-backup with .*replication synchronous.*, and that of Primary, .* is .*replication asynchronous/,
+      /^Synchronous: its mode is primary-backup with .*replication synchronous.*, but Primary in the same group uses .*replication asynchronous/,
     )
     await expect(host({ ...options, actors: [Primary, Hasty] })).rejects.toThrow(
-      /^Hasty: .*leaseMs 500.*, and that of Primary, .*leaseMs 1000/,
+      /^Hasty: .*leaseMs 500.*, but Primary in the same group uses .*leaseMs 1000/,
     )
   })
 
@@ -271,7 +275,7 @@ describe("classes of two modes", () => {
     }
     const error = await rejection(host({ ...options, actors: [Counter, Quick, Primary] }))
     expect(error).toBeInstanceOf(DefinitionError)
-    expect(error.message).toMatch(/^Primary: its mode is primary-backup, and that of Counter/)
+    expect(error.message).toMatch(/^Primary: its mode is primary-backup, but Counter in the same group/)
     await expect(client({ group: "mixed" })).rejects.toBeInstanceOf(UnknownGroup)
   })
 })
@@ -319,10 +323,12 @@ describe("a connection", () => {
   it("to an unknown group fails, and lists the existing groups", async () => {
     const error = await rejection(client({ group: "mian" }))
     expect(error).toBeInstanceOf(UnknownGroup)
-    expect(error.message).toMatch(/no group "mian" on these servers \(there are main\)/)
+    expect(error.message).toMatch(
+      /Group "mian" does not exist on these NATS servers \(existing groups: main\)/,
+    )
   })
 
   it("to a group with an invalid name is rejected", async () => {
-    await expect(client({ group: "a.b" })).rejects.toThrow(/group name "a\.b" must be 1 to 64 letters/)
+    await expect(client({ group: "a.b" })).rejects.toThrow(/Invalid group name "a\.b"\. Use 1 to 64 letters/)
   })
 })

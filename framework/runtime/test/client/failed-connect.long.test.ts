@@ -33,8 +33,8 @@ async function withoutGroups(): Promise<string> {
 
 describe("a program exits by itself after a failed connect", () => {
   it.each<readonly [what: string, where: () => Promise<string>, error: string]>([
-    ["nobody says anything", () => listen(""), "LogUnavailable"],
-    ["somebody greets, and lets nobody in", () => listen(`INFO ${INFO}\r\n`), "LogUnavailable"],
+    ["the server sends nothing", () => listen(""), "LogUnavailable"],
+    ["the server stalls after INFO", () => listen(`INFO ${INFO}\r\n`), "LogUnavailable"],
     ["there is no such group", withoutGroups, "UnknownGroup"],
   ])("if %s", async (_, where, error) => {
     const sources = ["--conditions=@lockstep/source", "--import", HOOKS]

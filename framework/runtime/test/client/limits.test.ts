@@ -9,7 +9,7 @@ it("an undefined limit takes its default, and an invalid limit is rejected", asy
   await using client = await connected({ deadlineMs: undefined, windowMax: undefined })
   expect(await client.actor(Counter, "c").add(1)).toBe(1)
   await expect(connected({ deadlineMs: Number.NaN })).rejects.toThrow(
-    "limits.deadlineMs is NaN, and must be a number from 1",
+    "limits.deadlineMs must be a number of at least 1; got NaN",
   )
   await expect(connected({ windowMax: 0 })).rejects.toThrow(TypeError)
 })

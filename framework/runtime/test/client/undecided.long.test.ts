@@ -63,8 +63,8 @@ describe("a call with too few replies", () => {
     expect(error.testimonies).toMatchObject([
       { replica: "r0", seq: error.seq, outcome: { _tag: "Returned", value: 3 } },
     ])
-    expect(error.message).toMatch(/r0 answered 3 .*at \d+, r1 was not heard, r2 was not heard\./)
-    expect(error.message).toMatch(/retry\(error\) waits for its answer again/)
+    expect(error.message).toMatch(/r0 answered 3 .*at \d+, r1 did not reply, r2 did not reply\./)
+    expect(error.message).toMatch(/retry\(error\) to wait for its result/)
   })
 
   it("fails a retry at once after its client is closed", async () => {
@@ -116,7 +116,7 @@ describe("a call while the log is unavailable", () => {
     const error = await undecided(OutcomeUnknown, counter.add(2))
     expect(error).toMatchObject({ tookEffect: "unknown", missing: replicas, testimonies: [] })
     expect(error.message).toMatch(
-      /The log did not confirm the command in time.*r0 was not heard.*retry\(error\)/,
+      /The log did not confirm the command in time.*r0 did not reply.*retry\(error\)/,
     )
     await server.restart()
     await expect.poll(() => client.retry(error).catch(() => "not yet"), { timeout: 60_000 }).toBe(3)
@@ -154,7 +154,7 @@ describe("a full log", () => {
     const error = await undecided(Overloaded, fill())
     expect(error.tookEffect).toBe("no")
     expect(error.message).toMatch(
-      /^The log refused the command: the log is full: it must be truncated, or given more room\. The command was not/,
+      /^The log refused the command: the log is full: truncate it or raise log\.maxBytes\. The command was not/,
     )
     await equal(hosts.slice(-3))
     expect(hosts.at(-1)?.status[0]?.executed).toBe(pages / 20_000)
@@ -166,7 +166,7 @@ describe("replicas that disagree", () => {
     const error = await undecided(Diverged, client.actor(Turnstile, "t").ticket())
     expect(error).toMatchObject({ tookEffect: "unknown", missing: [] })
     expect(error.testimonies.map(({ replica }) => replica).toSorted()).toEqual(replicas)
-    expect(error.message).toMatch(/r0 answered \d+ .*at \d+.*an operator must look/)
+    expect(error.message).toMatch(/r0 answered \d+ .*at \d+.*an operator must investigate/)
     expect(await client.actor(Counter, "c").add(1)).toBe(1)
   })
 

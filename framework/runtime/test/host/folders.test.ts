@@ -47,7 +47,7 @@ describe("a replica's data folder", () => {
   it("is locked by one process at a time", async () => {
     await using server = await startServer()
     const first = await start(server.url, "r0")
-    await expect(start(server.url, "r0")).rejects.toThrow(/another process runs this replica on .*r0/)
+    await expect(start(server.url, "r0")).rejects.toThrow(/Another process is running this replica in .*r0/)
     await first.drain()
     expect(openFiles()).toEqual([])
     await (await start(server.url, "r0")).drain()
@@ -59,7 +59,7 @@ describe("a replica's data folder", () => {
     const backup = new DatabaseSync(join(folder, "r0", "main-0-r0.sqlite"))
     backup.exec("PRAGMA locking_mode = EXCLUSIVE; BEGIN IMMEDIATE; DELETE FROM staged; COMMIT")
     for (const _ of [1, 2])
-      await expect(start(server.url, "r0")).rejects.toThrow(/checkpoint cannot be read just now/)
+      await expect(start(server.url, "r0")).rejects.toThrow(/Cannot read this replica's checkpoint/)
     backup.close()
     const unreadable = join(folder, "r0", "main-0-r0.1.journal")
     mkdirSync(unreadable)

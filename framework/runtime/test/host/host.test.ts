@@ -113,12 +113,27 @@ describe("a host", () => {
 
 describe("a host is rejected", () => {
   it.each<readonly [why: string, options: Partial<HostOptions>, kind: unknown, complaint: RegExp]>([
-    ["without actors", { actors: [] }, TypeError, /a host needs at least one actor class in `actors`/],
-    ["as none of the replicas that it makes", { replica: "r9" }, TypeError, /r9 is none of .* r0, r1, r2/],
-    ["with a name twice", { create: { replicas: ["r0", "r0"] } }, TypeError, /a name of their own.* r0, r0/],
-    ["under a name that is none", { replica: "r 0" }, TypeError, /replica id "r 0" must be 1 to 64 letters/],
-    ["with two classes of one name", { actors: [Counter, LyingCounter] }, DefinitionError, /already that of/],
-    ["with an undecorated class", { actors: [Map] }, DefinitionError, /Map: it has no @Replicated decorator/],
+    ["without actors", { actors: [] }, TypeError, /`actors` must contain at least one actor class/],
+    [
+      "if it is not in the group that it creates",
+      { replica: "r9" },
+      TypeError,
+      /r9 is not in `create\.replicas` \(r0, r1, r2\)/,
+    ],
+    [
+      "with a duplicate name",
+      { create: { replicas: ["r0", "r0"] } },
+      TypeError,
+      /names must be unique.* r0, r0/,
+    ],
+    ["with an invalid name", { replica: "r 0" }, TypeError, /Invalid replica id "r 0"\. Use 1 to 64 letters/],
+    ["with two classes of one name", { actors: [Counter, LyingCounter] }, DefinitionError, /already used by/],
+    [
+      "with an undecorated class",
+      { actors: [Map] },
+      DefinitionError,
+      /Map: the class has no @Replicated decorator/,
+    ],
   ])("%s, and creates nothing", async (_, options, kind, complaint) => {
     const error = await rejection(start("r0", options))
     expect(error).toBeInstanceOf(kind)
@@ -129,7 +144,7 @@ describe("a host is rejected", () => {
   it("with a class that needs more replicas than the group has", async () => {
     const error = await rejection(start("r0", { actors: [Counter, Wide] }))
     expect(error).toBeInstanceOf(DefinitionError)
-    expect(error.message).toMatch(/^Wide: its mode needs 5 replicas, and the group g\d+ has 3\./)
+    expect(error.message).toMatch(/^Wide: its mode needs 5 replicas, but group g\d+ has only 3\./)
   })
 
   it("if the group differs or does not exist", async () => {
@@ -137,11 +152,11 @@ describe("a host is rejected", () => {
     await using r0 = await start("r0")
     expect(r0.group).toMatchObject({ replicas, partitions: 2 })
     const wrong: ReadonlyArray<readonly [find: () => Promise<Host>, complaint: RegExp]> = [
-      [() => start("r0", { create: { replicas: ["r0", "r1"] } }), /replicas r0,r1,r2, and r0,r1 was/],
-      [() => start("r0", { create: { replicas, partitions: 3 } }), /partitions 2, and 3 was asked for/],
+      [() => start("r0", { create: { replicas: ["r0", "r1"] } }), /replicas r0,r1,r2, but r0,r1 was/],
+      [() => start("r0", { create: { replicas, partitions: 3 } }), /partitions 2, but 3 was requested/],
       [
         () => join("r9"),
-        /exists with replicas r0,r1,r2, and r9 was asked for: use one of them, or say .*`standby`/,
+        /exists with replicas r0,r1,r2, but r9 was requested: use one of these names, or set `standby: true`/,
       ],
     ]
     for (const [find, complaint] of wrong) {
@@ -160,7 +175,7 @@ describe("a host is rejected", () => {
   it("in production with a single log copy, unless the risk is accepted by name", async () => {
     const error = await rejection(start("r0", { environment: "production" }))
     expect(error).toBeInstanceOf(UnsafeSetting)
-    expect(error.message).toMatch(/num_replicas is 1 and must be 3 or 5.*accept "single-copy-log"/)
+    expect(error.message).toMatch(/num_replicas is 1 but must be 3 or 5.*add "single-copy-log" to `accept`/)
     await using r0 = await start("r0", { environment: "production", accept: ["single-copy-log"] })
     expect(r0.live).toBe(true)
   })

@@ -40,12 +40,12 @@ beforeAll(async () => {
   await caughtUp(group.hosts)
   client = await connect({ servers: group.servers })
   intruder = await intrude(group.servers)
-  await answersRightly(1)
+  await expectCorrectCalls(1)
 })
 
 /** After every test, legitimate calls return correct results, and the replicas are live and equal. */
 afterEach(async () => {
-  await answersRightly(5)
+  await expectCorrectCalls(5)
   await equal(group.hosts)
   expect(group.hosts.map(({ live }) => live)).toEqual([true, true, true])
 })
@@ -56,7 +56,7 @@ afterAll(async () => {
   await group.close()
 })
 
-async function answersRightly(count: number): Promise<void> {
+async function expectCorrectCalls(count: number): Promise<void> {
   for (let i = 0; i < count; i++) expect(await client.actor(Counter, "real").add(1)).toBe(++calls)
 }
 
@@ -85,7 +85,7 @@ describe("invalid log entries", () => {
     ["another version", () => changed(batch(), 0, 0x4d)],
     ["another kind", () => changed(batch(), 1, 9)],
     ["another client's name", () => intruder.batch({ client: ClientId("somebody") })],
-    ["a client id that is none", () => changed(batch(), 3, 0x2e)],
+    ["an invalid client id", () => changed(batch(), 3, 0x2e)],
     ["bytes after the end", () => Buffer.concat([batch(), Buffer.from([0])])],
     ["no commands", () => intruder.batch({ commands: [] })],
     ["a batch that settles itself", () => intruder.batch({ number: 9, settledBelow: 10 })],
@@ -115,8 +115,8 @@ describe("invalid log entries", () => {
     ["a session that was never opened", { session: SessionId(77) }, "SessionExpired"],
     ["an actor that is not hosted", method("test/Ghost", "boo"), "UnknownActor"],
     ["the prototype of everything", method("__proto__", "__proto__"), "UnknownActor"],
-    ["a method that is none", method("test/Counter", "constructor"), "UnknownMethod"],
-    ["arguments that are no list", args(encode({ length: 1 })), "InvalidArgument"],
+    ["a method that is not a command", method("test/Counter", "constructor"), "UnknownMethod"],
+    ["arguments that are not an array", args(encode({ length: 1 })), "InvalidArgument"],
     ["too many arguments", args(encode([1, 2, 3])), "InvalidArgument"],
     ["arguments cut short", args(encode([1]).subarray(0, 1)), "InvalidArgument"],
     ["arguments of great depth", args(Buffer.concat([...nest, encode(null)])), "InvalidArgument"],
@@ -125,7 +125,7 @@ describe("invalid log entries", () => {
   it.each(forgeries)("are rejected identically by all replicas if they name %s", async (_, given, reason) => {
     const malformed = malformedSince()
     expect(await intruder.ask(given)).toMatchObject([{ _tag: "Refused", reason }])
-    await answersRightly(1)
+    await expectCorrectCalls(1)
     expect(malformed()).toEqual([0, 0, 0])
   })
 })
@@ -138,7 +138,7 @@ describe("forged votes", () => {
       if (!subject.endsWith(".intruder")) votes.set(subject, bytes)
     })
     await intruder.connection.flush()
-    await answersRightly(1)
+    await expectCorrectCalls(1)
     await expect.poll(() => votes.size, soon).toBe(3)
     stop()
     return votes
@@ -155,13 +155,13 @@ describe("forged votes", () => {
   > = [
     ["of an unknown replica", "r9", (vote) => forged(vote, "r9")],
     ["under another replica's name", "r0", (vote) => forged(vote, "r1")],
-    ["under the name of somebody unknown", "r0", (vote) => forged(vote, "nobody")],
+    ["under an unknown name", "r0", (vote) => forged(vote, "nobody")],
     ["for another group", "r0", (vote) => forged(vote, "r0", { group: GroupName("other") })],
     ["for another epoch", "r0", (vote) => forged(vote, "r0", { epoch: Epoch(2) })],
     ["for another partition", "r0", (vote) => forged(vote, "r0", { partition: Partition(1) })],
     ["for another client", "r0", (vote) => forged(vote, "r0", { client: ClientId("other") })],
-    ["of nothing", "r0", () => Buffer.alloc(0)],
-    ["that are a text", "r0", () => Buffer.from("I agree")],
+    ["that are empty", "r0", () => Buffer.alloc(0)],
+    ["that are plain text", "r0", () => Buffer.from("I agree")],
     ["cut short", "r0", (vote) => vote.subarray(0, 100)],
     ["of another version", "r0", (vote) => Buffer.concat([Buffer.from([0x57]), vote.subarray(1)])],
   ]
@@ -171,7 +171,7 @@ describe("forged votes", () => {
     const before = client.counts
     intruder.connection.publish(subject.replace(/r\d/, from), bytes(vote))
     await expect.poll(() => client.counts.strangers, soon).toBe(before.strangers + 1)
-    await answersRightly(3)
+    await expectCorrectCalls(3)
     expect(client.counts.dissents).toEqual(new Map())
   })
 
@@ -179,7 +179,7 @@ describe("forged votes", () => {
     const old = [...(await overheard()), ...(await overheard())]
     for (let round = 0; round < 20; round++) {
       for (const [subject, bytes] of old) intruder.connection.publish(subject, bytes)
-      await answersRightly(1)
+      await expectCorrectCalls(1)
     }
     expect(client.counts.dissents).toEqual(new Map())
   })
@@ -193,7 +193,7 @@ describe("forged votes", () => {
           subject.replace(/r\d/, "r0"),
           forged(vote, "r0", { number: number + ahead + early, outcomes: digest("a lie") }),
         )
-      await answersRightly(1)
+      await expectCorrectCalls(1)
     }
     expect(dissenters().filter((replica) => replica !== "r0")).toEqual([])
   })
@@ -234,8 +234,8 @@ describe("invalid vote requests", () => {
 
 describe("forged peer reports", () => {
   it.each<readonly [what: string, from: string, bytes: () => Uint8Array, heardBy: ReadonlyArray<number>]>([
-    ["of nothing", "r0", () => Buffer.alloc(0), [0, 1, 1]],
-    ["that are a text", "r1", () => Buffer.from("all is well"), [1, 0, 1]],
+    ["that are empty", "r0", () => Buffer.alloc(0), [0, 1, 1]],
+    ["that are plain text", "r1", () => Buffer.from("all is well"), [1, 0, 1]],
     ["cut short", "r0", () => report().subarray(0, 40), [0, 1, 1]],
     ["under another replica's name", "r0", () => report({ replica: ReplicaId("r1") }), [0, 1, 1]],
     ["about another group", "r0", () => report({ group: GroupName("other") }), [0, 1, 1]],
@@ -253,7 +253,7 @@ describe("forged peer reports", () => {
         `peer.main.0.${name}`,
         report({ replica: ReplicaId(name), epoch: Epoch(9) }),
       )
-    await answersRightly(5)
+    await expectCorrectCalls(5)
     expect(malformed()).toEqual([0, 0, 0])
   })
 
@@ -262,7 +262,7 @@ describe("forged peer reports", () => {
     for (const seq of [1, 2, Number.MAX_SAFE_INTEGER])
       intruder.connection.publish("peer.main.0.r0", report({ seq }))
     intruder.connection.publish("peer.main.0.r0", report())
-    await answersRightly(5)
+    await expectCorrectCalls(5)
     expect(malformed()).toEqual([0, 0, 0])
   })
 })
@@ -296,7 +296,7 @@ describe("random bytes", () => {
         const [subject, bytes] = sound(kind)
         intruder.connection.publish(subject, noise ?? edited(bytes, edits))
       }
-      await answersRightly(1)
+      await expectCorrectCalls(1)
     })
     await fc.assert(property, { numRuns: runs(50), endOnFailure: true })
     expect(dissenters().filter((replica) => replica !== "r0")).toEqual([])

@@ -306,7 +306,7 @@ describe("a hand-over", () => {
     expect(error).toBeInstanceOf(HandOverUnfinished)
     expect(error).toMatchObject({ partition: 0, primary: "r0" })
     expect(error.message).toMatch(
-      /^r2 is not seen to be the primary of partition 0 yet: in term 1 r0 is, r0, r1, r2 are in sync\. .*say it again/,
+      /^Hand-over of partition 0 to r2 was not confirmed in time: the primary in term 1 is r0 \(in sync: r0, r1, r2\)\. .*then retry/,
     )
     // The request is resent, because it may be lost.
     const wishes = protocolOf("r0").told.filter(({ _tag }) => _tag === "HandOver")
@@ -317,15 +317,17 @@ describe("a hand-over", () => {
     const only = await start("r0")
     await only.drain()
     const error = await rejection(handOver({ servers: server.url, group, to: "r0", deadlineMs: 300 }))
-    expect(error.message).toMatch(/no replica of a class with a primary was heard of/)
+    expect(error.message).toMatch(/no primaryBackup replica replied/)
   })
 
   it("is rejected for a non-voter or an unknown partition", async () => {
     await using _ = await start("r0")
     const options = { servers: server.url, group }
-    await expect(handOver({ ...options, to: "r9" })).rejects.toThrow(/r9 has no vote .* r0, r1, r2 have/)
+    await expect(handOver({ ...options, to: "r9" })).rejects.toThrow(
+      /r9 .* is not a voter .* Choose one of r0, r1, r2/,
+    )
     await expect(handOver({ ...options, to: "r0", partition: 1 })).rejects.toThrow(
-      /partitions 0 to 0, and no 1/,
+      /no partition 1\. Use a partition from 0 to 0/,
     )
   })
 

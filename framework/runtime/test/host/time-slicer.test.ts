@@ -18,29 +18,29 @@ function parts(count: number) {
 describe("TimeSlicer", () => {
   it("runs for as long as other work ran since the last slice, but at least one unit", () => {
     const work = parts(100)
-    const pace = new TimeSlicer()
-    pace.runSlice(work.part)
+    const slicer = new TimeSlicer()
+    slicer.runSlice(work.part)
     expect(work.done()).toBe(1)
     work.rest(4)
-    expect(pace.runSlice(work.part)).toBe(false)
+    expect(slicer.runSlice(work.part)).toBe(false)
     expect(work.done()).toBe(1 + 4 / PART_MS)
     vi.restoreAllMocks()
   })
 
   it("yields after five milliseconds, however long other work ran", () => {
     const work = parts(100)
-    const pace = new TimeSlicer()
+    const slicer = new TimeSlicer()
     work.rest(10_000)
-    pace.runSlice(work.part)
+    slicer.runSlice(work.part)
     expect(work.done()).toBe(5 / PART_MS)
     vi.restoreAllMocks()
   })
 
   it("stops after the last unit", () => {
     const work = parts(3)
-    const pace = new TimeSlicer()
+    const slicer = new TimeSlicer()
     work.rest(10_000)
-    expect(pace.runSlice(work.part)).toBe(true)
+    expect(slicer.runSlice(work.part)).toBe(true)
     expect(work.done()).toBe(3)
     vi.restoreAllMocks()
   })

@@ -15,7 +15,7 @@ const ROWS = 10_000
 
 let partition = 0
 /** Opens a persister on an unused partition, and records its events and persisted positions. */
-function keeper(at = partition++, logId = "log") {
+function persister(at = partition++, logId = "log") {
   const events: Array<HostEvent> = []
   const kept: Array<number> = []
   const of = {
@@ -31,7 +31,7 @@ function keeper(at = partition++, logId = "log") {
     (event) => events.push(event),
     (seq) => kept.push(seq),
   )
-  return { keeper: opened, events, kept, again: (log = logId) => keeper(at, log) }
+  return { persister: opened, events, kept, reopen: (log = logId) => persister(at, log) }
 }
 
 function changes(seq: number, rows: Iterable<string>): CheckpointChanges {
@@ -57,7 +57,7 @@ function restored(
 
 describe("a checkpoint of many rows", () => {
   it("is written without blocking the event loop, and later checkpoints follow it", async () => {
-    const { keeper: own, kept, again } = keeper()
+    const { persister: own, kept, reopen } = persister()
     own.persist(changes(1, MANY))
     await sleep(3)
     own.persist(changes(2, ["a"]))
@@ -67,7 +67,7 @@ describe("a checkpoint of many rows", () => {
     expect(turns).toBeGreaterThan(5)
     await expect.poll(() => kept).toEqual([1, 3])
     own.close()
-    const [header, rows] = restored(again().keeper) ?? []
+    const [header, rows] = restored(reopen().persister) ?? []
     expect([header, rows?.size, rows?.get("row 7"), rows?.get("a"), rows?.get("b")]).toEqual([
       "header 3",
       ROWS + 2,
@@ -78,7 +78,7 @@ describe("a checkpoint of many rows", () => {
   })
 
   it("is completed before a peer's bucket is staged", async () => {
-    const { keeper: own, kept } = keeper()
+    const { persister: own, kept } = persister()
     own.persist(changes(1, MANY))
     await sleep(3)
     const rows = new Map([["theirs", Buffer.from("row")]])
@@ -94,30 +94,30 @@ describe("a checkpoint of many rows", () => {
   })
 
   it("is discarded if another is installed, or the persister is closed, during the write", async () => {
-    const { keeper: own, kept, again } = keeper()
+    const { persister: own, kept, reopen } = persister()
     own.persist(changes(1, ["a"]))
     await expect.poll(() => kept).toEqual([1])
     own.persist(changes(2, MANY))
     await sleep(3)
     own.close()
-    const next = again()
-    expect(restored(next.keeper)).toEqual(["header 1", new Map([["a", "1"]])])
-    next.keeper.persist(changes(2, MANY))
+    const next = reopen()
+    expect(restored(next.persister)).toEqual(["header 1", new Map([["a", "1"]])])
+    next.persister.persist(changes(2, MANY))
     await sleep(3)
-    next.keeper.install({ seq: 9, header: Buffer.from("header 9"), buckets: new Map() })
+    next.persister.install({ seq: 9, header: Buffer.from("header 9"), buckets: new Map() })
     for (let i = 0; i < 50; i++) await sleep(1)
     expect([next.kept, next.events]).toEqual([[], []])
-    expect(restored(next.keeper)).toEqual(["header 9", new Map()])
-    next.keeper.close()
+    expect(restored(next.persister)).toEqual(["header 9", new Map()])
+    next.persister.close()
   })
 })
 
 it("reports only once that it set aside another log's checkpoint, however often it restores", () => {
-  const { keeper: before, again } = keeper()
+  const { persister: before, reopen } = persister()
   before.stage({ digest: bucketDigest(new Map()), rows: new Map() })
   before.install({ seq: 9, header: Buffer.from("header 9"), buckets: new Map() })
   before.close()
-  const { keeper: now, events } = again("another log")
+  const { persister: now, events } = reopen("another log")
   restored(now)
   restored(now)
   now.close()

@@ -64,18 +64,18 @@ describe("a journal", () => {
   })
 
   it("groups concurrent writes into one sync, and reports the last write", async () => {
-    const { journal, told, put, settled } = openJournal(folder)
+    const { journal, reported, put, settled } = openJournal(folder)
     put(1, "a")
     put(2, "b", "c")
-    expect(told.journaled).toEqual([])
+    expect(reported.journaled).toEqual([])
     await settled()
-    expect(told.journaled).toEqual([2])
+    expect(reported.journaled).toEqual([2])
     put(4, "d")
     await Promise.resolve()
     await Promise.resolve()
     for (let position = 5; position < 50; position++) put(position, "e")
     await settled()
-    expect(told.journaled.length).toBeLessThanOrEqual(4)
+    expect(reported.journaled.length).toBeLessThanOrEqual(4)
     await journal.close()
     expect((await reopened(folder)).texts).toEqual([
       "a",
@@ -168,7 +168,7 @@ describe("overwriting a suffix", () => {
     await fc.assert(
       fc.asyncProperty(writes, async (given) => {
         folder = mkdtempSync(join(root, "property-"))
-        const { journal, told, put, settled } = openJournal(folder, { segmentBytesMax: 90 })
+        const { journal, reported, put, settled } = openJournal(folder, { segmentBytesMax: 90 })
         let model: Array<string> = []
         let last = 0
         for (const [number, { back, count, wait }] of given.entries()) {
@@ -179,8 +179,8 @@ describe("overwriting a suffix", () => {
           if (wait) await settled()
         }
         await journal.close()
-        expect(told.journaled.at(-1) ?? 0).toBe(last)
-        expect(told.journaled).toEqual(told.journaled.toSorted((a, b) => a - b))
+        expect(reported.journaled.at(-1) ?? 0).toBe(last)
+        expect(reported.journaled).toEqual(reported.journaled.toSorted((a, b) => a - b))
         expect(await reopened(folder)).toEqual({ texts: model, cut: [] })
       }),
       { numRuns: runs(40) },
@@ -220,20 +220,20 @@ describe("a trimmed journal", () => {
 describe("a reset journal", () => {
   it("is empty at once and after reopening, and can restart at any position", async () => {
     await written(folder, 1, fifty, 200)
-    const { journal, told, put, settled, read } = openJournal(folder)
+    const { journal, reported, put, settled, read } = openJournal(folder)
     journal.reset()
     expect(read()).toEqual([])
     expect((await reopened(folder)).texts).toEqual([])
     put(900, "new")
     await settled()
     await journal.close()
-    expect(told.cut).toEqual([])
+    expect(reported.cut).toEqual([])
     expect(await reopened(folder)).toEqual({ texts: ["new"], cut: [] })
     expect(files(folder)).toEqual(["g-0-r0.900.journal"])
   })
 
   it("drops queued writes, and does not report writes in flight", async () => {
-    const { journal, told, put, settled } = openJournal(folder)
+    const { journal, reported, put, settled } = openJournal(folder)
     put(1, "old 1")
     await Promise.resolve()
     await Promise.resolve()
@@ -241,7 +241,7 @@ describe("a reset journal", () => {
     journal.reset()
     const write = put(1, "new")
     await settled()
-    expect(told.journaled).toEqual([write])
+    expect(reported.journaled).toEqual([write])
     await journal.close()
     expect((await reopened(folder)).texts).toEqual(["new"])
   })

@@ -2,7 +2,7 @@ import { readdirSync } from "node:fs"
 import { GroupName, Partition, ReplicaId } from "@lockstep/core"
 import { Journal } from "../../src/storage/journal.ts"
 
-interface Told {
+interface Reported {
   readonly journaled: Array<number>
   readonly failed: Array<string>
   readonly cut: Array<{ readonly position: number; readonly bytes: number }>
@@ -11,7 +11,7 @@ interface Told {
 /** An open journal, with helpers for tests. */
 export interface Opened {
   readonly journal: Journal
-  readonly told: Told
+  readonly reported: Reported
   /** Writes `texts` starting at position `from`. Returns the write's number. */
   readonly put: (from: number, ...texts: ReadonlyArray<string>) => number
   /** Waits until every write is persisted. */
@@ -25,7 +25,7 @@ export function openJournal(
   folder: string,
   options: { readonly logId?: string; readonly segmentBytesMax?: number } = {},
 ): Opened {
-  const told: Told = { journaled: [], failed: [], cut: [] }
+  const reported: Reported = { journaled: [], failed: [], cut: [] }
   const of = { group: GroupName("g"), replica: ReplicaId("r0"), partition: Partition(0), logId: "log" }
   let wake = (): void => undefined
   const journal = new Journal(
@@ -33,23 +33,23 @@ export function openJournal(
     { ...of, ...options },
     {
       onJournaled: (write) => {
-        told.journaled.push(write)
+        reported.journaled.push(write)
         wake()
       },
-      onFailed: (error) => told.failed.push(error),
-      onCut: (cut) => told.cut.push(cut),
+      onFailed: (error) => reported.failed.push(error),
+      onCut: (cut) => reported.cut.push(cut),
     },
   )
   let write = 0
   return {
     journal,
-    told,
+    reported,
     put: (from, ...texts) => {
       journal.write({ write: ++write, from, records: texts.map((text) => Buffer.from(text)) })
       return write
     },
     settled: async () => {
-      while (told.journaled.at(-1) !== write) await new Promise<void>((resolve) => (wake = resolve))
+      while (reported.journaled.at(-1) !== write) await new Promise<void>((resolve) => (wake = resolve))
     },
     read: () => [...journal.records()].map(String),
   }
@@ -57,10 +57,10 @@ export function openJournal(
 
 /** Reopens the journal. Returns its records and the truncations made during recovery. */
 export async function reopened(folder: string, options: Parameters<typeof openJournal>[1] = {}) {
-  const { journal, told, read } = openJournal(folder, options)
+  const { journal, reported, read } = openJournal(folder, options)
   const texts = read()
   await journal.close()
-  return { texts, cut: told.cut }
+  return { texts, cut: reported.cut }
 }
 
 /** Writes `texts` starting at position `from`, one write each, and closes the journal. */

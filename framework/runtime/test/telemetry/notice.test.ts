@@ -46,15 +46,15 @@ describe("a dissent notice", () => {
 
   const fits = ["Type", "member", "00-"]
   it.each([
-    ["a list that is none", { client: "c", seq: 1, calls: 7 }],
+    ["calls that are not an array", { client: "c", seq: 1, calls: 7 }],
     ["too many calls", { client: "c", seq: 1, calls: Array.from({ length: 9 }, (_, i) => [i, ...fits]) }],
     [
       "a name that is too long",
       { client: "c", seq: 1, calls: [[0, "x".repeat(NAME_LENGTH_MAX + 1), "m", "00-"]] },
     ],
-    ["an index that is no count", { client: "c", seq: 1, calls: [[-1, ...fits]] }],
-    ["a position that is no count", { client: "c", seq: 1.5, calls: [] }],
-    ["a client that is none", { client: "vote.>", seq: 1, calls: [] }],
+    ["a negative index", { client: "c", seq: 1, calls: [[-1, ...fits]] }],
+    ["a fractional position", { client: "c", seq: 1.5, calls: [] }],
+    ["an invalid client id", { client: "vote.>", seq: 1, calls: [] }],
   ])("is rejected with %s", (_, fields) => {
     expect(decodeDissentNotice(encode(fields))).toBeUndefined()
   })

@@ -120,9 +120,9 @@ describe("a call's trace context", () => {
   })
 
   it.each([
-    ["a tracestate that is none", `${TRACEPARENT}\nnothing of the kind`],
+    ["a malformed tracestate", `${TRACEPARENT}\nnothing of the kind`],
     ["a tracestate that is too long", `${TRACEPARENT}\na=${"b".repeat(600)}`],
-    ["a tracestate of other characters", `${TRACEPARENT}\na=é`],
+    ["a non-ASCII tracestate", `${TRACEPARENT}\na=é`],
     ["baggage without a value", `${TRACEPARENT}\n\ntenant`],
     ["baggage that is badly encoded", `${TRACEPARENT}\n\ntenant=%ff`],
     ["baggage that is too long", `${TRACEPARENT}\n\ntenant=${"x".repeat(BAGGAGE_LENGTH_MAX)}`],

@@ -241,9 +241,9 @@ describe("an unsampled call", () => {
   it.each([
     ["all of one turn and the first of the next", [0, 1, 2, 3, 4]],
     ["the last of one turn and all of the next", [1, 2, 3, 4, 5]],
-    ["two turns, but for ones that were refused", [0, 2, 3, 5]],
-    ["two turns, of which the second goes on where the first ends", [0, 1, 5]],
-    ["two turns, and one that nobody waits for between them", [0, 1, 2, undefined, 3]],
+    ["two turns, without their rejected calls", [0, 2, 3, 5]],
+    ["two turns, with consecutive indexes across them", [0, 1, 5]],
+    ["two turns, with an abandoned call between them", [0, 1, 2, undefined, 3]],
   ])("keeps its own parent and start time if its batch holds %s", (_, places) => {
     const { begin, calls, dissents } = partitionClient()
     const above = (place: number) => ({ traceId: id(1) + id(2), spanId: id(place), traceFlags: 0 })

@@ -24,25 +24,25 @@ describe("a fragmented peer message", () => {
   })
 
   it("is dropped if a fragment is lost, and the next message arrives", () => {
-    const parcels = new Fragmenter()
-    const [first, , ...others] = [...parcels.split(Buffer.alloc(3 * PART, 1))]
-    for (const part of [first, ...others]) expect(part && parcels.reassemble("a", part)).toBeUndefined()
+    const fragmenter = new Fragmenter()
+    const [first, , ...others] = [...fragmenter.split(Buffer.alloc(3 * PART, 1))]
+    for (const part of [first, ...others]) expect(part && fragmenter.reassemble("a", part)).toBeUndefined()
     const next = Buffer.alloc(2 * PART, 2)
-    const whole = [...parcels.split(next)].map((part) => parcels.reassemble("a", part)).at(-1)
+    const whole = [...fragmenter.split(next)].map((part) => fragmenter.reassemble("a", part)).at(-1)
     expect(whole && next.equals(whole)).toBe(true)
   })
 
   it("is reassembled separately for each sender", () => {
-    const parcels = new Fragmenter()
+    const fragmenter = new Fragmenter()
     const [a, b] = [Buffer.alloc(PART + 5, 1), Buffer.alloc(PART + 7, 2)]
-    const [a1, a2] = [...parcels.split(a)]
-    const [b1, b2] = [...parcels.split(b)]
+    const [a1, a2] = [...fragmenter.split(a)]
+    const [b1, b2] = [...fragmenter.split(b)]
     const arrived = [
       ["a", a1],
       ["b", b1],
       ["a", a2],
       ["b", b2],
-    ].flatMap(([from, part]) => parcels.reassemble(String(from), part as Uint8Array) ?? [])
+    ].flatMap(([from, part]) => fragmenter.reassemble(String(from), part as Uint8Array) ?? [])
     expect(arrived.map((bytes) => bytes.length)).toEqual([a.length, b.length])
   })
 })

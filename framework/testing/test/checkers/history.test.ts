@@ -100,23 +100,23 @@ describe("a history file", () => {
   })
 
   it.each([
-    ["not JSON", `{"client":`, "JSON"],
-    ["no object", `["c1","k"]`, "an operation is an object"],
-    ["a field too few", addLine.replace(`"key":"k",`, ""), "the field key is missing"],
-    ["a field too many", addLine.replace(`"key"`, `"id":1,"key"`), "there is no field id"],
-    ["a client that is no text", addLine.replace(`"c1"`, "1"), "client is not a text"],
-    ["a key that is no text", addLine.replace(`"k"`, "null"), "key is not a text"],
-    ["no time of the call", addLine.replace(`"call":1`, `"call":null`), "call is not a finite number"],
-    ["a time out of range", addLine.replace("2.5", "1e999"), "return is not a finite number"],
-    ["a return before its call", addLine.replace("2.5", "0"), "return is before call"],
-    ["an output without a return", addLine.replace("2.5", "null"), "known together"],
+    ["invalid JSON", `{"client":`, "JSON"],
+    ["an array", `["c1","k"]`, "an operation must be a JSON object"],
+    ["a missing field", addLine.replace(`"key":"k",`, ""), "the field key is missing"],
+    ["an extra field", addLine.replace(`"key"`, `"id":1,"key"`), "unknown field id"],
+    ["a client that is not a string", addLine.replace(`"c1"`, "1"), "client must be a string"],
+    ["a key that is not a string", addLine.replace(`"k"`, "null"), "key must be a string"],
+    ["no time of the call", addLine.replace(`"call":1`, `"call":null`), "call must be a finite number"],
+    ["a time out of range", addLine.replace("2.5", "1e999"), "return must be a finite number"],
+    ["a return before its call", addLine.replace("2.5", "0"), "the return time is before the call time"],
+    ["an output without a return", addLine.replace("2.5", "null"), "must both be set"],
     [
       "a return without an output",
       addLine.replace(`{"returned":3}`, `{"$undefined":true}`),
-      "known together",
+      "must both be set",
     ],
-    ["an unknown tag", addLine.replace("returned", "$regexp"), "there is no tag $regexp"],
-    ["a tag beside other keys", addLine.replace("3", `3,"$set":[]`), "$set stands beside other keys"],
+    ["an unknown tag", addLine.replace("returned", "$regexp"), "unknown type tag $regexp"],
+    ["a tag beside other keys", addLine.replace("3", `3,"$set":[]`), "$set must be the only key"],
   ])("with %s is rejected, and the error names the line", (_, line, detail) => {
     const reading = (): unknown => readHistory(`${addLine}\n\n${line}\n`)
     expect(reading).toThrow(MalformedHistory)
@@ -125,7 +125,9 @@ describe("a history file", () => {
   })
 
   it("is not written with data that could not be read back", () => {
-    expect(() => writeHistory([add, { ...add, return: 0 }])).toThrow("operation 1: return is before call")
+    expect(() => writeHistory([add, { ...add, return: 0 }])).toThrow(
+      "operation 1: the return time is before the call time",
+    )
     expect(() => writeHistory([{ ...add, input: [() => 1] }])).toThrow(
       "operation 0: a history cannot hold a function",
     )
@@ -171,6 +173,8 @@ describe("a value in a history file", () => {
     `{"$set":{}}`,
     `{"$map":[[1]]}`,
   ])("is rejected if malformed: %s", (text) => {
-    expect(() => readHistory(addLine.replace("1]", () => `${text}]`))).toThrow(/no content of/)
+    expect(() => readHistory(addLine.replace("1]", () => `${text}]`))).toThrow(
+      /invalid value .* for the type tag/,
+    )
   })
 })

@@ -165,7 +165,7 @@ describe("the checker", () => {
     ["an output", ["add", 1], 1],
   ])("rejects %s that the model does not know", (_, input, output) => {
     const operation = { ...call("a", "k", 0, 1, [], 0), input, output }
-    expect(() => checkLinearizability([operation], counterModel)).toThrow(/^counter/)
+    expect(() => checkLinearizability([operation], counterModel)).toThrow(/^The counter model/)
   })
 })
 

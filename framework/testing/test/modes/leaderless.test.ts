@@ -52,7 +52,7 @@ describe("a leaderless class", { timeout: 60_000 }, () => {
   it("fails with the name of the invariant that a command breaks", () => {
     const invariants = { "bob stays out": ({ user }: Session) => user !== "bob" }
     expect(() => simulate(Session, { commands, invariants, seeds: 1 })).toThrow(
-      "bob stays out does not hold: after login",
+      'bob stays out" does not hold: after login',
     )
   })
 })

@@ -16,7 +16,7 @@ class Likes {
 it("names the invariant that a command of a multi-master class breaks", () => {
   const invariants = { "few like it": ({ count }: Likes) => count.value < 3 }
   expect(() => simulate(Likes, { commands: [(likes) => likes.like()], invariants, seeds: 1 })).toThrow(
-    "few like it does not hold: after like",
+    'few like it" does not hold: after like',
   )
 })
 

@@ -38,7 +38,7 @@ export function bytesOf(term: number, position: number, id?: string): Buffer {
 }
 
 /** Builds `count` records of one term after `before`, and returns the last node. */
-export function pages(term: number, count: number, before?: HistoryNode): HistoryNode {
+export function historyOf(term: number, count: number, before?: HistoryNode): HistoryNode {
   let last = before
   for (let i = 0; i < count; i++) {
     const record = recordOf({ term, position: (last?.record.position ?? 0) + 1 })
@@ -49,7 +49,7 @@ export function pages(term: number, count: number, before?: HistoryNode): Histor
 }
 
 /** Returns a replica's announcement of a term and its primary. */
-export function proclaimed(
+export function announcement(
   report: Pick<TermReport, "term" | "position"> & {
     readonly primary?: string
     readonly lossWindow?: number

@@ -9,60 +9,62 @@ const nothing = { header: undefined, journal: [] }
 
 describe("HistoryRecorder", () => {
   it("tracks a replica through writes, truncations and restarts", () => {
-    const chronicle = new HistoryRecorder()
-    chronicle.onJournalWrite(r0, 1, [bytesOf(1, 1), bytesOf(1, 2), bytesOf(1, 3)])
-    chronicle.onCheckpoint(r0, 2, header)
-    chronicle.onJournalWrite(r0, 3, [])
-    chronicle.onJournalWrite(r0, 3, [bytesOf(2, 3)])
-    expect(namesOf(chronicle, r0)).toEqual(["1/1", "1/2", "2/3"])
-    chronicle.onReplicaStart(r1, { header, journal: [bytesOf(1, 2), bytesOf(2, 3)] })
-    expect(namesOf(chronicle, r1)).toEqual(["1/1", "1/2", "2/3"])
-    chronicle.onReplicaStart(r1, nothing)
-    expect(namesOf(chronicle, r1)).toEqual([])
-    expect(chronicle.disagreements).toEqual([])
-    expect(chronicle.branchTips.map(({ record }) => `${record.term}/${record.position}`)).toEqual([
+    const recorder = new HistoryRecorder()
+    recorder.onJournalWrite(r0, 1, [bytesOf(1, 1), bytesOf(1, 2), bytesOf(1, 3)])
+    recorder.onCheckpoint(r0, 2, header)
+    recorder.onJournalWrite(r0, 3, [])
+    recorder.onJournalWrite(r0, 3, [bytesOf(2, 3)])
+    expect(namesOf(recorder, r0)).toEqual(["1/1", "1/2", "2/3"])
+    recorder.onReplicaStart(r1, { header, journal: [bytesOf(1, 2), bytesOf(2, 3)] })
+    expect(namesOf(recorder, r1)).toEqual(["1/1", "1/2", "2/3"])
+    recorder.onReplicaStart(r1, nothing)
+    expect(namesOf(recorder, r1)).toEqual([])
+    expect(recorder.disagreements).toEqual([])
+    expect(recorder.branchTips.map(({ record }) => `${record.term}/${record.position}`)).toEqual([
       "1/3",
       "2/3",
     ])
   })
 
   it("detects two different records with the same term and position", () => {
-    const chronicle = new HistoryRecorder()
-    chronicle.onJournalWrite(r0, 1, [bytesOf(1, 1, "this")])
-    chronicle.onJournalWrite(r1, 1, [bytesOf(1, 1, "that")])
-    expect(chronicle.disagreements).toEqual(["r1 has another record 1/1 than others"])
+    const recorder = new HistoryRecorder()
+    recorder.onJournalWrite(r0, 1, [bytesOf(1, 1, "this")])
+    recorder.onJournalWrite(r1, 1, [bytesOf(1, 1, "that")])
+    expect(recorder.disagreements).toEqual(["r1: record 1/1 differs from the same record on other replicas"])
   })
 
   it("detects a record with two different predecessors", () => {
-    const chronicle = new HistoryRecorder()
-    chronicle.onJournalWrite(r0, 1, [bytesOf(1, 1), bytesOf(2, 2)])
-    chronicle.onJournalWrite(r1, 1, [bytesOf(2, 1), bytesOf(2, 2)])
-    expect(chronicle.disagreements).toEqual(["r1: record 2/2 follows 2/1, and elsewhere 1/1"])
+    const recorder = new HistoryRecorder()
+    recorder.onJournalWrite(r0, 1, [bytesOf(1, 1), bytesOf(2, 2)])
+    recorder.onJournalWrite(r1, 1, [bytesOf(2, 1), bytesOf(2, 2)])
+    expect(recorder.disagreements).toEqual([
+      "r1: record 2/2 follows 2/1, but in another history it follows 1/1",
+    ])
   })
 
   it("detects a gap, and a record that follows one of a later term", () => {
-    const chronicle = new HistoryRecorder()
-    chronicle.onJournalWrite(r0, 1, [bytesOf(2, 1)])
-    chronicle.onJournalWrite(r0, 3, [bytesOf(2, 3)])
-    chronicle.onJournalWrite(r1, 1, [bytesOf(2, 1), bytesOf(1, 2)])
-    expect(chronicle.disagreements).toEqual([
-      "r0 writes from 3 on, and has 1 records",
-      "r1: record 1/2 follows one of term 2",
+    const recorder = new HistoryRecorder()
+    recorder.onJournalWrite(r0, 1, [bytesOf(2, 1)])
+    recorder.onJournalWrite(r0, 3, [bytesOf(2, 3)])
+    recorder.onJournalWrite(r1, 1, [bytesOf(2, 1), bytesOf(1, 2)])
+    expect(recorder.disagreements).toEqual([
+      "r0 wrote at position 3, but its history ends at 1",
+      "r1: record 1/2 follows a record of the later term 2",
     ])
   })
 
   it("detects a checkpoint beyond a replica's last record", () => {
-    const chronicle = new HistoryRecorder()
-    chronicle.onJournalWrite(r0, 1, [bytesOf(1, 1)])
-    chronicle.onCheckpoint(r0, 2, header)
-    expect(chronicle.disagreements).toEqual(["r0 takes a checkpoint at 2, and has 1 records"])
+    const recorder = new HistoryRecorder()
+    recorder.onJournalWrite(r0, 1, [bytesOf(1, 1)])
+    recorder.onCheckpoint(r0, 2, header)
+    expect(recorder.disagreements).toEqual(["r0 took a checkpoint at position 2, but its history ends at 1"])
   })
 
   it("tracks the first and last record of each term", () => {
-    const chronicle = new HistoryRecorder()
-    chronicle.onJournalWrite(r0, 1, [bytesOf(1, 1), bytesOf(1, 2)])
-    chronicle.onJournalWrite(r1, 1, [bytesOf(1, 1), bytesOf(3, 2), bytesOf(3, 3)])
-    const positions = chronicle.terms.map(({ term, first, last }) => [
+    const recorder = new HistoryRecorder()
+    recorder.onJournalWrite(r0, 1, [bytesOf(1, 1), bytesOf(1, 2)])
+    recorder.onJournalWrite(r1, 1, [bytesOf(1, 1), bytesOf(3, 2), bytesOf(3, 3)])
+    const positions = recorder.terms.map(({ term, first, last }) => [
       term,
       first.record.position,
       last.record.position,
@@ -74,6 +76,6 @@ describe("HistoryRecorder", () => {
   })
 })
 
-function namesOf(chronicle: HistoryRecorder, replica: ReplicaId): ReadonlyArray<string> {
-  return chronicle.historyOf(replica).map(({ record }) => `${record.term}/${record.position}`)
+function namesOf(recorder: HistoryRecorder, replica: ReplicaId): ReadonlyArray<string> {
+  return recorder.historyOf(replica).map(({ record }) => `${record.term}/${record.position}`)
 }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest"
 import { checkLossWasReported, lostCalls } from "../../../src/modes/primary-backup/loss.ts"
-import { answered, proclaimed, undecided } from "./fixtures.ts"
+import { answered, announcement, undecided } from "./fixtures.ts"
 
 describe("lost calls", () => {
   const told = answered("told", { seq: 4, at: [0, 1] })
@@ -17,18 +17,18 @@ describe("lost calls", () => {
   })
 
   it("are allowed within the loss window above a new primary's position", () => {
-    const failover = proclaimed({ term: 2, position: 3, lossWindow: 2 })
+    const failover = announcement({ term: 2, position: 3, lossWindow: 2 })
     const lost = [4, 5].map((seq) => answered(`call ${seq}`, { seq, at: [0, 1] }))
     expect(checkLossWasReported(lost, [failover])).toEqual([])
   })
 
   it("are violations below the window, above it, or without a failover", () => {
-    const failover = proclaimed({ term: 2, position: 3, lossWindow: 2 })
+    const failover = announcement({ term: 2, position: 3, lossWindow: 2 })
     const lost = [3, 6].map((seq) => answered(`call ${seq}`, { seq, at: [0, 1] }))
     expect(checkLossWasReported(lost, [failover])).toEqual([
-      "call 3 was acknowledged at 3 and is lost, and no failover said so",
-      "call 6 was acknowledged at 6 and is lost, and no failover said so",
+      "call 3 was acknowledged at position 3 and then lost, but no failover reported a possible loss there",
+      "call 6 was acknowledged at position 6 and then lost, but no failover reported a possible loss there",
     ])
-    expect(checkLossWasReported([told], [proclaimed({ term: 1, position: 0 })])).toHaveLength(1)
+    expect(checkLossWasReported([told], [announcement({ term: 1, position: 0 })])).toHaveLength(1)
   })
 })

@@ -37,13 +37,15 @@ describe("replaying a primary-backup history", () => {
       invariants,
     })
     expect(checkResultsAgainstLog(records, executions)).toEqual([
-      'query (get) was answered {"returned":2}; right at 1 is {"returned":1}',
+      'call query (get) returned {"returned":2}, but the correct result at position 1 is {"returned":1}',
     ])
   })
 
   it("detects a command that was executed on the wrong state", () => {
     const { wrong } = replayHistory([page(1, "first", 5)], { records: [first], definition, invariants })
-    expect(wrong).toEqual(["first (add) at 1 came to something else"])
+    expect(wrong).toEqual([
+      "command first (add) at position 1 has a different outcome than in a sequential replay",
+    ])
   })
 
   it("detects a duplicated command and a lost one", () => {
@@ -54,14 +56,14 @@ describe("replaying a primary-backup history", () => {
       invariants,
     })
     expect(checkResultsAgainstLog(records, executions)).toEqual([
-      "first was executed at 1 and at 2",
-      'second was answered {"returned":2} and never executed',
+      "call first was executed more than once, at positions 1 and 2",
+      'call second returned {"returned":2} but was never executed',
     ])
   })
 
   it("detects a command that no client issued", () => {
     const { wrong } = replayHistory([page(1, "stranger", 1)], { records: [first], definition, invariants })
-    expect(wrong).toEqual(["stranger at 1 was called by nobody"])
+    expect(wrong).toEqual(["command stranger at position 1 was never sent by a client"])
   })
 
   it("detects an executed command that was reported as having no effect", () => {
@@ -72,7 +74,7 @@ describe("replaying a primary-backup history", () => {
       invariants,
     })
     expect(checkResultsAgainstLog([refused], executions)).toEqual([
-      "first was said not to take effect, and was executed at 1",
+      "call first was reported not to have taken effect but was executed at position 1",
     ])
   })
 })
