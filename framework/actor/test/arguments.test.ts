@@ -126,11 +126,11 @@ describe("invalid arguments are rejected before sending", () => {
   })
 
   it("when there are too many or too few", () => {
-    expect(refusal("deposit", "alice", 5n, "extra")).toContain("deposit: takes 2 arguments, not 3")
+    expect(refusal("deposit", "alice", 5n, "extra")).toContain("deposit: expected at most 2 arguments, got 3")
     expect(refusal("deposit", "alice")).toMatch(/deposit: argument 2: /)
-    expect(refusal("bare", 1, "a", true, 1n, "extra")).toContain("bare: takes at most 4 arguments, not 5")
-    expect(refusal("bare", 1, "a", true)).toContain("bare: takes at least 4 arguments, not 3")
-    expect(refusal("owner", 1)).toContain("owner: takes at most 0 arguments, not 1")
+    expect(refusal("bare", 1, "a", true, 1n, "extra")).toContain("bare: expected at most 4 arguments, got 5")
+    expect(refusal("bare", 1, "a", true)).toContain("bare: expected at least 4 arguments, got 3")
+    expect(refusal("owner", 1)).toContain("owner: expected at most 0 arguments, got 1")
   })
 
   it("without schemas, using the primitive types in decorator metadata", () => {
@@ -180,11 +180,11 @@ describe("a result", () => {
 
   it("that fails its `returns` schema throws an error saying that the command was executed", async () => {
     const expected =
-      "bank/Account/owner was executed, and returned what its own `returns` schema refuses: owner: "
+      "bank/Account/owner was executed, but its result does not match the method's `returns` schema: owner: "
     expect(() => decodeResult(member("owner"), { owner: 1 })).toThrow(expected)
     await expect(decodeResult(member("known"), "alice")).resolves.toBe("alice")
     await expect(decodeResult(member("known"), "mallory")).rejects.toThrow(
-      "bank/Account/known was executed, and returned what its own `returns` schema refuses: nobody knows mallory",
+      "bank/Account/known was executed, but its result does not match the method's `returns` schema: nobody knows mallory",
     )
   })
 })

@@ -136,7 +136,7 @@ describe("an actor key", () => {
       createClientMethods(defineActor(Account), key as string, () => Promise.resolve(1))
     expect(make).toThrow(InvalidArgument)
     expect(make).toThrow(
-      `bank/Account: the key of an actor is a text of 1 to ${ACTOR_KEY_LENGTH_MAX} characters, not ${shown}`,
+      `bank/Account: the actor key must be a well-formed string of 1 to ${ACTOR_KEY_LENGTH_MAX} characters, got ${shown}`,
     )
   })
 
@@ -147,7 +147,7 @@ describe("an actor key", () => {
     expect(calls.map(({ args }) => decode(bytesOf(args)))).toEqual([{ args: [5], key: "order-17" }, []])
     for (const none of ["", "x".repeat(256), "\ud800", 17 as never])
       expect(() => connect("alice", none)).toThrow(
-        "an idempotency key is a text of 1 to 255 characters. The command was not executed",
+        "the idempotency key must be a well-formed string of 1 to 255 characters. The command was not executed",
       )
   })
 })

@@ -45,31 +45,31 @@ describe("a decorated method", () => {
 
   it("must have schemas whose input and output types match its parameters", () => {
     class Account {
-      // @ts-expect-error "the schemas in `args` do not produce what the method takes"
+      // @ts-expect-error "the output of the schemas in `args` does not match …"
       @Command({ args: [Owner] })
       wrongType(amount: bigint): bigint {
         return amount
       }
 
-      // @ts-expect-error "the schemas in `args` do not produce what the method takes": one is missing
+      // @ts-expect-error "the output of the schemas in `args` does not match …": one is missing
       @Command({ args: [Owner] })
       missing(owner: string, amount: bigint): string {
         return `${owner}${amount}`
       }
 
-      // @ts-expect-error "the method takes arguments that its schemas refuse …": there is no parameter for the second
+      // @ts-expect-error "the schemas in `args` do not accept the method's parameter types …": extra schema
       @Command({ args: [Owner, Amount] })
       superfluous(owner: string): string {
         return owner
       }
 
-      // @ts-expect-error "… or a schema transforms its input": a caller would give the number, and the schema wants text
+      // @ts-expect-error "… or a schema transforms its input": callers pass a number, the schema takes a string
       @Command({ args: [z.string().transform(Number)] })
       transformed(amount: number): number {
         return amount
       }
 
-      // @ts-expect-error "the schemas in `args` do not produce what the method takes": the context is no argument
+      // @ts-expect-error "the output of the schemas in `args` does not match …": context is not an argument
       @Command({ args: [z.object({ now: z.number() })] })
       context(context: ActorContext): number {
         return context.now
@@ -155,19 +155,19 @@ describe("a decorated method", () => {
         return step ?? 1
       }
 
-      // @ts-expect-error "the method takes arguments that its schemas refuse …": undefined
+      // @ts-expect-error "the schemas in `args` do not accept the method's parameter types …": undefined
       @Command({ args: [z.number()] })
       refused(step?: number): number {
         return step ?? 1
       }
 
-      // @ts-expect-error "the method takes arguments that its schemas refuse …": undefined
+      // @ts-expect-error "the schemas in `args` do not accept the method's parameter types …": undefined
       @Command({ args: [z.number()] })
       refusedDefault(step = 1): number {
         return step
       }
 
-      // @ts-expect-error "a command or query has no rest parameters: take an array"
+      // @ts-expect-error "a command or query cannot have rest parameters: take an array instead"
       @Command()
       rest(...steps: Array<number>): number {
         return steps.length
@@ -206,7 +206,7 @@ describe("a decorated method", () => {
       }
     }
 
-    // @ts-expect-error "a command or query of this mode must be synchronous: perhaps": at times
+    // @ts-expect-error "a command or query of this mode must be synchronous: perhaps"
     @Replicated({ name: "C", version: 1, mode: everywhere })
     class AtTimes {
       @Command({ args: [z.boolean()] })
@@ -247,13 +247,13 @@ describe("a decorated method", () => {
         return { owner: "alice", balance: 1n }
       }
 
-      // @ts-expect-error "the schema in `returns` refuses what the method returns"
+      // @ts-expect-error "the schema in `returns` does not accept the method's return type"
       @Query({ returns: z.number() })
       refused(): string {
         return "1"
       }
 
-      // @ts-expect-error "the schema in `returns` makes something else of what the method returns"
+      // @ts-expect-error "the output of the schema in `returns` does not match the method's return type"
       @Query({ returns: z.number().transform(String) })
       transformed(): number {
         return 1
@@ -264,7 +264,7 @@ describe("a decorated method", () => {
 
   it("cannot be a field or a getter, and its decorator must be called", () => {
     class Account {
-      // @ts-expect-error: a decorator of methods is given no field
+      // @ts-expect-error: a method decorator cannot decorate a field
       @Command()
       balance = 0
 
@@ -274,7 +274,7 @@ describe("a decorated method", () => {
         return this.balance * 2
       }
 
-      // @ts-expect-error: the decorator is made by a call
+      // @ts-expect-error: the decorator factory must be called
       @Command
       deposit(amount: number): number {
         return (this.balance += amount)

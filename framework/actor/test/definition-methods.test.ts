@@ -9,7 +9,7 @@ describe("a method is rejected, with its class name and a remedy,", () => {
   it("when its decorator was compiled as a standard decorator", () => {
     const decorate = Command() as unknown as (method: () => void, context: object) => void // the standard decorator signature
     expect(() => decorate(() => undefined, { kind: "method", name: "add" })).toThrow(
-      /^the decorator of add was compiled as a standard one\. Set "experimentalDecorators"/,
+      /^The decorator on add was compiled as a standard decorator, .*\. Set "experimentalDecorators"/,
     )
   })
 
@@ -28,7 +28,7 @@ describe("a method is rejected, with its class name and a remedy,", () => {
       }
     }
     expect(complaint(Account)).toMatch(
-      /^Account\.add: it overrides a command or query, and has no decorator of its own\. Decorate it/,
+      /^Account\.add: the method overrides a command or query but has no decorator\. Add @Command/,
     )
   })
 
@@ -44,11 +44,13 @@ describe("a method is rejected, with its class name and a remedy,", () => {
     Reflect.defineMetadata("design:returntype", Promise, Account.prototype, "type")
     const told = (member: string): string => complaint(only(Account, member))
     expect(told("code")).toMatch(
-      /^Account\.code: it is asynchronous, and a command runs at one log position\. Make/,
+      /^Account\.code: a command cannot be asynchronous in a mode where every replica executes it\. Make/,
     )
-    expect(told("type")).toMatch(/^Account\.type: it is asynchronous/)
-    expect(told("generator")).toMatch(/^Account\.generator: it is a generator\. A command returns its result/)
-    expect(told("both")).toMatch(/^Account\.both: it is a generator/)
+    expect(told("type")).toMatch(/^Account\.type: a command cannot be asynchronous/)
+    expect(told("generator")).toMatch(
+      /^Account\.generator: a command or query cannot be a generator\. Return an array from the command/,
+    )
+    expect(told("both")).toMatch(/^Account\.both: a command or query cannot be a generator/)
   })
 
   it("when it is named `then`", () => {
@@ -59,7 +61,7 @@ describe("a method is rejected, with its class name and a remedy,", () => {
       }
     }
     expect(complaint(asActor(Account, "then"))).toMatch(
-      /^Account\.then: a method named "then" would make its client a Promise\. Give it another name/,
+      /^Account\.then: a method named "then" would make the actor's client look like a Promise\. Rename the method/,
     )
   })
 
@@ -72,12 +74,10 @@ describe("a method is rejected, with its class name and a remedy,", () => {
     }
     const decorate = Command() as unknown as (target: object, member: string) => void
     decorate(Account, "open")
-    expect(complaint(asActor(Account))).toMatch(
-      /^Account\.open: it is static, and a call is to an instance\. Make/,
-    )
+    expect(complaint(asActor(Account))).toMatch(/^Account\.open: a command or query cannot be static\. Make/)
     decorate(Account.prototype, "balance")
     expect(complaint(asActor(Account))).toMatch(
-      /^Account\.balance: it is no method, so it cannot be called\. Decorate/,
+      /^Account\.balance: the decorated member is not a method\. Use @Command/,
     )
   })
 })
@@ -93,7 +93,8 @@ describe("schemas are rejected", () => {
         return owner
       }
     }
-    const expected = /^Account\.open: one of its schemas is not a Standard Schema\. Effect users: wrap it in/
+    const expected =
+      /^Account\.open: a schema in `args` or `returns` is not a Standard Schema\. For an Effect schema, wrap it in/
     expect(complaint(asActor(Account, "open", { args: [schema] }))).toMatch(expected)
     expect(complaint(asActor(Account, "open", { args: [undefined] }))).toMatch(expected)
     expect(complaint(asActor(Account, "open", { returns: schema }))).toMatch(expected)
@@ -110,9 +111,9 @@ describe("schemas are rejected", () => {
       return complaint(asActor(Account, "transfer", { args }, [String, String, Number]))
     }
     expect(told(4)).toMatch(
-      /^Account\.transfer: it has 4 schemas for 3 parameters\. Give one schema for each/,
+      /^Account\.transfer: `args` has 4 schemas, but the method has 3 parameters\. Provide one schema for each/,
     )
-    expect(told(1)).toMatch(/^Account\.transfer: it has 1 schemas for 3 parameters/)
+    expect(told(1)).toMatch(/^Account\.transfer: `args` has 1 schemas, but the method has 3 parameters/)
     expect(told(3)).toBe("accepted")
     expect(told(2)).toBe("accepted") // the third parameter may be the context
   })
@@ -127,12 +128,8 @@ describe("schemas are rejected", () => {
       }
     }
     const told = (member: string): string => complaint(only(Account, member, undefined, [Number]))
-    expect(told("defaulted")).toMatch(
-      /^Account\.defaulted: it has a parameter with a default value, or a rest/,
-    )
-    expect(told("rest")).toMatch(
-      /^Account\.rest: it has a parameter with a default value, or a rest parameter/,
-    )
+    expect(told("defaulted")).toMatch(/^Account\.defaulted: the method has a default value or a rest/)
+    expect(told("rest")).toMatch(/^Account\.rest: the method has a default value or a rest parameter/)
     expect(complaint(only(Account, "defaulted", { args: [z.number().default(1)] }, [Number]))).toBe(
       "accepted",
     )

@@ -127,23 +127,29 @@ describe("a class is rejected, with its name and a remedy,", () => {
     }
     class Extended extends account() {}
     expect(complaint(Undecorated)).toMatch(
-      /^Undecorated: it has no @Replicated decorator\. Decorate the class/,
+      /^Undecorated: the class has no @Replicated decorator\. Decorate the class/,
     )
-    expect(complaint(Extended)).toMatch(/^Extended: it has no @Replicated decorator\. Decorate the class/)
+    expect(complaint(Extended)).toMatch(
+      /^Extended: the class has no @Replicated decorator\. Decorate the class/,
+    )
   })
 
   it.each(["", "1st", "a b", "Account!", "x".repeat(129), "ä", 7, undefined])("with the name %j", (name) => {
-    expect(complaint(account({ name }))).toMatch(/^Account: its name .* is not a name\. Use letters/)
+    expect(complaint(account({ name }))).toMatch(
+      /^Account: the name .* in @Replicated is invalid\. Use up to 128 letters/,
+    )
   })
 
   it.each([0, -1, 1.5, Number.NaN, "1", undefined])("with the version %j", (version) => {
     expect(complaint(account({ version }))).toMatch(
-      /^Account: its version .* is not a whole number from 1\. Begin/,
+      /^Account: version must be a positive integer, got .*\. Start/,
     )
   })
 
   it.each([undefined, null, {}, { kind: 1 }])("with the mode %j", (none) => {
-    expect(complaint(account({ mode: none }))).toMatch(/^Account: it has no mode\. Say how it is replicated/)
+    expect(complaint(account({ mode: none }))).toMatch(
+      /^Account: the class has no replication mode\. Add one to @Replicated/,
+    )
   })
 
   it("when its static `mode` differs from its decorator's", () => {
@@ -156,7 +162,7 @@ describe("a class is rejected, with its name and a remedy,", () => {
       }
     }
     expect(complaint(Account)).toMatch(
-      /^Account: its decorator and its static `mode` name two modes\. Say it/,
+      /^Account: @Replicated and the static `mode` property specify different modes\. Remove one/,
     )
   })
 
@@ -174,10 +180,10 @@ describe("a class is rejected, with its name and a remedy,", () => {
       }
     }
     expect(complaint(asActor(Owned))).toMatch(
-      /^Owned: its constructor takes arguments\. Actors are created on/,
+      /^Owned: the constructor takes arguments\. Actors are created on/,
     )
     expect(complaint(asActor(Broken))).toMatch(
-      /^Broken: its constructor throws: no database\. An actor is created/,
+      /^Broken: the constructor threw: no database\. Make the constructor work/,
     )
   })
 
@@ -187,7 +193,7 @@ describe("a class is rejected, with its name and a remedy,", () => {
     }
     Replicated({ name: "Empty", version: 1, mode })(Empty)
     expect(complaint(Empty)).toBe(
-      "Empty: it has no command and no query. Decorate at least one method with @Command() or @Query().",
+      "Empty: the class has no commands or queries. Decorate at least one method with @Command() or @Query().",
     )
   })
 
@@ -195,7 +201,7 @@ describe("a class is rejected, with its name and a remedy,", () => {
     const [First, Second] = [account(), account()]
     expect(defineActors([First, First]).size).toBe(1)
     expect(() => defineActors([First, Second])).toThrow(
-      'Account: its name "Account" is already that of class Account. Give each actor class of a group a name of its own',
+      'Account: the name "Account" is already used by class Account. Give each actor class in a group a unique name',
     )
   })
 })
@@ -205,10 +211,10 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
     cents = 0
   }
   it.each([
-    ["a function", () => 0, /^Holder: state\.field is a function.*\. State is made of null, boolean/],
-    ["a symbol", Symbol("x"), /^Holder: state\.field is a symbol.*\. State is made of/],
-    ["an instance of a class", new Money(), /^Holder: state\.field .*Money.*\. State is made of/],
-    ["a promise", Promise.resolve(), /^Holder: state\.field .*Promise.*\. State is made of/],
+    ["a function", () => 0, /^Holder: state\.field is a function.*\. State may contain only null, booleans/],
+    ["a symbol", Symbol("x"), /^Holder: state\.field is a symbol.*\. State may contain only/],
+    ["an instance of a class", new Money(), /^Holder: state\.field .*Money.*\. State may contain only/],
+    ["a promise", Promise.resolve(), /^Holder: state\.field .*Promise.*\. State may contain only/],
     ["one of those, deep inside", new Map([["a", [new Money()]]]), /^Holder: state\.field\.get\("a"\)\[0\] /],
   ])("%s", (_, value, expected) => {
     class Holder extends Callable {
@@ -222,7 +228,9 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
     class Holder extends Callable {
       [hidden] = 1
     }
-    expect(complaint(asActor(Holder))).toMatch(/^Holder: state.* has a symbol as a key\. State is made of/)
+    expect(complaint(asActor(Holder))).toMatch(
+      /^Holder: state.* has a symbol as a key\. State may contain only/,
+    )
   })
 
   it("a #private field", () => {
@@ -234,7 +242,7 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
       }
     }
     expect(complaint(asActor(Holder, "read"))).toMatch(
-      /^Holder: it keeps state in #cents, which cannot be read for checkpoints\. Use TypeScript's private/,
+      /^Holder: the class keeps state in #cents, which checkpoints cannot read\. Use TypeScript's private/,
     )
   })
 
@@ -251,9 +259,11 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
       }
     }
     expect(complaint(asActor(Numbered))).toMatch(
-      /^Numbered: two new instances of it differ\. Begin with equal/,
+      /^Numbered: two new instances of the class have different state\. Use constant initial values/,
     )
-    expect(complaint(asActor(Frozen))).toMatch(/^Frozen: its instances are frozen\. Do not freeze/)
+    expect(complaint(asActor(Frozen))).toMatch(
+      /^Frozen: instances of the class are frozen or sealed\. Do not freeze/,
+    )
   })
 })
 
@@ -267,7 +277,7 @@ class Callable {
 describe("a value that is not a class", () => {
   it.each([["Counter"], [undefined], [{}]])("is rejected: %s", (given) => {
     expect(() => defineActor(given as unknown as Parameters<typeof defineActor>[0])).toThrow(
-      /: it is no class\. Give the decorated class/,
+      /: expected an actor class\. Pass the decorated class/,
     )
   })
 })

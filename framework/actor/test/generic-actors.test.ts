@@ -91,7 +91,7 @@ describe("a class created by a generic function", () => {
           return this.items[0]
         }
 
-        // @ts-expect-error "the schemas in `args` do not produce what the method takes"
+        // @ts-expect-error "the output of the schemas in `args` does not match …"
         @Command({ args: [schema, z.string()] })
         put(item: Item, count: number): number {
           return this.items.push(item) + count
@@ -144,7 +144,7 @@ describe("an overloaded method", () => {
 
     set(value: number): number
     set(value: string, context: ActorContext): string
-    // @ts-expect-error "the schemas in `args` do not produce what the method takes": neither overload takes a boolean
+    // @ts-expect-error "the output of the schemas in `args` does not match …": no boolean overload
     @Command({ args: [z.boolean()] })
     set(value: number | string): number | string {
       return value
@@ -157,7 +157,7 @@ describe("an overloaded method", () => {
     const calls = () => {
       expectTypeOf(get.client.get("limit")).toEqualTypeOf<Promise<number>>()
       expectTypeOf(get.client.get("owner", "nobody")).toEqualTypeOf<Promise<string>>()
-      // @ts-expect-error: no overload is without the fallback
+      // @ts-expect-error: this overload requires the fallback
       void get.client.get("owner")
       expectTypeOf(get.client.set(1)).toEqualTypeOf<Promise<number>>()
       expectTypeOf(get.client.set("a")).toEqualTypeOf<Promise<string>>()

@@ -13,7 +13,7 @@ describe("an actor that shares state with other code", () => {
         return this.settings.tags.push(tag)
       }
     }
-    expect(() => defineActor(Shop)).toThrow(/^Shop: all its instances share what state\.settings is\./)
+    expect(() => defineActor(Shop)).toThrow(/^Shop: all instances share the object at state\.settings,/)
   })
 
   it("is rejected if the shared object is nested", () => {
@@ -27,7 +27,7 @@ describe("an actor that shares state with other code", () => {
       }
     }
     expect(() => defineActor(Shelf)).toThrow(
-      /^Shelf: all its instances share what state\.settings\.tags is\./,
+      /^Shelf: all instances share the object at state\.settings\.tags,/,
     )
   })
 

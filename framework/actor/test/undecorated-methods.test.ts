@@ -69,7 +69,7 @@ describe("a method without a decorator", () => {
     const called = client.forgotten()
     await expect(called).rejects.toBeInstanceOf(InvalidArgument)
     await expect(called).rejects.toThrow(
-      "Account/forgotten: the method has no decorator, so callers do not have it: decorate it with @Command() or @Query()",
+      "Account/forgotten: clients cannot call a method without a decorator; add @Command() or @Query() to it",
     )
     expect(sent).toEqual([])
   })

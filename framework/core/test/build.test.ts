@@ -37,7 +37,7 @@ it("build differences show versions but omit digests", () => {
   expect(buildDifferences(before, after)).toEqual([
     "Node 22.19.0 → 24.21.0",
     "bank/Account.deposit",
-    "module prices.js is gone",
-    "bank/Account.close is new",
+    "module prices.js was removed",
+    "bank/Account.close was added",
   ])
 })

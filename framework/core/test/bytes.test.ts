@@ -179,7 +179,7 @@ describe("a ByteReader", () => {
 
   it("quotes an invalid name in its error", () => {
     const reader = new ByteReader(Buffer.from("\u0003a.b"))
-    expect(() => reader.name(ClientId)).toThrow(/^"a\.b" is no ClientId$/)
+    expect(() => reader.name(ClientId)).toThrow(/^"a\.b" is not a valid ClientId$/)
   })
 
   it("reports the number of trailing bytes", () => {

@@ -124,14 +124,14 @@ describe("shards are malformed", () => {
 
   it("when there are too few", () => {
     expect(() => some.decode(pick(shards, [0, 4]))).toThrow(
-      "2 shards are there, and it takes 3 to restore the bytes",
+      "decoding needs 3 shards, but only 2 are available",
     )
     expect(() => some.decode(new Map())).toThrow(Malformed)
   })
 
   it.for([-1, 5, 0.5, NaN, Infinity])("when the code has no shard %d", (index) => {
     const given = pick(shards, [0, 1, 2]).set(index, Buffer.alloc(3))
-    expect(() => some.decode(given)).toThrow(`a code of 5 shards has no shard ${index}`)
+    expect(() => some.decode(given)).toThrow(`shard index ${index} is out of range for a code with 5 shards`)
   })
 
   it("when they differ in length", () => {
@@ -143,7 +143,7 @@ describe("shards are malformed", () => {
     "when the end marker is missing or misplaced: %s",
     (hex) => {
       const given = new Map(hex.split(" ").map((shard, i) => [i, Buffer.from(shard, "hex")]))
-      expect(() => some.decode(given)).toThrow("the restored bytes have no end mark: a shard is wrong")
+      expect(() => some.decode(given)).toThrow("the decoded bytes have no end marker: a shard is corrupt")
     },
   )
 
@@ -169,12 +169,12 @@ describe("shards are malformed", () => {
 
 describe("an invalid code is rejected, naming the wrong number,", () => {
   it.for([
-    [0, 1, "data must be a whole number from 1, not 0"],
-    [1.5, 1, "data must be a whole number from 1, not 1.5"],
-    [NaN, 1, "data must be a whole number from 1, not NaN"],
-    [1, -1, "parity must be a whole number from 0, not -1"],
-    [1, undefined as never, "parity must be a whole number from 0, not undefined"],
-    [254, 2, "a code has at most 255 shards, not 254 of data and 2 of parity"],
+    [0, 1, "`data` must be a positive integer, got 0"],
+    [1.5, 1, "`data` must be a positive integer, got 1.5"],
+    [NaN, 1, "`data` must be a positive integer, got NaN"],
+    [1, -1, "`parity` must be a non-negative integer, got -1"],
+    [1, undefined as never, "`parity` must be a non-negative integer, got undefined"],
+    [254, 2, "`data` (254) plus `parity` (2) must be at most 255"],
   ] as const)("with %d data and %d parity shards", ([data, parity, message]) => {
     expect(() => new ErasureCode({ data, parity })).toThrow(new RangeError(message))
   })

@@ -46,13 +46,13 @@ const errors: ReadonlyArray<readonly [string, LockstepError, Effect, ReadonlyArr
     "Overloaded",
     new Overloaded("1000 commands wait already"),
     "no",
-    [/^1000 commands wait already\./, /was not executed/, /try again later/],
+    [/^1000 commands wait already\./, /was not executed/, /retry later/],
   ],
   [
     "NoQuorum",
     new NoQuorum({ ...undecided, seq: 7 }),
     "unknown",
-    [/^The group did not answer in time\./, /is in the log/, /retry\(error\)/, /never executes it twice/],
+    [/^The group did not answer in time\./, /is in the log/, /retry\(error\)/, /without executing it twice/],
   ],
   [
     "Diverged",
@@ -60,9 +60,9 @@ const errors: ReadonlyArray<readonly [string, LockstepError, Effect, ReadonlyArr
     "unknown",
     [
       /^The group did not answer/,
-      /faulty than the group can mask/,
-      /an operator must look/,
-      /do not trust either/,
+      /faulty than the group can tolerate/,
+      /an operator must investigate/,
+      /Do not trust any of these results/,
     ],
   ],
   [
@@ -81,9 +81,9 @@ const errors: ReadonlyArray<readonly [string, LockstepError, Effect, ReadonlyArr
     new SessionExpired("bank/Account.deposit"),
     "unknown",
     [
-      /^bank\/Account\.deposit: the session .* was evicted/,
-      /nobody knows whether it was executed/,
-      /Look at/,
+      /^bank\/Account\.deposit: the client's session was evicted/,
+      /unknown whether it was executed/,
+      /Check the actor's state/,
     ],
   ],
 ]
@@ -136,16 +136,16 @@ describe("an undecided command", () => {
     expect({ detail: undecided.detail, needed, testimonies, missing, command }).toEqual(undecided)
     expect(seq).toBe(7)
     expect(error.message).toContain(
-      `2 equal votes are needed: r0 answered 100n (digest ${digest("r0").slice(0, 12)}) at 7`,
+      `Needed 2 matching replies: r0 answered 100n (digest ${digest("r0").slice(0, 12)}) at position 7`,
     )
     expect(error.message).toContain(
-      `r1 answered (digest ${digest("r1").slice(0, 12)}) at 7, r2 was not heard.`,
+      `r1 answered (digest ${digest("r1").slice(0, 12)}) at position 7, r2 did not reply.`,
     )
   })
 
   it("reports when no replica replied", () => {
     const error = new OutcomeUnknown({ ...undecided, testimonies: [], missing: [] })
-    expect(error.message).toContain("2 equal votes are needed: no replica was heard.")
+    expect(error.message).toContain("Needed 2 matching replies: no replica replied.")
   })
 
   it.for<readonly [string, Outcome]>([

@@ -134,7 +134,7 @@ describe("a matrix over GF(256)", () => {
           [2, multiply(2, 2)],
         ]),
       ),
-    ).toThrow("the matrix has no inverse: its rows depend on each other")
+    ).toThrow("the matrix is singular and cannot be inverted")
   })
 })
 

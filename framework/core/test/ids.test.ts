@@ -16,7 +16,7 @@ describe.for(Object.entries(names))("a %s", ([, make]) => {
     const token = fc.stringMatching(/^[A-Za-z0-9_-]{0,20}$/)
     const wrong = character.filter((one) => !/[A-Za-z0-9_-]/.test(one))
     const law = fc.property(token, wrong, token, (head, one, tail) => {
-      expect(() => make(`${head}${one}${tail}`)).toThrow(/must be 1 to 64 letters, digits, "-" or "_"/)
+      expect(() => make(`${head}${one}${tail}`)).toThrow(/Use 1 to 64 letters, digits, "-" or "_"/)
     })
     fc.assert(law)
     for (const text of ["", "a.b", "*", ">", "a b", "a\n", "x".repeat(65)])
@@ -34,7 +34,7 @@ describe.for(Object.entries(numbers))("a numeric %s", ([, make]) => {
     const law = fc.property(fc.maxSafeNat(), (value) => make(value) === value)
     fc.assert(law)
     for (const value of [-1, 0.5, NaN, Infinity, 2 ** 53, "1", 1n, undefined])
-      expect(() => make(value as never)).toThrow(/must be a whole number that is not negative/)
+      expect(() => make(value as never)).toThrow(/must be a non-negative integer/)
   })
 })
 

@@ -52,7 +52,7 @@ describe("a peer report", () => {
   })
 
   it("is not decoded from another message type or from empty bytes", () => {
-    expect(() => decodePeerReport(Buffer.from("41016300", "hex"))).toThrow(/not a peer's report/)
+    expect(() => decodePeerReport(Buffer.from("41016300", "hex"))).toThrow(/unsupported peer report version/)
     expect(() => decodePeerReport(new Uint8Array(0))).toThrow(Malformed)
   })
 })

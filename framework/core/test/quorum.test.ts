@@ -28,13 +28,13 @@ describe("a quorum", () => {
     "for %s faults is rejected with the allowed range",
     (faults) => {
       expect(() => voteRequirementFor(faults, "byzantine")).toThrow(RangeError)
-      expect(() => voteRequirementFor(faults, "crash")).toThrow(/whole number from 0 to 10, not /)
+      expect(() => voteRequirementFor(faults, "crash")).toThrow(/integer from 0 to 10, got /)
     },
   )
 
   it.for(["omission", "", undefined])("for the fault model %s is rejected", (model) => {
     expect(() => voteRequirementFor(1, model as FaultModel)).toThrow(
-      /faultModel must be "byzantine" or "crash", not/,
+      /`faultModel` must be "byzantine" or "crash", got/,
     )
   })
 })

@@ -52,15 +52,15 @@ describe("a roster in the log", () => {
   })
 
   const refused: ReadonlyArray<readonly [what: string, change: Partial<Roster>, why: RegExp]> = [
-    ["the current epoch again", { epoch: Epoch(1) }, /does not follow 1/],
-    ["an epoch that skips one", { epoch: Epoch(3) }, /does not follow 1/],
+    ["the current epoch again", { epoch: Epoch(1) }, /has epoch 1, expected 2/],
+    ["an epoch that skips one", { epoch: Epoch(3) }, /has epoch 3, expected 2/],
     ["a voter twice", { voters: names("r0", "r1", "r0") }, /twice/],
     ["a voter that is a standby", { standbys: names("r1") }, /twice/],
-    ["too few voters to decide", { voters: names("r0") }, /1 voters, and a decision needs 2/],
+    ["too few voters to decide", { voters: names("r0") }, /1 voters, but a decision needs 2/],
     [
       "more names than there may be",
       { standbys: Array.from({ length: ROSTER_NAMES_MAX }, (_, i) => ReplicaId(`s${i}`)) },
-      /more than 64/,
+      /more than the maximum of 64/,
     ],
   ]
 
@@ -76,7 +76,7 @@ describe("a roster in the log", () => {
     const first = { ...next, voters: names("r0", "r1", "r4") }
     expect(rosterRejectionReason(first, { source: OPERATOR, current, quorum: 2 })).toBeUndefined()
     expect(rosterRejectionReason(next, { source: OPERATOR, current: first, quorum: 2 })).toMatch(
-      /does not follow 2/,
+      /has epoch 2, expected 3/,
     )
   })
 })

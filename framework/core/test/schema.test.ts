@@ -62,13 +62,17 @@ describe("a schema in the log", () => {
   })
 
   const refused: ReadonlyArray<readonly [what: string, next: Schema, why: RegExp]> = [
-    ["the current number again", schema(3, { Account: 3, Bank: 1 }), /does not follow 3/],
-    ["a number that skips one", schema(5, { Account: 3, Bank: 1 }), /does not follow 3/],
+    ["the current number again", schema(3, { Account: 3, Bank: 1 }), /has number 3, expected 4/],
+    ["a number that skips one", schema(5, { Account: 3, Bank: 1 }), /has number 5, expected 4/],
     ["no class", schema(4, {}), /no class/],
-    ["a version that is none", schema(4, { Account: 3, Bank: 1, Clerk: 0 }), /version 0 of Clerk/],
-    ["fewer classes", schema(4, { Account: 3 }), /leaves out Bank/],
-    ["an earlier version", schema(4, { Account: 1, Bank: 2 }), /back from version 2 to 1/],
-    ["nothing new", schema(4, { Bank: 1, Account: 2 }), /changes nothing/],
+    [
+      "a version that is none",
+      schema(4, { Account: 3, Bank: 1, Clerk: 0 }),
+      /version of Clerk must be a positive integer, got 0/,
+    ],
+    ["fewer classes", schema(4, { Account: 3 }), /omits Bank/],
+    ["an earlier version", schema(4, { Account: 1, Bank: 2 }), /downgrade Account from version 2 to 1/],
+    ["nothing new", schema(4, { Bank: 1, Account: 2 }), /identical to the current one/],
   ]
 
   it.each(refused)("is rejected if it has %s", (_, next, why) => {

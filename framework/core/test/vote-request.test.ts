@@ -35,7 +35,9 @@ describe("a vote request", () => {
   })
 
   it("is not decoded from another message type or from empty bytes", () => {
-    expect(() => decodeVoteRequest(Buffer.from("56016300", "hex"))).toThrow(/not a question of this version/)
+    expect(() => decodeVoteRequest(Buffer.from("56016300", "hex"))).toThrow(
+      /unsupported vote request version/,
+    )
     expect(() => decodeVoteRequest(new Uint8Array(0))).toThrow(Malformed)
   })
 })

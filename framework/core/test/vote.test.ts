@@ -83,7 +83,7 @@ describe("a vote statement", () => {
     for (const part of ["chain", "outcomes"] as const)
       for (const wrong of ["A", "g", " ", "\0", "é"]) {
         const forgery = text(fixed).replace(fixed[part], fixed[part].replace(/[a-f]/, wrong))
-        expect(() => decodeStatement(forgery)).toThrow(/not a digest/)
+        expect(() => decodeStatement(forgery)).toThrow(/expected a digest/)
       }
   })
 })
@@ -139,7 +139,7 @@ describe("a vote", () => {
     ["more parts than outcomes can fill", 65_537, 0],
     ["as many parts as there are numbers", 2 ** 53 - 1, 5],
   ] as const)("that claims %s is malformed", ([, parts, part]) => {
-    expect(() => decodeVote(voteOf(parts, part, Buffer.of()))).toThrow(/no such part/)
+    expect(() => decodeVote(voteOf(parts, part, Buffer.of()))).toThrow(/part number is out of range/)
   })
 
   it("without parts is malformed if it has outcome bytes", () => {

@@ -37,8 +37,8 @@ describe("a class under crdt()", () => {
   it("is rejected for a non-CRDT field, with a suggested type", () => {
     const told = (make: () => unknown): string => complaint(crdt, make)
     expect(told(() => 0)).toBe(
-      "DefinitionError: Cart.field: it is a number, and what replicas write to it at a time would not converge. " +
-        "Make it a PNCounter or an LWWRegister, or choose conflicts: lastWriteWins().",
+      "DefinitionError: Cart.field: the field is a number, not a CRDT, so concurrent writes would not converge. " +
+        "Make it a PNCounter or an LWWRegister, or use conflicts: lastWriteWins().",
     )
     expect(told(() => new Map())).toMatch(/is of type Map, .* Make it an ORMap,/)
     expect(told(() => new Set())).toMatch(/is of type Set, .* Make it an ORSet,/)
@@ -56,23 +56,25 @@ describe("a class under crdt()", () => {
       return tags
     }
     const shared = new PNCounter()
-    expect(complaint(crdt, filled)).toMatch(/is not empty in a new actor, .* Fill it in a command/)
-    expect(complaint(crdt, () => shared)).toMatch(/is the same object in all instances/)
+    expect(complaint(crdt, filled)).toMatch(
+      /is not empty in a new actor, .* Add the initial content in a command/,
+    )
+    expect(complaint(crdt, () => shared)).toMatch(/all instances share the same CRDT object/)
   })
 
   it("is rejected for an ORMap whose factory returns a non-CRDT or a shared value", () => {
     const plain = (() => 0) as unknown as () => PNCounter // possible in plain JavaScript
-    expect(complaint(crdt, () => new ORMap(plain))).toMatch(/an ORMap holds converging values, .*PNCounter/)
+    expect(complaint(crdt, () => new ORMap(plain))).toMatch(/ORMap values must be CRDTs\. .*PNCounter/)
     const shared = new PNCounter()
     const map = new ORMap(() => shared)
     map.at("a").add(1)
-    expect(() => map.at("b")).toThrow("makes a new value for each key")
+    expect(() => map.at("b")).toThrow("must return a new value for each key")
   })
 })
 
 describe("a class under lastWriteWins()", () => {
   it("is rejected for a CRDT field or a non-serializable field", () => {
-    expect(complaint(lastWriteWins, () => new PNCounter())).toMatch(/is of type PNCounter, .*crdt\(\)/)
+    expect(complaint(lastWriteWins, () => new PNCounter())).toMatch(/is a CRDT \(PNCounter\), .*crdt\(\)/)
     expect(complaint(lastWriteWins, () => () => 0)).toMatch(/field is a function: only data/)
     expect(complaint(lastWriteWins, () => new Map([["a", 1]]))).toBe("none")
   })
@@ -86,5 +88,5 @@ it("rejects migrations, because the earlier version may still write", () => {
       void this
     }
   }
-  expect(thrownFor(Cart)).toMatch(/it has migrations/)
+  expect(thrownFor(Cart)).toMatch(/migrations are not supported/)
 })

@@ -64,9 +64,9 @@ describe("under crdt()", () => {
   })
 
   it.each<[string, (lists: Lists) => unknown, string]>([
-    ["changing an element", ({ set }) => set.values[0]?.push(2), "changed in place"],
-    ["changing a key", ({ map }) => map.keys[0]?.push(2), "changed in place"],
-    ["changing one of several values", ({ several }) => several.values[0]?.push(2), "call set()"],
+    ["changing an element", ({ set }) => set.values[0]?.push(2), "mutated in place"],
+    ["changing a key", ({ map }) => map.keys[0]?.push(2), "mutated in place"],
+    ["changing one of several values", ({ several }) => several.values[0]?.push(2), "Call set()"],
     ["deleting a field", (lists) => Reflect.deleteProperty(lists, "set"), "was deleted"],
     ["assigning a property", ({ map }) => Object.assign(map, { key: 1 }), "not extensible"],
   ])("%s is rejected", (_, command, message) => {
@@ -78,7 +78,7 @@ describe("under crdt()", () => {
   it("a map factory that returns a non-empty value is rejected", () => {
     const started = new PNCounter()
     started.add(100)
-    expect(() => new ORMap(() => started)).toThrow("must make an empty value")
+    expect(() => new ORMap(() => started)).toThrow("must return an empty value")
   })
 })
 

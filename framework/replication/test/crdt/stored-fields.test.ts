@@ -15,5 +15,5 @@ it.each([
   }
   const [old, next] = [new Peer("a", crdtFields, Cart), new Peer("b", crdtFields, Retyped)]
   next.hear(old.run((cart) => cart.lines.at("book").add(2)))
-  expect(() => next.actor).toThrow(`\`lines\` changes from ORMap of PNCounter to ${type}`)
+  expect(() => next.actor).toThrow(`\`lines\` changed from ORMap of PNCounter to ${type}`)
 })

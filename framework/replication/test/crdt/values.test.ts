@@ -13,8 +13,8 @@ describe("a PNCounter", () => {
     expect(counter.value).toBe(-2)
     counter.add(2n ** 70n)
     expect(counter.exact).toBe(2n ** 70n - 2n)
-    expect(() => counter.value).toThrow("read its `exact`")
-    expect(() => counter.add(0.5)).toThrow("whole numbers")
+    expect(() => counter.value).toThrow("Read `exact`")
+    expect(() => counter.add(0.5)).toThrow("takes a safe integer")
   })
 })
 
@@ -59,7 +59,7 @@ describe("a CRDT field", () => {
   it("cannot be reassigned, because the assignment would not replicate", () => {
     const a = new Peer("a", crdtFields, Garden)
     expect(() => a.run((garden) => Object.assign(garden, { set: new ORSet() }))).toThrow(
-      "state.set was assigned",
+      "state.set was reassigned",
     )
   })
 

@@ -9,7 +9,7 @@ const conflicts = crdt()
 describe("the quorum settings n, r and w", () => {
   it("are explained in a hint, with a warning if quorums do not overlap", () => {
     const { hint, warning } = leaderless({ n: 3, r: 2, w: 2, conflicts })
-    expect(hint).toMatch(/survives the loss of 1.*overlap \(2 \+ 2 > 3\).*not atomic: use stateMachine/)
+    expect(hint).toMatch(/survive the loss of 1.*overlap \(2 \+ 2 > 3\).*not atomic: use stateMachine/)
     expect(warning).toBeUndefined()
     expect(leaderless({ n: 3, r: 1, w: 2, conflicts }).warning).toContain("r + w = 3 is not above n = 3")
     expect(leaderless({ n: 3, r: 2, w: 2, conflicts, sloppy: true }).hint).toContain("sloppy quorums")
@@ -17,7 +17,7 @@ describe("the quorum settings n, r and w", () => {
 
   it.each([{ r: 4 }, { w: 4 }, { w: 0 }, { r: 1.5 }, { n: 65 }])("are rejected with %o", (wrong) => {
     expect(() => leaderless({ n: 3, r: 2, w: 2, conflicts, ...wrong })).toThrow(
-      `${Object.keys(wrong)[0]} is `,
+      `\`${Object.keys(wrong)[0]}\` must be an integer from 1 to `,
     )
   })
 

@@ -385,6 +385,8 @@ it("each replica reports once that unread log entries were deleted", () => {
   for (const name of group.names) group.start(name)
   group.advance(20_000)
   for (const { status } of group.names.map((name) => group.replica(name)))
-    expect(status.waits).toMatch(/^the log begins at entry \d+, .* entries were deleted/)
+    expect(status.waits).toMatch(
+      /^the log starts at entry \d+, .* entries that were still needed have been deleted/,
+    )
   expect(group.seen.waits.length).toBe(3)
 })

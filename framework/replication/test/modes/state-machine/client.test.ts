@@ -155,7 +155,9 @@ describe("a state machine client", () => {
     w.client.step({ _tag: "AppendUnknown", token, detail: "no leader (10009)", nowMs: w.nowMs })
     w.tick(1001)
     expect(call.error).toBeInstanceOf(OutcomeUnknown)
-    expect(call.error?.message).toContain("did not confirm the command in time (it said: no leader (10009))")
+    expect(call.error?.message).toContain(
+      "did not confirm the command in time (last error: no leader (10009))",
+    )
   })
 
   it("fails with OutcomeUnknown if the log never confirmed the command", () => {

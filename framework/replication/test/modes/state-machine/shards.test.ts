@@ -122,10 +122,12 @@ describe("a mode with erasure-coded checkpoints", () => {
   it("needs one shard per replica and at least `faults` parity shards", () => {
     const checkpoints = erasureCoded({ data: 3, parity: 2 })
     expect(stateMachine({ faults: 2, faultModel: "byzantine", checkpoints }).storage).toBe("shards")
-    expect(() => stateMachine({ faults: 1, faultModel: "byzantine", checkpoints })).toThrow(/3 \+ 2 shards/)
+    expect(() => stateMachine({ faults: 1, faultModel: "byzantine", checkpoints })).toThrow(
+      /`data` \(3\) \+ `parity` \(2\) must equal the number of replicas \(3\)/,
+    )
     const brittle = erasureCoded({ data: 4, parity: 1 })
     expect(() => stateMachine({ faults: 2, faultModel: "byzantine", checkpoints: brittle })).toThrow(
-      /destroy/,
+      /`parity` \(1\) must be at least `faults` \(2\)/,
     )
     expect(() => erasureCoded({ data: 1, parity: 2 })).toThrow(/at least 2/)
     expect(() => erasureCoded({ data: 2, parity: -1 })).toThrow(RangeError)

@@ -155,7 +155,9 @@ describe("a replica that fetches a checkpoint", () => {
     fetching.run(19)
     expect(fetching.transfer.waitReason).toBeUndefined()
     fetching.run(1)
-    expect(fetching.transfer.waitReason).toMatch(/^the log begins at entry 1, .* entries were deleted/)
+    expect(fetching.transfer.waitReason).toMatch(
+      /^the log starts at entry 1, .* entries that were still needed have been deleted/,
+    )
     fetching.transfer.read(attested(library, 7, [r0, r1]))
     expect(fetching.run(10)).toEqual(rows)
     expect(fetching.transfer.waitReason).toBeUndefined()

@@ -50,7 +50,7 @@ describe("a replica whose build is older than the log's schema", () => {
   it("reports the reason once and does not halt", () => {
     const { group, seq } = stopped()
     group.settle()
-    const why = `entry ${seq} says that Tally has version 2, and this build has version 1: start the build that has it`
+    const why = `log entry ${seq} declares that class Tally is at version 2, but this build has version 1: start a build with that version`
     for (const member of group.members) {
       expect(group.waitsOf(member)).toEqual([why])
       expect(member.protocol?.status.waits).toBe(why)
@@ -93,7 +93,7 @@ describe("a replica whose build is older than the log's schema", () => {
     expect(group.holders(seq)).toBe(2)
     group.settle()
     expect(group.member(1).protocol?.status).toMatchObject({ applied: seq, executed: 0, halted: undefined })
-    expect(group.waitsOf(group.member(1)).at(-1)).toMatch(/start the build that has it$/)
+    expect(group.waitsOf(group.member(1)).at(-1)).toMatch(/start a build with that version$/)
     expect(keptSchema(group.member(1))).toMatchObject({ seq, since: seq, number: 2 })
     expect(group.holders(seq)).toBe(3)
     // Now another replica can lose its disk.
@@ -111,7 +111,7 @@ describe("a replica whose build is older than the log's schema", () => {
     group.member(1).restart()
     group.settle()
     expect(group.member(1).protocol?.status).toMatchObject({ applied: 0, executed: 0, halted: undefined })
-    expect(group.waitsOf(group.member(1)).at(-1)).toMatch(/start the build that has it$/)
+    expect(group.waitsOf(group.member(1)).at(-1)).toMatch(/start a build with that version$/)
     group.member(1).restart(TallyOfTenths)
     group.settle()
     expect(group.member(1).protocol?.status).toMatchObject({ waits: undefined, caughtUp: true })
@@ -153,7 +153,7 @@ describe("a replica whose build is older than the log's schema", () => {
     const kept = keptSchema(group.member(0))
     expect(() => group.member(0).restart(Tally)).toThrow(WrongBuild)
     expect(() => group.member(0).restart(Tally)).toThrow(
-      /type Tally and version 2, and this build has version 1/,
+      /type Tally at version 2, but this build has only version 1/,
     )
     expect(keptSchema(group.member(0))).toEqual(kept)
   })
@@ -188,7 +188,9 @@ describe("a replica with the new build", () => {
     const number = group.add(1)
     group.settle()
     expect(group.answers(number)).toEqual(["r0: 7", "r1: 7"])
-    expect(group.waitsOf(early).at(-1)).toMatch(/Tally has version 1, and this build has version 2: it waits/)
+    expect(group.waitsOf(early).at(-1)).toMatch(
+      /Tally is at version 1, but this build has version 2: this replica waits/,
+    )
     const seq = group.state(2, 2)
     group.settle()
     expect(keptSchema(early)).toMatchObject({ seq })
@@ -222,7 +224,9 @@ describe("a replica with the new build", () => {
     const number = group.add(1)
     group.settle()
     expect(group.answers(number)).toEqual(["r1: 11 tenths, 1 added", "r2: 11 tenths, 1 added"])
-    expect(group.waitsOf(group.member(0)).at(-1)).toContain(`entry ${seq} says that Tally has version 2`)
+    expect(group.waitsOf(group.member(0)).at(-1)).toContain(
+      `log entry ${seq} declares that class Tally is at version 2`,
+    )
     group.state(3, 3)
     group.settle()
     for (const member of group.members) member.restart(TallyOfHundredths)
