@@ -126,13 +126,13 @@ const QUERY = "is a query, and changed the actor: make it a command"
 
 describe("a command that runs twice", () => {
   it.each<[why: string, member: string, args: ReadonlyArray<unknown>, reason: string, said: string]>([
-    ["it counts in a module", "counted", [], "Nondeterminism", RESULTS],
+    ["it increments a module-level counter", "counted", [], "Nondeterminism", RESULTS],
     ["it keeps a cache in a module", "cached", ["key"], "Nondeterminism", RESULTS],
     ["it iterates over a module's set", "orderedElsewhere", ["name"], "Nondeterminism", RESULTS],
-    ["it shares what it was given", "leaks", [[1, 2]], "Nondeterminism", RESULTS],
-    ["it throws at times", "throwsOnce", [], "Nondeterminism", RESULTS],
-    ["it leaves another field", "countedInState", [], "Nondeterminism", STATES],
-    ["it leaves another order of a map", "orderedInState", ["a"], "Nondeterminism", STATES],
+    ["it retains its arguments in a module", "leaks", [[1, 2]], "Nondeterminism", RESULTS],
+    ["it throws only sometimes", "throwsOnce", [], "Nondeterminism", RESULTS],
+    ["its runs leave different field values", "countedInState", [], "Nondeterminism", STATES],
+    ["its runs leave different map orders", "orderedInState", ["a"], "Nondeterminism", STATES],
     ["it keeps a function", "keepsFunction", [], "StateUnsupported", UNSUPPORTED],
     ["it keeps an object twice", "keepsTwice", [[1]], "StateUnsupported", UNSUPPORTED],
     ["it keeps the context", "keepsContext", [], "StateUnsupported", UNSUPPORTED],

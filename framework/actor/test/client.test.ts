@@ -59,7 +59,7 @@ describe("an actor client", () => {
     expect(client.depositt).toBeUndefined()
     // @ts-expect-error: a field is not a method
     expect(client.balance).toBeUndefined()
-    // @ts-expect-error: a number is wanted
+    // @ts-expect-error: the parameter is a number
     expectTypeOf(client.deposit).toBeCallableWith("1")
   })
 
@@ -123,7 +123,7 @@ describe("an actor key", () => {
   it.each([
     ["empty", "", '""'],
     ["too long", "x".repeat(ACTOR_KEY_LENGTH_MAX + 1), `"${"x".repeat(80)}"`],
-    ["half of a character", "a\uD800", String.raw`"a\ud800"`],
+    ["a lone surrogate", "a\uD800", String.raw`"a\ud800"`],
     ["a number", 7, "a number"],
     ["a bigint", 7n, "a bigint"],
     ["undefined", undefined, "a undefined"],

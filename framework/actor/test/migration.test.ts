@@ -114,16 +114,24 @@ const proxy = new Proxy({}, { getPrototypeOf: () => raise(new Error("getPrototyp
 /** Invalid migration behaviours, each with the expected message. */
 const MISDEEDS: ReadonlyArray<readonly [what: string, misdeed: () => unknown, said: string | RegExp]> = [
   ["throws", () => raise(new RangeError("for the operator's eyes")), "threw RangeError. The actor"],
-  ["throws a text", () => raise("text"), "threw something that is no Error. The actor"],
+  ["throws a string", () => raise("text"), "threw something that is no Error. The actor"],
   ["throws a proxy", () => raise(proxy), "threw something that cannot be read. The actor"],
-  ["asks the clock", () => ({ at: Date.now() }), "called Date.now, which differs from replica to replica."],
-  ["asks chance, and hides it", () => swallowed(() => Math.random()), "called Math.random, which differs"],
+  ["reads the clock", () => ({ at: Date.now() }), "called Date.now, which differs from replica to replica."],
+  [
+    "calls Math.random and catches the error",
+    () => swallowed(() => Math.random()),
+    "called Math.random, which differs",
+  ],
   ["returns a promise", () => Promise.reject(new Error("nobody waits")), "returned a promise, and a"],
   ["returns nothing", () => undefined, "returned no plain object of fields. The actor"],
   ["returns a list", () => [], "returned no plain object of fields"],
   ["returns an actor", () => new AccountV1(), "returned no plain object of fields"],
   ["returns a proxy", () => proxy, "returned what cannot be read"],
-  ["returns a function in it", () => ({ cents: [() => 1] }), "returned what is no data: state.cents[0] is a"],
+  [
+    "returns a nested function",
+    () => ({ cents: [() => 1] }),
+    "returned what is no data: state.cents[0] is a",
+  ],
   [
     "leaves a field out",
     () => ({ cents: 5n, currency: "EUR" }),
@@ -272,7 +280,7 @@ describe("a class is rejected, with its name and a remedy, when its", () => {
   const one = (): object => ({})
   it.each([
     [
-      "migrations are no object",
+      "migrations are not an object",
       2,
       [one],
       /^Account: `migrations` must be an object keyed by version\. Write migrations: \{ 1: /,
@@ -284,22 +292,22 @@ describe("a class is rejected, with its name and a remedy, when its", () => {
       { 1: one, 2: one },
       /^Account: the migration key "2" must be a positive integer below the class's version \(2\)\. Key each migration/,
     ],
-    ["first version has one", 1, { 0: one }, /^Account: the migration key "0" must be a positive integer/],
     [
-      "migration is from no version",
+      "first version has a migration",
+      1,
+      { 0: one },
+      /^Account: the migration key "0" must be a positive integer/,
+    ],
+    [
+      "migration key is not a number",
       2,
       { one },
       /^Account: the migration key "one" must be a positive integer/,
     ],
-    ["migration is from half a version", 3, { "1.5": one }, /key "1\.5" must be a positive integer below/],
+    ["migration key is a fraction", 3, { "1.5": one }, /key "1\.5" must be a positive integer below/],
+    ["migration key has a leading zero", 3, { "01": one }, /key "01" must be a positive integer below/],
     [
-      "migration is from a version in disguise",
-      3,
-      { "01": one },
-      /key "01" must be a positive integer below/,
-    ],
-    [
-      "migration is no function",
+      "migration is not a function",
       2,
       { 1: {} },
       /^Account: the migration from version 1 is not a function\. Write/,

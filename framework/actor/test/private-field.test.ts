@@ -10,24 +10,24 @@ function parse(text: string): new () => object {
 describe("a #private field is found", () => {
   it.each([
     ["with a value", "class { #balance = 0 }", "#balance"],
-    ["without one", "class { value = 1; #balance; add() {} }", "#balance"],
+    ["without a value", "class { value = 1; #balance; add() {} }", "#balance"],
     ["without a semicolon", "class {\n  #balance\n  add() {}\n}", "#balance"],
     ["in a minified class", "class{#a=1}", "#a"],
-    ["with any letters", "class { #größe = 0 }", "#größe"],
-    ["of the value of an arrow function", "class { #add = () => 1 }", "#add"],
+    ["with non-ASCII letters", "class { #größe = 0 }", "#größe"],
+    ["that holds an arrow function", "class { #add = () => 1 }", "#add"],
     [
-      "behind methods with braces, texts and templates",
+      "after methods with braces, strings and templates",
       "class { a() { return `${{}}}` + '}' } #b = 1 }",
       "#b",
     ],
     [
-      "behind a regular expression with quotes and braces",
+      "after a regular expression with quotes and braces",
       "class { a(t) { return /[\"'`{]/.test(t) } #b = 1 }",
       "#b",
     ],
-    ["behind divisions", "class { a(t) { return t / 2 / (4 / t) } #b = 1 }", "#b"],
-    ["behind a heritage with braces", "class extends (class { x = {} }) { #b = 1 }", "#b"],
-    ["behind a nested template", "class { a(t) { return `a${t ? `{${t}` : '`'}b` } #b = 1 }", "#b"],
+    ["after divisions", "class { a(t) { return t / 2 / (4 / t) } #b = 1 }", "#b"],
+    ["after an extends clause with braces", "class extends (class { x = {} }) { #b = 1 }", "#b"],
+    ["after a nested template", "class { a(t) { return `a${t ? `{${t}` : '`'}b` } #b = 1 }", "#b"],
   ])("%s", (_, text, name) => {
     expect(findPrivateField(parse(text))).toBe(name)
   })
@@ -70,15 +70,15 @@ describe("no #private field is found", () => {
     ["in uses", "class { add() { this.#m(); return this . #m } static is(o) { return #m in o } #m() {} }"],
     ["in a use by a field", "class { total = this.#m(); other = (o) => #m in o; #m() { return 1 } }"],
     ["in comments", "class { /* #a = 1; */ value = 0 // was #b = 2;\n }"],
-    ["in texts", "class { a = '#a = 1;'; b = \" #b;\"; c = ` #c = 3;` }"],
+    ["in strings", "class { a = '#a = 1;'; b = \" #b;\"; c = ` #c = 3;` }"],
     ["in regular expressions", "class { a(t) { return t.replace(/{ #a = 1;/g, '') } b = / #b;/ }"],
-    ["that is static: it is no state", "class { static #limit = 5; add() {} }"],
+    ["if it is static, as that is not actor state", "class { static #limit = 5; add() {} }"],
     [
       "in a class that a method makes",
       "class { add() { class Helper { #x = 1 } return new Helper() !== 1 } }",
     ],
     [
-      "in what compilers make of #private methods",
+      "in compiler output for #private methods",
       "class { constructor() { _A_instances.add(this); __privateAdd(this, _a) } }",
     ],
     ["in a map that is a field", "class { peers = new Map(); add(k, v) { this.peers.set(this.key, v) } }"],

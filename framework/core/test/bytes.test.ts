@@ -166,7 +166,7 @@ describe("a ByteReader", () => {
     fc.assert(law, { numRuns: runs(2000) })
   })
 
-  it("is given the first non-ASCII character as UTF-8", () => {
+  it("gets the first non-ASCII character as two UTF-8 bytes", () => {
     const writer = new ByteWriter()
     writer.string("\u0080")
     expect(writer.view().toString("hex")).toBe("02c280")

@@ -147,14 +147,14 @@ describe("a corrupted envelope", () => {
   }
   const [first] = valid.commands
   const broken: ReadonlyArray<readonly [string, object]> = [
-    ["it is settled itself", { settledBelow: 6 }],
+    ["settledBelow is above its own number", { settledBelow: 6 }],
     ["it has no commands", { commands: [] }],
     ["its numbers end beyond 2^53 − 1", { number: 2 ** 53 - 1 }],
     ["its client has no valid name", { client: "a.b" }],
     ["a key is empty", { commands: [{ ...first, key: "" }] }],
     ["a key is too long", { commands: [{ ...first, key: "k".repeat(ACTOR_KEY_LENGTH_MAX + 1) }] }],
-    ["a command names a method that is not there", { commands: [{ ...first, method: 1 }] }],
-    ["a command names a trace that is not there", { commands: [{ ...first, trace: 1 }] }],
+    ["a command names an unknown method", { commands: [{ ...first, method: 1 }] }],
+    ["a command names an unknown trace", { commands: [{ ...first, trace: 1 }] }],
   ]
 
   it.for(broken)("is malformed if %s", ([, change]) => {

@@ -104,11 +104,11 @@ describe("the outcomes of a batch", () => {
   })
 
   it.for([
-    ["a kind that there is not", "04"],
+    ["an unknown kind", "04"],
     ["an undone result", "030000"],
-    ["a refusal that there is not", "020d00"],
-    ["a code that is no text", "01000400"],
-    ["a value that is none", "0013"],
+    ["an unknown refusal reason", "020d00"],
+    ["a non-string code", "01000400"],
+    ["an unknown value tag", "0013"],
   ] as const)("are malformed with %s", ([, hex]) => {
     expect(understood(() => decodeOutcomes(Buffer.from(hex, "hex"), 1))).toBe(undefined)
   })
@@ -125,7 +125,7 @@ describe("an outcome that cannot be encoded", () => {
   const writing: ReadonlyArray<readonly [string, (writer: ByteWriter) => void, string]> = [
     ["a result", (writer) => writeReturned(writer, [1, Symbol("s")]), "result[1]"],
     ["data of an error", (writer) => writeThrew(writer, "Code", { a: Symbol("s") }), "data.a"],
-    ["a code that is no text", (writer) => writeThrew(writer, 404 as never, null), "code"],
+    ["a non-string code", (writer) => writeThrew(writer, 404 as never, null), "code"],
   ]
 
   it.for(writing)("leaves the writer unchanged, and the error has the path: %s", ([, write, path]) => {

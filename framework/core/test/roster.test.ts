@@ -58,7 +58,7 @@ describe("a roster in the log", () => {
     ["a voter that is a standby", { standbys: names("r1") }, /twice/],
     ["too few voters to decide", { voters: names("r0") }, /1 voters, but a decision needs 2/],
     [
-      "more names than there may be",
+      "too many replicas",
       { standbys: Array.from({ length: ROSTER_NAMES_MAX }, (_, i) => ReplicaId(`s${i}`)) },
       /more than the maximum of 64/,
     ],

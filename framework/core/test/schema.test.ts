@@ -66,7 +66,7 @@ describe("a schema in the log", () => {
     ["a number that skips one", schema(5, { Account: 3, Bank: 1 }), /has number 5, expected 4/],
     ["no class", schema(4, {}), /no class/],
     [
-      "a version that is none",
+      "an invalid version",
       schema(4, { Account: 3, Bank: 1, Clerk: 0 }),
       /version of Clerk must be a positive integer, got 0/,
     ],

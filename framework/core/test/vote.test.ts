@@ -137,7 +137,7 @@ describe("a vote", () => {
     ["part 7 of 7", 7, 7],
     ["part 1 of none", 0, 1],
     ["more parts than outcomes can fill", 65_537, 0],
-    ["as many parts as there are numbers", 2 ** 53 - 1, 5],
+    ["2^53 − 1 parts", 2 ** 53 - 1, 5],
   ] as const)("that claims %s is malformed", ([, parts, part]) => {
     expect(() => decodeVote(voteOf(parts, part, Buffer.of()))).toThrow(/part number is out of range/)
   })
@@ -177,16 +177,16 @@ describe("a vote", () => {
   })
 
   it.for([
-    ["none", []],
+    ["no entries", []],
     [
-      "two of one command",
+      "two for one command",
       [
         [3, "a"],
         [3, "b"],
       ],
     ],
     [
-      "some in another order than the commands'",
+      "entries out of command order",
       [
         [4, "a"],
         [3, "b"],

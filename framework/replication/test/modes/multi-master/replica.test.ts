@@ -294,8 +294,8 @@ describe("given corrupt data, a replica", () => {
   })
 
   it.each([
-    { where: "all is elsewhere, too", cut: false, does: "Rejoin" },
-    { where: "something may be there only", cut: true, does: "Halt" },
+    { where: "its peers have every write", cut: false, does: "Rejoin" },
+    { where: "it may hold the only copy of a write", cut: true, does: "Halt" },
   ])("emits $does for a damaged row if $where", ({ cut, does }) => {
     const cluster = notes({ checkpointEveryBatches: 2 })
     turnTo(cluster, R1)

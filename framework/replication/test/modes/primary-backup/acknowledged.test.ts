@@ -68,7 +68,7 @@ describe("an acknowledged write", () => {
     expect([returned(3), returned(4)]).toContainEqual(group.call("get", "a"))
   })
 
-  it.each([["dead before its offer is read"], ["dead right after that"]])(
+  it.each([["dead before its candidacy is logged"], ["dead right after its election"]])(
     "survives a disk loss of the elected replica (%s), because the old primary holds it",
     (when) => {
       const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
@@ -76,7 +76,7 @@ describe("an acknowledged write", () => {
       // `primary` and `first` hold this write.
       expect(group.call("add", "a", 1)).toEqual(returned(1))
       group.stop(primary)
-      if (when === "dead before its offer is read") {
+      if (when === "dead before its candidacy is logged") {
         group.log.late = []
         group.advance(2500)
         group.stop(first)
@@ -94,7 +94,7 @@ describe("an acknowledged write", () => {
     },
   )
 
-  it.each([["dead before its offer is read"], ["dead right after that"]])(
+  it.each([["dead before its candidacy is logged"], ["dead right after its election"]])(
     "survives a disk loss of the replica elected after a full power loss (%s), because the others hold it",
     (when) => {
       const { group, primary, first, second } = begun(SYNCHRONOUS)
@@ -107,7 +107,7 @@ describe("an acknowledged write", () => {
       for (const { disk } of group.nodes.values()) disk.isStuck = false
       group.network.isLost = () => false
       expect(positionsOf(group, first)).toHaveLength(3)
-      if (when === "dead before its offer is read") group.log.late = []
+      if (when === "dead before its candidacy is logged") group.log.late = []
       for (const name of group.names) group.start(name)
       group.network.cut.add("c")
       if (group.log.late === undefined) succeed(group, primary)

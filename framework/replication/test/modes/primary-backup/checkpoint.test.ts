@@ -32,8 +32,8 @@ const returned = (value: unknown) => ({ outcome: { _tag: "Returned", value } })
 
 describe("a checkpoint", () => {
   it.each([
-    ["is due after so many bytes of records, too, however few they are", 1, true],
-    ["is not due before that", 1_000_000, false],
+    ["is due at the byte threshold, regardless of the record count", 1, true],
+    ["is not due below the byte threshold", 1_000_000, false],
   ])("%s", (_, checkpointEveryBytes, isTaken) => {
     const { group, primary } = begun(asynchronous, { checkpointEveryBatches: 1000, checkpointEveryBytes })
     add(group, 6)

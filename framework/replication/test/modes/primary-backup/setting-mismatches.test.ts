@@ -29,9 +29,9 @@ describe("a replica started with different settings from its group", () => {
   it.each<[string, PrimaryBackupOptions, PrimaryBackupOptions]>([
     ["asynchronous", SYNCHRONOUS, ASYNCHRONOUS],
     ["synchronous", ASYNCHRONOUS, SYNCHRONOUS],
-    ["of a longer lease", SYNCHRONOUS, { ...SYNCHRONOUS, timing: { leaseMs: 3000 } }],
+    ["a longer lease", SYNCHRONOUS, { ...SYNCHRONOUS, timing: { leaseMs: 3000 } }],
     [
-      "acknowledged by more",
+      "more acknowledgements",
       { replication: "semi-synchronous" },
       { replication: "semi-synchronous", acknowledgements: 2 },
     ],

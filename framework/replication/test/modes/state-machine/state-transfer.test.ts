@@ -235,11 +235,11 @@ describe("a replica that fetches a checkpoint", () => {
   })
 
   it.each([
-    ["counts up to where the next one was stated", 2, 10, true],
-    ["does not count from there on", 2, 9, false],
-    ["does not count where nobody knows where that was", 2, undefined, false],
-    ["does not count where the log no longer holds that: others may have voted where it begins", 2, 6, false],
-    ["does not count where another one came between", 3, 10, false],
+    ["counts up to the entry of the roster change", 2, 10, true],
+    ["does not count from that entry on", 2, 9, false],
+    ["does not count if the position of the change is unknown", 2, undefined, false],
+    ["does not count if the change was truncated, as the log may start under other voters", 2, 6, false],
+    ["does not count if another roster came in between", 3, 10, false],
   ])("starts with the copied roster; the known previous roster %s", (_, epoch, since, counts) => {
     const fetching = new Fetching(new Map([[r0, library]]))
     const next = { epoch: Epoch(epoch), voters: [r2], standbys: [r0] }

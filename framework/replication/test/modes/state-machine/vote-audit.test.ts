@@ -41,8 +41,8 @@ function vote(replica: ReplicaId, outcomes: string, number = 1): ReceivedVote {
 
 describe("a late vote", () => {
   it.each([
-    ["matches, however long ago the others were read", "right", true],
-    ["dissents where it says something else", "wrong", false],
+    ["matches the decision if its outcomes are equal", "right", true],
+    ["dissents if its outcomes differ", "wrong", false],
   ] as const)("%s", (_, says, isMatch) => {
     const ballot = new Ballot({ needed: 2, replicas, count: 1 })
     for (const replica of [r0, r1]) ballot.add(vote(replica, "right"))
