@@ -3,7 +3,7 @@ import { Schema } from "effect"
 import { describe, expect, it } from "vitest"
 import { z } from "zod"
 import { mode } from "./stage.ts"
-import { asActor, complaint, only } from "./unchecked.ts"
+import { asActor, definitionErrorOf, only } from "./unchecked.ts"
 
 describe("a method is rejected, with its class name and a remedy,", () => {
   it("when its decorator was compiled as a standard decorator", () => {
@@ -27,7 +27,7 @@ describe("a method is rejected, with its class name and a remedy,", () => {
         return 2 * amount
       }
     }
-    expect(complaint(Account)).toMatch(
+    expect(definitionErrorOf(Account)).toMatch(
       /^Account\.add: the method overrides a command or query but has no decorator\. Add @Command/,
     )
   })
@@ -42,7 +42,7 @@ describe("a method is rejected, with its class name and a remedy,", () => {
       async *both(): AsyncGenerator<number> {}
     }
     Reflect.defineMetadata("design:returntype", Promise, Account.prototype, "type")
-    const told = (member: string): string => complaint(only(Account, member))
+    const told = (member: string): string => definitionErrorOf(only(Account, member))
     expect(told("code")).toMatch(
       /^Account\.code: a command cannot be asynchronous in a mode where every replica executes it\. Make/,
     )
@@ -60,7 +60,7 @@ describe("a method is rejected, with its class name and a remedy,", () => {
         return 1
       }
     }
-    expect(complaint(asActor(Account, "then"))).toMatch(
+    expect(definitionErrorOf(asActor(Account, "then"))).toMatch(
       /^Account\.then: a method named "then" would make the actor's client look like a Promise\. Rename the method/,
     )
   })
@@ -74,9 +74,11 @@ describe("a method is rejected, with its class name and a remedy,", () => {
     }
     const decorate = Command() as unknown as (target: object, member: string) => void
     decorate(Account, "open")
-    expect(complaint(asActor(Account))).toMatch(/^Account\.open: a command or query cannot be static\. Make/)
+    expect(definitionErrorOf(asActor(Account))).toMatch(
+      /^Account\.open: a command or query cannot be static\. Make/,
+    )
     decorate(Account.prototype, "balance")
-    expect(complaint(asActor(Account))).toMatch(
+    expect(definitionErrorOf(asActor(Account))).toMatch(
       /^Account\.balance: the decorated member is not a method\. Use @Command/,
     )
   })
@@ -95,9 +97,9 @@ describe("schemas are rejected", () => {
     }
     const expected =
       /^Account\.open: a schema in `args` or `returns` is not a Standard Schema\. For an Effect schema, wrap it in/
-    expect(complaint(asActor(Account, "open", { args: [schema] }))).toMatch(expected)
-    expect(complaint(asActor(Account, "open", { args: [undefined] }))).toMatch(expected)
-    expect(complaint(asActor(Account, "open", { returns: schema }))).toMatch(expected)
+    expect(definitionErrorOf(asActor(Account, "open", { args: [schema] }))).toMatch(expected)
+    expect(definitionErrorOf(asActor(Account, "open", { args: [undefined] }))).toMatch(expected)
+    expect(definitionErrorOf(asActor(Account, "open", { returns: schema }))).toMatch(expected)
   })
 
   it("when their count does not match the parameters", () => {
@@ -108,7 +110,7 @@ describe("schemas are rejected", () => {
     }
     const told = (schemas: number): string => {
       const args = Array.from({ length: schemas }, () => z.unknown())
-      return complaint(asActor(Account, "transfer", { args }, [String, String, Number]))
+      return definitionErrorOf(asActor(Account, "transfer", { args }, [String, String, Number]))
     }
     expect(told(4)).toMatch(
       /^Account\.transfer: `args` has 4 schemas, but the method has 3 parameters\. Provide one schema for each/,
@@ -127,13 +129,13 @@ describe("schemas are rejected", () => {
         return amounts.length
       }
     }
-    const told = (member: string): string => complaint(only(Account, member, undefined, [Number]))
+    const told = (member: string): string => definitionErrorOf(only(Account, member, undefined, [Number]))
     expect(told("defaulted")).toMatch(/^Account\.defaulted: the method has a default value or a rest/)
     expect(told("rest")).toMatch(/^Account\.rest: the method has a default value or a rest parameter/)
-    expect(complaint(only(Account, "defaulted", { args: [z.number().default(1)] }, [Number]))).toBe(
+    expect(definitionErrorOf(only(Account, "defaulted", { args: [z.number().default(1)] }, [Number]))).toBe(
       "accepted",
     )
     // no metadata
-    expect(complaint(only(Account, "defaulted", { args: [z.number().default(1)] }))).toBe("accepted")
+    expect(definitionErrorOf(only(Account, "defaulted", { args: [z.number().default(1)] }))).toBe("accepted")
   })
 })

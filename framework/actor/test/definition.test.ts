@@ -2,7 +2,7 @@ import { Command, defineActor, defineActors, Query, Replicated } from "@lockstep
 import { describe, expect, it } from "vitest"
 import { z } from "zod"
 import { mode } from "./stage.ts"
-import { account, asActor, complaint } from "./unchecked.ts"
+import { account, asActor, definitionErrorOf } from "./unchecked.ts"
 
 describe("an actor definition", () => {
   it("holds the class and its decorator options", () => {
@@ -126,28 +126,28 @@ describe("a class is rejected, with its name and a remedy,", () => {
       add(): void {}
     }
     class Extended extends account() {}
-    expect(complaint(Undecorated)).toMatch(
+    expect(definitionErrorOf(Undecorated)).toMatch(
       /^Undecorated: the class has no @Replicated decorator\. Decorate the class/,
     )
-    expect(complaint(Extended)).toMatch(
+    expect(definitionErrorOf(Extended)).toMatch(
       /^Extended: the class has no @Replicated decorator\. Decorate the class/,
     )
   })
 
   it.each(["", "1st", "a b", "Account!", "x".repeat(129), "ä", 7, undefined])("with the name %j", (name) => {
-    expect(complaint(account({ name }))).toMatch(
+    expect(definitionErrorOf(account({ name }))).toMatch(
       /^Account: the name .* in @Replicated is invalid\. Use up to 128 letters/,
     )
   })
 
   it.each([0, -1, 1.5, Number.NaN, "1", undefined])("with the version %j", (version) => {
-    expect(complaint(account({ version }))).toMatch(
+    expect(definitionErrorOf(account({ version }))).toMatch(
       /^Account: version must be a positive integer, got .*\. Start/,
     )
   })
 
   it.each([undefined, null, {}, { kind: 1 }])("with the mode %j", (none) => {
-    expect(complaint(account({ mode: none }))).toMatch(
+    expect(definitionErrorOf(account({ mode: none }))).toMatch(
       /^Account: the class has no replication mode\. Add one to @Replicated/,
     )
   })
@@ -161,7 +161,7 @@ describe("a class is rejected, with its name and a remedy,", () => {
         return 0
       }
     }
-    expect(complaint(Account)).toMatch(
+    expect(definitionErrorOf(Account)).toMatch(
       /^Account: @Replicated and the static `mode` property specify different modes\. Remove one/,
     )
   })
@@ -179,10 +179,10 @@ describe("a class is rejected, with its name and a remedy,", () => {
         throw new Error("no database")
       }
     }
-    expect(complaint(asActor(Owned))).toMatch(
+    expect(definitionErrorOf(asActor(Owned))).toMatch(
       /^Owned: the constructor takes arguments\. Actors are created on/,
     )
-    expect(complaint(asActor(Broken))).toMatch(
+    expect(definitionErrorOf(asActor(Broken))).toMatch(
       /^Broken: the constructor threw: no database\. Make the constructor work/,
     )
   })
@@ -192,7 +192,7 @@ describe("a class is rejected, with its name and a remedy,", () => {
       value = 0
     }
     Replicated({ name: "Empty", version: 1, mode })(Empty)
-    expect(complaint(Empty)).toBe(
+    expect(definitionErrorOf(Empty)).toBe(
       "Empty: the class has no commands or queries. Decorate at least one method with @Command() or @Query().",
     )
   })
@@ -220,7 +220,7 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
     class Holder extends Callable {
       field = value
     }
-    expect(complaint(asActor(Holder))).toMatch(expected)
+    expect(definitionErrorOf(asActor(Holder))).toMatch(expected)
   })
 
   it("a symbol-keyed field", () => {
@@ -228,7 +228,7 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
     class Holder extends Callable {
       [hidden] = 1
     }
-    expect(complaint(asActor(Holder))).toMatch(
+    expect(definitionErrorOf(asActor(Holder))).toMatch(
       /^Holder: state.* has a symbol as a key\. State may contain only/,
     )
   })
@@ -241,7 +241,7 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
         return this.#cents
       }
     }
-    expect(complaint(asActor(Holder, "read"))).toMatch(
+    expect(definitionErrorOf(asActor(Holder, "read"))).toMatch(
       /^Holder: the class keeps state in #cents, which checkpoints cannot read\. Use TypeScript's private/,
     )
   })
@@ -258,10 +258,10 @@ describe("an initial state is rejected, with the field and a remedy, when it hol
         Object.freeze(this)
       }
     }
-    expect(complaint(asActor(Numbered))).toMatch(
+    expect(definitionErrorOf(asActor(Numbered))).toMatch(
       /^Numbered: two new instances of the class have different state\. Use constant initial values/,
     )
-    expect(complaint(asActor(Frozen))).toMatch(
+    expect(definitionErrorOf(asActor(Frozen))).toMatch(
       /^Frozen: instances of the class are frozen or sealed\. Do not freeze/,
     )
   })

@@ -15,9 +15,9 @@ function actor(key: string): ResidentActor {
 beforeEach(() => actors.clear())
 
 /** Evicts, and returns the evicted keys in order. */
-function leaving(residents: EvictionQueue, seq: number, stays: ReadonlyArray<string> = []): Array<string> {
+function leaving(queue: EvictionQueue, seq: number, stays: ReadonlyArray<string> = []): Array<string> {
   const left: Array<string> = []
-  residents.evict(seq, ({ key }) => {
+  queue.evict(seq, ({ key }) => {
     if (stays.includes(key)) return false
     left.push(key)
     return true
@@ -27,34 +27,33 @@ function leaving(residents: EvictionQueue, seq: number, stays: ReadonlyArray<str
 
 describe("the eviction queue", () => {
   it("evicts actors over the byte limit, oldest checkpoint first", () => {
-    const residents = new EvictionQueue(2 * (1000 + RESIDENT_OVERHEAD_BYTES))
-    for (const [seq, key] of ["a", "b", "c", "d"].entries())
-      residents.recordCheckpointed(actor(key), 1000, seq)
-    expect(leaving(residents, 9)).toEqual(["a", "b"])
-    expect(leaving(residents, 9)).toEqual([])
+    const queue = new EvictionQueue(2 * (1000 + RESIDENT_OVERHEAD_BYTES))
+    for (const [seq, key] of ["a", "b", "c", "d"].entries()) queue.recordCheckpointed(actor(key), 1000, seq)
+    expect(leaving(queue, 9)).toEqual(["a", "b"])
+    expect(leaving(queue, 9)).toEqual([])
   })
 
   it("keeps an actor until its checkpoint is on disk", () => {
-    const residents = new EvictionQueue(0)
-    residents.recordCheckpointed(actor("a"), 1, 3)
-    residents.recordCheckpointed(actor("b"), 1, 5)
-    expect(leaving(residents, 4)).toEqual(["a"])
-    expect(leaving(residents, 5)).toEqual(["b"])
+    const queue = new EvictionQueue(0)
+    queue.recordCheckpointed(actor("a"), 1, 3)
+    queue.recordCheckpointed(actor("b"), 1, 5)
+    expect(leaving(queue, 4)).toEqual(["a"])
+    expect(leaving(queue, 5)).toEqual(["b"])
   })
 
   it("orders an actor by its latest checkpoint", () => {
-    const residents = new EvictionQueue(0)
-    residents.recordCheckpointed(actor("a"), 1, 1)
-    residents.recordCheckpointed(actor("b"), 1, 1)
-    residents.recordCheckpointed(actor("a"), 1, 2)
-    expect(leaving(residents, 1)).toEqual(["b"])
+    const queue = new EvictionQueue(0)
+    queue.recordCheckpointed(actor("a"), 1, 1)
+    queue.recordCheckpointed(actor("b"), 1, 1)
+    queue.recordCheckpointed(actor("a"), 1, 2)
+    expect(leaving(queue, 1)).toEqual(["b"])
   })
 
   it("skips actors that are in use and evicts the others", () => {
-    const residents = new EvictionQueue(0)
-    for (const key of ["a", "b", "c"]) residents.recordCheckpointed(actor(key), 1, 1)
-    expect(leaving(residents, 1, ["a", "c"])).toEqual(["b"])
-    expect(leaving(residents, 1)).toEqual(["a", "c"])
+    const queue = new EvictionQueue(0)
+    for (const key of ["a", "b", "c"]) queue.recordCheckpointed(actor(key), 1, 1)
+    expect(leaving(queue, 1, ["a", "c"])).toEqual(["b"])
+    expect(leaving(queue, 1)).toEqual(["a", "c"])
   })
 
   it("stays within the byte limit once all checkpoints are on disk", () => {
@@ -64,9 +63,9 @@ describe("the eviction queue", () => {
     fc.assert(
       fc.property(kept, fc.nat(8000), (rows, bytesMax) => {
         actors.clear()
-        const residents = new EvictionQueue(bytesMax)
-        for (const [seq, [key, bytes]] of rows.entries()) residents.recordCheckpointed(actor(key), bytes, seq)
-        const left = new Set(leaving(residents, rows.length))
+        const queue = new EvictionQueue(bytesMax)
+        for (const [seq, [key, bytes]] of rows.entries()) queue.recordCheckpointed(actor(key), bytes, seq)
+        const left = new Set(leaving(queue, rows.length))
         const sizes = new Map(rows)
         const there = [...sizes].filter(([key]) => !left.has(key))
         expect(

@@ -11,7 +11,7 @@ import {
 import { encodeState, type Outcome } from "@lockstep/core"
 import { describe, expect, expectTypeOf, it } from "vitest"
 import { mode, returned, Stage } from "./stage.ts"
-import { account, complaint } from "./unchecked.ts"
+import { account, definitionErrorOf } from "./unchecked.ts"
 
 @Replicated({ name: "bank/Account", version: 1, mode })
 class AccountV1 {
@@ -112,7 +112,7 @@ describe.each(["guarded", "checked"] as const)("in %s mode, an actor of an older
 const proxy = new Proxy({}, { getPrototypeOf: () => raise(new Error("getPrototypeOf")) })
 
 /** Invalid migration behaviours, each with the expected message. */
-const MISDEEDS: ReadonlyArray<readonly [what: string, misdeed: () => unknown, said: string | RegExp]> = [
+const FAULTS: ReadonlyArray<readonly [what: string, fault: () => unknown, said: string | RegExp]> = [
   ["throws", () => raise(new RangeError("for the operator's eyes")), "threw RangeError. The actor"],
   ["throws a string", () => raise("text"), "threw something that is no Error. The actor"],
   ["throws a proxy", () => raise(proxy), "threw something that cannot be read. The actor"],
@@ -143,7 +143,7 @@ describe.each(["guarded", "checked"] as const)(
   "in %s mode, an actor whose migration fails",
   (determinism) => {
     it.each(MISDEEDS)("because it %s is frozen, with the reason", (_, misdeed, said) => {
-      const Account = accountV3(failing(misdeed))
+      const Account = accountV3(failing(fault))
       const stage = restored(determinism, Account, depositedV1(5, 7))
       const detail = refused(stage.callKey(Account, "alice", "deposit", 1n))
       expect(detail).toContain("bank/Account: its migration from version 2 to 3 ")
@@ -157,7 +157,7 @@ describe.each(["guarded", "checked"] as const)(
 
     it.each(MISDEEDS)("because it %s keeps its row for a corrected build", (_, misdeed) => {
       const rows = depositedV1(5, 7)
-      const Account = accountV3(failing(misdeed))
+      const Account = accountV3(failing(fault))
       const stage = restored(determinism, Account, rows)
       const { digest } = stage
       stage.callKey(Account, "alice", "deposit", 1n)
@@ -332,12 +332,12 @@ describe("a class is rejected, with its name and a remedy, when its", () => {
       /the one from version 3 to 4 is missing\. Provide a migration for every/,
     ],
   ])("%s", (_, version, migrations, expected) => {
-    expect(complaint(account({ version, migrations }))).toMatch(expected)
+    expect(definitionErrorOf(account({ version, migrations }))).toMatch(expected)
   })
 
   it("migrations are invalid, but not when they are complete or absent", () => {
     for (const migrations of [undefined, {}, { 3: one }, { 3: one, 2: one }, { 1: one, 2: one, 3: one }])
-      expect(complaint(account({ version: 4, migrations }))).toBe("accepted")
+      expect(definitionErrorOf(account({ version: 4, migrations }))).toBe("accepted")
   })
 })
 
@@ -363,8 +363,8 @@ describe("the Migrations type", () => {
 })
 
 /** Returns migrations whose second step misbehaves. */
-function failing(misdeed: () => unknown): Migrations {
-  return { ...CHAIN, 2: misdeed as () => object } as unknown as Migrations
+function failing(fault: () => unknown): Migrations {
+  return { ...CHAIN, 2: fault as () => object } as unknown as Migrations
 }
 
 /** Returns version 1 checkpoint rows for alice and bob, with the given balances in euros. */

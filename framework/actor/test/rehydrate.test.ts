@@ -17,7 +17,7 @@ import { Option, Schema } from "effect"
 import { describe, expect, it } from "vitest"
 import { z } from "zod"
 import { mode, returned, Stage } from "./stage.ts"
-import { asActor, complaint } from "./unchecked.ts"
+import { asActor, definitionErrorOf } from "./unchecked.ts"
 
 class Money extends Schema.Class<Money>("Money")({ cents: Schema.Int }) {
   get euros(): number {
@@ -201,7 +201,7 @@ describe("the definition check for schemas", () => {
         return value === null
       }
     }
-    expect(complaint(asActor(Actor, "take", { args: [schema] }))).toMatch(
+    expect(definitionErrorOf(asActor(Actor, "take", { args: [schema] }))).toMatch(
       `Actor.take: the schema of argument 1 expects an instance of ${name}, which cannot be serialised. Accept plain data and`,
     )
   })
@@ -218,7 +218,7 @@ describe("the definition check for schemas", () => {
         return value === null
       }
     }
-    expect(complaint(asActor(Actor, "take", { args: [schema] }))).toBe("accepted")
+    expect(definitionErrorOf(asActor(Actor, "take", { args: [schema] }))).toBe("accepted")
   })
 })
 

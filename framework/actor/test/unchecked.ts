@@ -4,7 +4,7 @@ import { mode } from "./stage.ts"
 // Helpers that build actor classes without type checking.
 
 /** Returns the error message of `defineActor`, or "accepted". */
-export function complaint(actorClass: ActorClass): string {
+export function definitionErrorOf(actorClass: ActorClass): string {
   let error: unknown
   try {
     defineActor(actorClass)

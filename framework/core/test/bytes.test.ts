@@ -1,7 +1,7 @@
 import { asBuffer, ByteReader, ByteWriter, ClientId, Malformed } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { understood } from "./forgery.ts"
+import { unlessMalformed } from "./forgery.ts"
 import { wellFormed } from "./text.ts"
 import { runs } from "./runs.ts"
 
@@ -147,7 +147,7 @@ describe("a ByteReader", () => {
     const law = fc.property(fc.uint8Array({ maxLength: 32 }), steps, (bytes, which) => {
       const reader = new ByteReader(bytes)
       for (const step of which) {
-        understood(() => reads[step]?.(reader))
+        unlessMalformed(() => reads[step]?.(reader))
         expect(reader.position + reader.remaining).toBe(bytes.length)
         expect(reader.remaining).toBeGreaterThanOrEqual(0)
       }
@@ -158,7 +158,7 @@ describe("a ByteReader", () => {
   it("accepts a string only if it re-encodes to the same bytes", () => {
     const law = fc.property(fc.uint8Array({ maxLength: 6 }), (bytes) => {
       const written = Buffer.from([bytes.length, ...bytes])
-      const text = understood(() => new ByteReader(written).string())
+      const text = unlessMalformed(() => new ByteReader(written).string())
       const writer = new ByteWriter()
       if (text !== undefined) writer.string(text)
       return text === undefined || writer.take().equals(written)

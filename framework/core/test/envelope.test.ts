@@ -15,7 +15,7 @@ import {
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, understood } from "./forgery.ts"
+import { forged, unlessMalformed } from "./forgery.ts"
 import { wellFormed } from "./text.ts"
 import { runs } from "./runs.ts"
 
@@ -118,7 +118,7 @@ describe("a corrupted envelope", () => {
   it("is malformed or re-encodes to the same bytes", () => {
     const counts = { understood: 0, malformed: 0 }
     const law = fc.property(forged(genuine), (bytes) => {
-      const envelope = understood(() => decodeEnvelope(bytes))
+      const envelope = unlessMalformed(() => decodeEnvelope(bytes))
       counts[envelope === undefined ? "malformed" : "understood"]++
       return envelope === undefined || rewritten(envelope).equals(bytes)
     })
@@ -130,7 +130,7 @@ describe("a corrupted envelope", () => {
     const law = fc.property(genuine, (bytes) => {
       const others: Array<Uint8Array> = [Buffer.concat([bytes, Uint8Array.of(0)])]
       for (let end = 0; end < bytes.length; end++) others.push(bytes.subarray(0, end))
-      return others.every((other) => understood(() => decodeEnvelope(other)) === undefined)
+      return others.every((other) => unlessMalformed(() => decodeEnvelope(other)) === undefined)
     })
     fc.assert(law, { numRuns: runs(25) })
   })

@@ -1,7 +1,7 @@
 import { ErasureCode, Malformed, SHARDS_MAX } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { flip, understood } from "./forgery.ts"
+import { flip, unlessMalformed } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const END = 0x80
@@ -111,7 +111,7 @@ describe("decoding from enough shards", () => {
         wrong,
         flip(shards[wrong] ?? new Uint8Array(), bit),
       )
-      const restored = understood(() => some.decode(given))
+      const restored = unlessMalformed(() => some.decode(given))
       return shards[0]?.length === 0 || restored === undefined || !restored.equals(written)
     })
     fc.assert(law)
@@ -157,7 +157,7 @@ describe("shards are malformed", () => {
     })
     const law = fc.property(lengths, (entries) => {
       const given = new Map(entries.map(([index, shard]) => [index, Uint8Array.from(shard)] as const))
-      const restored = understood(() => some.decode(given))
+      const restored = unlessMalformed(() => some.decode(given))
       if (restored === undefined) return
       const used = [...given].toSorted(([a], [b]) => a - b).slice(0, 3)
       const again = some.encode(restored)

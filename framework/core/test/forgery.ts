@@ -36,7 +36,7 @@ export function flip(bytes: Uint8Array, bit: number): Uint8Array {
 }
 
 /** Returns the decoded value, or undefined if the input is malformed. Any other error fails the test. */
-export function understood<Value>(read: () => Value): Value | undefined {
+export function unlessMalformed<Value>(read: () => Value): Value | undefined {
   try {
     return read()
   } catch (error) {

@@ -13,7 +13,7 @@ import {
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
 import { same, value } from "./canonical/value.ts"
-import { forged, understood } from "./forgery.ts"
+import { forged, unlessMalformed } from "./forgery.ts"
 import { text, wellFormed } from "./text.ts"
 import { runs } from "./runs.ts"
 
@@ -85,7 +85,7 @@ describe("the outcomes of a batch", () => {
 
   it("are malformed if the count is wrong", () => {
     const law = fc.property(fc.array(outcome, { maxLength: 4 }), fc.nat(8), (outcomes, count) => {
-      const read = understood(() => decodeOutcomes(written(outcomes), count))
+      const read = unlessMalformed(() => decodeOutcomes(written(outcomes), count))
       return (read !== undefined) === (count === outcomes.length)
     })
     fc.assert(law, { numRuns: runs(300) })
@@ -95,7 +95,7 @@ describe("the outcomes of a batch", () => {
     const counts = { understood: 0, malformed: 0 }
     const genuine = fc.array(outcome, { minLength: 2, maxLength: 2 }).map(written)
     const law = fc.property(forged(genuine), (bytes) => {
-      const read = understood(() => decodeOutcomes(bytes, 2))
+      const read = unlessMalformed(() => decodeOutcomes(bytes, 2))
       counts[read === undefined ? "malformed" : "understood"]++
       return read === undefined || written(read).equals(bytes)
     })
@@ -110,7 +110,7 @@ describe("the outcomes of a batch", () => {
     ["a non-string code", "01000400"],
     ["an unknown value tag", "0013"],
   ] as const)("are malformed with %s", ([, hex]) => {
-    expect(understood(() => decodeOutcomes(Buffer.from(hex, "hex"), 1))).toBe(undefined)
+    expect(unlessMalformed(() => decodeOutcomes(Buffer.from(hex, "hex"), 1))).toBe(undefined)
   })
 
   it("match golden values that must never change", () => {

@@ -11,7 +11,7 @@ import {
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, understood } from "./forgery.ts"
+import { forged, unlessMalformed } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const token = fc.stringMatching(/^[A-Za-z0-9_-]{1,64}$/)
@@ -45,7 +45,7 @@ describe("a peer report", () => {
 
   it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const law = fc.property(forged(report.map(encodePeerReport)), (bytes) => {
-      const told = understood(() => decodePeerReport(bytes))
+      const told = unlessMalformed(() => decodePeerReport(bytes))
       return told === undefined || encodePeerReport(told).equals(bytes)
     })
     fc.assert(law, { numRuns: runs(2000) })

@@ -12,7 +12,7 @@ import {
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, understood } from "./forgery.ts"
+import { forged, unlessMalformed } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const names = (...list: ReadonlyArray<string>) => list.map(ReplicaId)
@@ -27,7 +27,7 @@ const anyRoster: fc.Arbitrary<Roster> = fc.record({
 const current = genesisRoster(names("r0", "r1", "r2"))
 const next: Roster = { epoch: Epoch(2), voters: names("r0", "r1", "r3"), standbys: names("r2") }
 
-function objection(change: Partial<Roster>, source = OPERATOR): string | undefined {
+function rejectionOf(change: Partial<Roster>, source = OPERATOR): string | undefined {
   return rosterRejectionReason({ ...next, ...change }, { source, current, quorum: 2 })
 }
 
@@ -41,14 +41,14 @@ describe("a roster in the log", () => {
 
   it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const law = fc.property(forged(anyRoster.map(encodeReconfiguration)), (bytes) => {
-      const envelope = understood(() => decodeEnvelope(bytes))
+      const envelope = unlessMalformed(() => decodeEnvelope(bytes))
       return envelope?._tag !== "Reconfiguration" || encodeReconfiguration(envelope.roster).equals(bytes)
     })
     fc.assert(law, { numRuns: runs(2000) })
   })
 
   it("is accepted from an operator for the next epoch", () => {
-    expect(objection({})).toBeUndefined()
+    expect(rejectionOf({})).toBeUndefined()
   })
 
   const refused: ReadonlyArray<readonly [what: string, change: Partial<Roster>, why: RegExp]> = [
@@ -65,11 +65,11 @@ describe("a roster in the log", () => {
   ]
 
   it.each(refused)("is rejected if it has %s", (_, change, why) => {
-    expect(objection(change)).toMatch(why)
+    expect(rejectionOf(change)).toMatch(why)
   })
 
   it.each(["client.c", "replica.r0", "operator.x", ""])("is rejected from the source %j", (source) => {
-    expect(objection({}, source)).toMatch(/is not an operator/)
+    expect(rejectionOf({}, source)).toMatch(/is not an operator/)
   })
 
   it("is accepted only from the first of two operators who change the same epoch", () => {

@@ -10,7 +10,7 @@ import {
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, understood } from "./forgery.ts"
+import { forged, unlessMalformed } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const type = fc.stringMatching(/^[A-Za-z][A-Za-z0-9._/-]{0,30}$/)
@@ -27,7 +27,7 @@ function schema(number: number, versions: Readonly<Record<string, number>>): Sch
 
 const current = schema(3, { Account: 2, Bank: 1 })
 
-function objection(next: Schema, source = OPERATOR): string | undefined {
+function rejectionOf(next: Schema, source = OPERATOR): string | undefined {
   return schemaRejectionReason(next, { source, current })
 }
 
@@ -43,7 +43,7 @@ describe("a schema in the log", () => {
 
   it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const law = fc.property(forged(anySchema.map(encodeUpgrade)), (bytes) => {
-      const envelope = understood(() => decodeEnvelope(bytes))
+      const envelope = unlessMalformed(() => decodeEnvelope(bytes))
       return envelope?._tag !== "Upgrade" || encodeUpgrade(envelope.schema).equals(bytes)
     })
     fc.assert(law, { numRuns: runs(2000) })
@@ -57,8 +57,8 @@ describe("a schema in the log", () => {
   })
 
   it("is accepted from an operator with the next number and a newer version or a new class", () => {
-    expect(objection(schema(4, { Account: 3, Bank: 1 }))).toBeUndefined()
-    expect(objection(schema(4, { Account: 2, Bank: 1, Clerk: 7 }))).toBeUndefined()
+    expect(rejectionOf(schema(4, { Account: 3, Bank: 1 }))).toBeUndefined()
+    expect(rejectionOf(schema(4, { Account: 2, Bank: 1, Clerk: 7 }))).toBeUndefined()
   })
 
   const refused: ReadonlyArray<readonly [what: string, next: Schema, why: RegExp]> = [
@@ -76,11 +76,11 @@ describe("a schema in the log", () => {
   ]
 
   it.each(refused)("is rejected if it has %s", (_, next, why) => {
-    expect(objection(next)).toMatch(why)
+    expect(rejectionOf(next)).toMatch(why)
   })
 
   it.each(["client.c", "replica.r0", "operator.x", ""])("is rejected from the source %j", (source) => {
-    expect(objection(schema(4, { Account: 3, Bank: 1 }), source)).toMatch(/is not an operator/)
+    expect(rejectionOf(schema(4, { Account: 3, Bank: 1 }), source)).toMatch(/is not an operator/)
   })
 
   it("may have any versions if it is the first, because the log does not record the earlier ones", () => {

@@ -1,7 +1,7 @@
 import type { BatchAdmission, StoredBatchResult, ClientId, SessionId, SessionLimits } from "@lockstep/core"
 import { expect } from "vitest"
 
-interface Past {
+interface ModelSession {
   readonly id: SessionId
   readonly client: ClientId
   /** Every executed batch, in order. */
@@ -18,18 +18,18 @@ interface Range {
  * Reference model for the session table. It keeps the full history, which the table must trim, and checks the
  * table against its documented behaviour only.
  */
-export class History {
+export class SessionModel {
   readonly #limits: SessionLimits
-  readonly opened: Array<Past> = []
+  readonly opened: Array<ModelSession> = []
   /** Sessions that the table must still hold, least recently used first. */
-  kept: Array<Past> = []
+  kept: Array<ModelSession> = []
 
   constructor(limits: SessionLimits) {
     this.#limits = limits
   }
 
   open(id: SessionId, client: ClientId): void {
-    const past: Past = { id, client, executed: [], floor: 0 }
+    const past: ModelSession = { id, client, executed: [], floor: 0 }
     this.opened.push(past)
     this.kept = [...this.kept, past].slice(-this.#limits.sessionsMax)
   }
@@ -48,7 +48,7 @@ export class History {
   }
 
   /** Asserts that `admission` is a valid decision for the batch. */
-  judge(
+  check(
     batch: {
       readonly client: ClientId
       readonly session: SessionId
@@ -65,7 +65,7 @@ export class History {
     const repeated = past.executed.find(
       ({ number, count }) => number === range.number && count === range.count,
     )
-    if (repeated !== undefined) return this.#judgeRepeated(past, repeated, admission)
+    if (repeated !== undefined) return this.#checkRepeated(past, repeated, admission)
     const overlapping = past.executed.some((other) => overlap(other, range))
     const allowed = [overlapping ? "Overlapping" : "Fresh"]
     if (this.#hasForgotten(past, range)) allowed.push("Expired")
@@ -76,7 +76,7 @@ export class History {
    * Returns the remaining capacity for outcomes, in bytes, given the stored results that the client has not
    * settled.
    */
-  roomFor(
+  capacityBytesFor(
     { session, settledBelow }: { readonly session: SessionId; readonly settledBelow: number },
     find: (number: number) => StoredBatchResult | undefined,
   ): number {
@@ -86,7 +86,7 @@ export class History {
   }
 
   /** Describes a stored result that exceeds the limits or was never recorded. Undefined if there is none. */
-  violation(find: (of: Past, number: number) => StoredBatchResult | undefined): string | undefined {
+  violation(find: (of: ModelSession, number: number) => StoredBatchResult | undefined): string | undefined {
     const { answersMax } = this.#limits
     for (const past of this.opened) {
       const found: Array<StoredBatchResult> = []
@@ -101,7 +101,7 @@ export class History {
     return undefined
   }
 
-  #judgeRepeated(past: Past, first: StoredBatchResult, admission: BatchAdmission): void {
+  #checkRepeated(past: ModelSession, first: StoredBatchResult, admission: BatchAdmission): void {
     if (admission._tag === "Answered") return expect(admission.answer).toBe(first)
     expect(admission._tag).toBe("Expired")
     // The newest results always fit, so only an older one may have been dropped.
@@ -112,7 +112,7 @@ export class History {
   /**
    * The table may forget a range only after more than `answersMax` batches, and only below an executed one.
    */
-  #hasForgotten(past: Past, range: Range): boolean {
+  #hasForgotten(past: ModelSession, range: Range): boolean {
     const { executed } = past
     return (
       executed.length > this.#limits.answersMax &&
@@ -120,7 +120,7 @@ export class History {
     )
   }
 
-  #find(id: SessionId): Past | undefined {
+  #find(id: SessionId): ModelSession | undefined {
     return this.kept.find((past) => past.id === id)
   }
 }

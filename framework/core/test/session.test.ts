@@ -9,7 +9,7 @@ import {
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { History } from "./session-model.ts"
+import { SessionModel } from "./session-model.ts"
 import { runs } from "./runs.ts"
 
 const limits: fc.Arbitrary<SessionLimits> = fc.record({
@@ -40,7 +40,7 @@ describe("for any log, a session table", () => {
   it("never executes a command number twice, and returns the first result for a duplicate batch", () => {
     const seen = new Set<string>()
     const law = fc.property(limits, fc.array(step, { maxLength: 120, size: "max" }), (bounds, steps) => {
-      const history = new History(bounds)
+      const history = new SessionModel(bounds)
       const table = new SessionTable(bounds)
       const rooms: Array<readonly [number, number]> = []
       for (const [i, next] of steps.entries()) {
@@ -58,13 +58,13 @@ describe("for any log, a session table", () => {
             commands: { length: next.count },
           }
           const admission = table.admit(batch)
-          history.judge(batch, admission)
+          history.check(batch, admission)
           seen.add(admission._tag)
           if (admission._tag === "Fresh") {
             const room = table.outcomeCapacityBytes(batch)
             rooms.push([
               room,
-              history.roomFor(batch, (number) => table.find(batch.client, batch.session, number)),
+              history.capacityBytesFor(batch, (number) => table.find(batch.client, batch.session, number)),
             ])
             const answer = answerTo(batch, seq, room === 0 ? 0 : next.outcomeBytes)
             table.record(answer)

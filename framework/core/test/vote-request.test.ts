@@ -8,7 +8,7 @@ import {
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, understood } from "./forgery.ts"
+import { forged, unlessMalformed } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const ask: fc.Arbitrary<VoteRequest> = fc.record({
@@ -28,7 +28,7 @@ describe("a vote request", () => {
 
   it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const law = fc.property(forged(ask.map(encodeVoteRequest)), (bytes) => {
-      const asked = understood(() => decodeVoteRequest(bytes))
+      const asked = unlessMalformed(() => decodeVoteRequest(bytes))
       return asked === undefined || encodeVoteRequest(asked).equals(bytes)
     })
     fc.assert(law, { numRuns: runs(2000) })

@@ -21,7 +21,7 @@ import {
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { forged, understood } from "./forgery.ts"
+import { forged, unlessMalformed } from "./forgery.ts"
 import { runs } from "./runs.ts"
 
 const token = fc.stringMatching(/^[A-Za-z0-9_-]{1,64}$/)
@@ -73,7 +73,7 @@ describe("a vote statement", () => {
 
   it("with corrupted bytes is malformed or re-encodes to the same bytes", () => {
     const law = fc.property(forged(statement.map(encodeStatement)), (bytes) => {
-      const said = understood(() => decodeStatement(Buffer.from(bytes).toString("latin1")))
+      const said = unlessMalformed(() => decodeStatement(Buffer.from(bytes).toString("latin1")))
       return said === undefined || encodeStatement(said).equals(bytes)
     })
     fc.assert(law, { numRuns: runs(3000) })
@@ -206,7 +206,7 @@ describe("a vote", () => {
       .tuple(replica, fc.uint8Array({ maxLength: 20 }), outcomes, named)
       .map(([by, said, bytes, ids]) => encodeVote(by, said, bytes, ids)[0] ?? Buffer.of())
     const law = fc.property(forged(genuine), (bytes) => {
-      const vote = understood(() => decodeVote(bytes))
+      const vote = unlessMalformed(() => decodeVote(bytes))
       if (vote === undefined) return true
       const said = Buffer.from(vote.statement, "latin1")
       const ids = vote.spans && [...vote.spans]

@@ -9,20 +9,20 @@ import {
 } from "@lockstep/core"
 import fc from "fast-check"
 import { describe, expect, it } from "vitest"
-import { flip, understood } from "../forgery.ts"
+import { flip, unlessMalformed } from "../forgery.ts"
 import { fields, value } from "./value.ts"
 import { runs } from "../runs.ts"
 
 /** Checks that the encoding is unique: accepted bytes must re-encode to exactly the same bytes. */
 function obeys(bytes: Uint8Array): "accepted" | "malformed" {
-  const read = understood(() => ({ value: decode(bytes) }))
+  const read = unlessMalformed(() => ({ value: decode(bytes) }))
   if (read === undefined) return "malformed"
   if (!encode(read.value).equals(bytes)) throw new Error(`${hex(bytes)} is not the one encoding of its value`)
   return "accepted"
 }
 
 function stateObeys(bytes: Uint8Array): "accepted" | "malformed" {
-  const read = understood(() => ({ value: decodeState(bytes) }))
+  const read = unlessMalformed(() => ({ value: decodeState(bytes) }))
   if (read === undefined) return "malformed"
   if (!encodeState(read.value).equals(bytes))
     throw new Error(`${hex(bytes)} is not the one encoding of its state`)

@@ -14,7 +14,7 @@ const put = (garden: Garden): void => garden.sets.at("x").add("y")
 const remove = (garden: Garden): void => garden.sets.remove("x")
 
 /** Merges every replica with every other until all converge. */
-function mingle(...replicas: ReadonlyArray<Replica>): void {
+function mergeAll(...replicas: ReadonlyArray<Replica>): void {
   for (const one of [...replicas, ...replicas])
     for (const other of replicas) if (other !== one) one.join(other)
   expect(new Set(replicas.map(({ row }) => row.toString("hex"))).size).toBe(1)
@@ -28,7 +28,7 @@ describe("a removed value", () => {
     c.hear(made)
     b.hear(a.run(remove))
     expect([a.document.isEmpty, b.document.isEmpty, c.document.isEmpty]).toEqual([true, true, false])
-    mingle(a, b, c)
+    mergeAll(a, b, c)
     expect(c.document.isEmpty).toBe(true)
   })
 
@@ -51,7 +51,7 @@ describe("a removed value", () => {
     b.join(a)
     b.run(put)
     b.join(c)
-    mingle(a, b, c)
+    mergeAll(a, b, c)
     expect(a.actor.sets.get("x")?.values).toEqual(["y"])
   })
 
@@ -65,7 +65,7 @@ describe("a removed value", () => {
       a.hear(b.run((garden) => garden.counters.remove(day % 2 === 0 ? "x" : "y")))
     }
     c.run((garden) => garden.counters.at("z").add(1))
-    mingle(a, b, c)
+    mergeAll(a, b, c)
     expect(a.actor.counters.keys).toEqual(["x", "z"])
     expect(a.actor.counters.at("z").value).toBe(2)
   })
@@ -92,7 +92,7 @@ describe("a removed value", () => {
       const last = replica("d")
       for (const index of order) last.join(all[index] ?? a)
       expect(last.document.isEmpty).toBe(true)
-      mingle(a, b, c)
+      mergeAll(a, b, c)
     }
   })
 })

@@ -11,7 +11,7 @@ function modeOf(state: CrdtAdapter): Mode {
 const [crdt, lastWriteWins] = [modeOf(crdtFields), modeOf(lastWriteWinsFields)]
 
 /** Returns the definition error for a class with this field, or "none". */
-function complaint(mode: Mode, make: () => unknown): string {
+function definitionErrorOf(mode: Mode, make: () => unknown): string {
   @Replicated({ name: "Cart", version: 1, mode })
   class Cart {
     field = make()
@@ -35,7 +35,7 @@ function thrownFor(actorClass: ActorClass): string {
 
 describe("a class under crdt()", () => {
   it("is rejected for a non-CRDT field, with a suggested type", () => {
-    const told = (make: () => unknown): string => complaint(crdt, make)
+    const told = (make: () => unknown): string => definitionErrorOf(crdt, make)
     expect(told(() => 0)).toBe(
       "DefinitionError: Cart.field: the field is a number, not a CRDT, so concurrent writes would not converge. " +
         "Make it a PNCounter or an LWWRegister, or use conflicts: lastWriteWins().",
@@ -56,15 +56,17 @@ describe("a class under crdt()", () => {
       return tags
     }
     const shared = new PNCounter()
-    expect(complaint(crdt, filled)).toMatch(
+    expect(definitionErrorOf(crdt, filled)).toMatch(
       /is not empty in a new actor, .* Add the initial content in a command/,
     )
-    expect(complaint(crdt, () => shared)).toMatch(/all instances share the same CRDT object/)
+    expect(definitionErrorOf(crdt, () => shared)).toMatch(/all instances share the same CRDT object/)
   })
 
   it("is rejected for an ORMap whose factory returns a non-CRDT or a shared value", () => {
     const plain = (() => 0) as unknown as () => PNCounter // possible in plain JavaScript
-    expect(complaint(crdt, () => new ORMap(plain))).toMatch(/ORMap values must be CRDTs\. .*PNCounter/)
+    expect(definitionErrorOf(crdt, () => new ORMap(plain))).toMatch(
+      /ORMap values must be CRDTs\. .*PNCounter/,
+    )
     const shared = new PNCounter()
     const map = new ORMap(() => shared)
     map.at("a").add(1)
@@ -74,9 +76,11 @@ describe("a class under crdt()", () => {
 
 describe("a class under lastWriteWins()", () => {
   it("is rejected for a CRDT field or a non-serializable field", () => {
-    expect(complaint(lastWriteWins, () => new PNCounter())).toMatch(/is a CRDT \(PNCounter\), .*crdt\(\)/)
-    expect(complaint(lastWriteWins, () => () => 0)).toMatch(/field is a function: only data/)
-    expect(complaint(lastWriteWins, () => new Map([["a", 1]]))).toBe("none")
+    expect(definitionErrorOf(lastWriteWins, () => new PNCounter())).toMatch(
+      /is a CRDT \(PNCounter\), .*crdt\(\)/,
+    )
+    expect(definitionErrorOf(lastWriteWins, () => () => 0)).toMatch(/field is a function: only data/)
+    expect(definitionErrorOf(lastWriteWins, () => new Map([["a", 1]]))).toBe("none")
   })
 })
 

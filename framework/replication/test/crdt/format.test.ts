@@ -10,9 +10,9 @@ const writer = WriterId(ReplicaId("c"), "a")
 const origin = { dot: { writer, seq: 1 }, stamp: { ms: 5, count: 0, writer }, after: new VersionVector() }
 
 /** Writes every field type on two replicas. Returns one replica's row and its last operations. */
-function sown(): { readonly row: Buffer; readonly operations: Uint8Array } {
+function populated(): { readonly row: Buffer; readonly operations: Uint8Array } {
   const [a, b] = [new Peer("a", crdtFields, Garden), new Peer("b", crdtFields, Garden)]
-  const sow = (by: Peer<Garden>, value: number): Made | undefined =>
+  const populate = (by: Peer<Garden>, value: number): Made | undefined =>
     by.run((garden) => {
       for (const counter of [garden.counter, garden.counters.at("x")]) counter.add(value)
       for (const each of [garden.last, garden.several, garden.lasts.at("x"), garden.deep.at("x").at("y")])
@@ -20,7 +20,7 @@ function sown(): { readonly row: Buffer; readonly operations: Uint8Array } {
       for (const set of [garden.set, garden.sets.at("x")]) set.add(`element ${value}`)
       garden.flag.enable()
     }, value)
-  const [first, second] = [sow(a, 10), sow(b, 7)]
+  const [first, second] = [populate(a, 10), populate(b, 7)]
   a.hear(second)
   b.hear(first)
   const last = a.run((garden) => {
@@ -51,7 +51,7 @@ function unlessMalformed<Result>(run: () => Result): Result | undefined {
 
 describe("a document's encoding", () => {
   it("is canonical: corrupted bytes are malformed or encode another document", () => {
-    const { row } = sown()
+    const { row } = populated()
     const law = fc.property(damaged(row), (bytes) => {
       const read = unlessMalformed(() => CrdtDocument.decode(bytes))
       expect(read?.encode() ?? bytes).toEqual(bytes)
@@ -72,7 +72,7 @@ describe("a document's encoding", () => {
 
 describe("encoded operations", () => {
   it("change nothing if they are malformed", () => {
-    const { row, operations } = sown()
+    const { row, operations } = populated()
     const law = fc.property(damaged(operations), (bytes) => {
       const document = CrdtDocument.decode(row)
       const lost = unlessMalformed(() => document.apply(bytes, origin))

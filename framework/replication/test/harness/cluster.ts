@@ -311,7 +311,7 @@ export class Cluster implements Surroundings {
   #tellPeers(from: ReplicaId, { bytes, to }: ReplicaOutput & { readonly _tag: "SendToPeer" }): void {
     for (const peer of to === undefined ? this.nodes.keys() : [to]) {
       if (peer === from || !this.network.connects(from, peer)) continue
-      this.seen.told.push({ from, to: peer, bytes })
+      this.seen.peerMessages.push({ from, to: peer, bytes })
       const node = this.nodes.get(peer)
       if (node?.protocol !== undefined && !this.network.isLost(peer, bytes))
         node.inbox.push({ _tag: "Peer", from, bytes })

@@ -27,7 +27,11 @@ export class Seen {
   /** All other operator events. */
   readonly events: Array<{ readonly from: ReplicaId; readonly event: ReplicaEvent }> = []
   /** Peer messages, including dropped ones. */
-  readonly told: Array<{ readonly from: ReplicaId; readonly to: ReplicaId; readonly bytes: Uint8Array }> = []
+  readonly peerMessages: Array<{
+    readonly from: ReplicaId
+    readonly to: ReplicaId
+    readonly bytes: Uint8Array
+  }> = []
   /** Messages to clients, including dropped ones. */
   readonly sent: Array<{ readonly from: ReplicaId; readonly bytes: Uint8Array }> = []
   /** Batches executed by a single replica, as "replica: first command number". */

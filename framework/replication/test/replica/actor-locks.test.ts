@@ -9,7 +9,7 @@ describe("actor locks", () => {
     const steps = fc.array(fc.oneof(turn, fc.constant("end" as const)), { maxLength: 40, size: "max" })
     fc.assert(
       fc.property(steps, fc.infiniteStream(fc.nat()), (all, choices) => {
-        const turns = new ActorLocks()
+        const locks = new ActorLocks()
         const open: Array<{ readonly actors: ReadonlyArray<string>; hasBegun: boolean; end: () => void }> = []
         const end = (): void => {
           // Occasionally a request that is still waiting is cancelled.
@@ -32,7 +32,7 @@ describe("actor locks", () => {
           else {
             const entry = { actors: one, hasBegun: false, end: (): void => undefined }
             open.push(entry)
-            const started = turns.add({
+            const started = locks.add({
               actors: one.map((id) => ({ id })),
               begin() {
                 entry.hasBegun = true

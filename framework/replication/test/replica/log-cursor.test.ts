@@ -9,36 +9,36 @@ const entries = [1, 2, 3, 4].map((seq): Entry => ({
   payload: Buffer.from(`${seq}`),
 }))
 const chain = entries.reduce<Digest>((before, entry) => extendChain(before, entry), genesisChain("log"))
-const follow = (past: LogCursor, log: ReadonlyArray<Entry>): ReadonlyArray<EntryCheckResult> =>
-  log.map((entry) => past.follow(entry))
+const follow = (cursor: LogCursor, log: ReadonlyArray<Entry>): ReadonlyArray<EntryCheckResult> =>
+  log.map((entry) => cursor.follow(entry))
 
 describe("a restarted replica's log cursor", () => {
   it("continues if the log leads to its previous position and chain", () => {
-    const past = new LogCursor({ logId: "log", before: { seq: 4, chain } })
-    past.attached({ lastSeq: 4 }, 0)
-    expect(past.replayUntil({ lastSeq: 2 })).toBe(4)
-    expect(follow(past, entries)).toEqual(["next", "next", "next", "next"])
-    expect(past.tick(60_000)).toBe("wait")
+    const cursor = new LogCursor({ logId: "log", before: { seq: 4, chain } })
+    cursor.attached({ lastSeq: 4 }, 0)
+    expect(cursor.replayUntil({ lastSeq: 2 })).toBe(4)
+    expect(follow(cursor, entries)).toEqual(["next", "next", "next", "next"])
+    expect(cursor.tick(60_000)).toBe("wait")
   })
 
   it("reports a lost log tail after reattaching twice", () => {
-    const past = new LogCursor({ logId: "log", before: { seq: 4, chain } })
+    const cursor = new LogCursor({ logId: "log", before: { seq: 4, chain } })
     const standings = []
     for (let nowMs = 0; nowMs < 10_000 && standings.length < 3; nowMs += 500) {
-      if (nowMs === 0) past.attached({ lastSeq: 2 }, 0)
-      const standing = past.tick(nowMs)
+      if (nowMs === 0) cursor.attached({ lastSeq: 2 }, 0)
+      const standing = cursor.tick(nowMs)
       if (standing === "wait") continue
       standings.push(standing)
-      past.attached({ lastSeq: 2 }, nowMs)
+      cursor.attached({ lastSeq: 2 }, nowMs)
     }
     expect(standings).toMatchObject(["reattach", "reattach", { reason: "log-lost-tail" }])
   })
 
   it("detects an entry that was rewritten", () => {
-    const past = new LogCursor({ logId: "log", before: { seq: 4, chain } })
-    past.attached({ lastSeq: 4 }, 0)
+    const cursor = new LogCursor({ logId: "log", before: { seq: 4, chain } })
+    cursor.attached({ lastSeq: 4 }, 0)
     const other = { seq: 3, timeNs: 3n, source: "client.c", payload: Buffer.from("x") }
-    expect(follow(past, entries.toSpliced(2, 1, other))).toMatchObject([
+    expect(follow(cursor, entries.toSpliced(2, 1, other))).toMatchObject([
       "next",
       "next",
       "next",

@@ -77,7 +77,7 @@ describe("anomalies reported in other quorum systems:", () => {
       for (const name of ["gone", "again"]) group.asks(member, "a", name)
       group.heal()
     }
-    const late = [...group.seen.told]
+    const late = [...group.seen.peerMessages]
     group.asks("add", "a", "again")
     for (const { from, to, bytes } of late) group.step(to, { _tag: "Peer", from, bytes })
     group.heal()

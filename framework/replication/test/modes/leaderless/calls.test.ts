@@ -89,9 +89,11 @@ describe("a command", () => {
     const rowBytes = () =>
       [...(group.replica(group.of("a")[1]).status.documents?.("Tallies") ?? [])][0]?.length ?? 0
     for (let i = 0; i < 100; i++) group.asks("add", "a", `name${i}`)
-    const [told, before] = [group.seen.told.length, rowBytes()]
+    const [told, before] = [group.seen.peerMessages.length, rowBytes()]
     for (let i = 0; i < 300; i++) group.asks("add", "a", "name0")
-    expect(Math.max(...group.seen.told.slice(told).map(({ bytes }) => bytes.length))).toBeLessThan(before / 5)
+    expect(Math.max(...group.seen.peerMessages.slice(told).map(({ bytes }) => bytes.length))).toBeLessThan(
+      before / 5,
+    )
     expect(rowBytes()).toBeLessThan(1.1 * before)
     expect([group.asks("get", "a"), group.states()]).toEqual([400, 1])
   })
@@ -106,7 +108,7 @@ describe("a coordinator that dies", () => {
     const group = new Quorums(Tallies)
     group.lose([lost])
     const call = group.call("add", "a", "x")
-    const late = [...group.seen.told]
+    const late = [...group.seen.peerMessages]
     group.stop(group.of("a")[0])
     group.lose([])
     expect(value(group.ended(call))).toBe(1)

@@ -8,12 +8,12 @@ function large() {
   const group = new Quorums(Tallies, { checkpointEveryBatches: 1 })
   group.asks("add", "a", "x".repeat(10_000))
   group.asks("add", "a", "y".repeat(10))
-  const told = group.seen.told.length
+  const told = group.seen.peerMessages.length
   const records = () => group.names.flatMap((name) => group.node(name).disk.journal)
   const before = new Set(records())
   const largest = () =>
     Math.max(
-      ...[...group.seen.told.slice(told), ...records().filter((record) => !before.has(record))].map(
+      ...[...group.seen.peerMessages.slice(told), ...records().filter((record) => !before.has(record))].map(
         ({ bytes }) => bytes.length,
       ),
     )

@@ -99,7 +99,7 @@ export class Quorums extends Cluster {
 
   /** Returns all peer messages with this tag so far, including dropped ones. */
   sent(tag: LeaderlessPeerMessage["_tag"]): ReadonlyArray<Uint8Array> {
-    return this.seen.told
+    return this.seen.peerMessages
       .map(({ bytes }) => bytes)
       .filter((bytes) => decode(LeaderlessPeerMessage, bytes)._tag === tag)
   }

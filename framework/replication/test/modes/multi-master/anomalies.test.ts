@@ -43,9 +43,9 @@ describe("anomalies reported in other systems:", () => {
     const cluster = baskets()
     turnTo(cluster, R0)
     cluster.network.partition([])
-    const before = cluster.seen.told.length
+    const before = cluster.seen.peerMessages.length
     ask(cluster, "put", "a", "book")
-    const late = cluster.seen.told.slice(before)
+    const late = cluster.seen.peerMessages.slice(before)
     ask(cluster, "take", "a", "book")
     heal(cluster)
     for (const { from, to, bytes } of late) cluster.tell(to, { _tag: "Peer", from, bytes })

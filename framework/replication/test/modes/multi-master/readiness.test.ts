@@ -102,10 +102,10 @@ it("replaces a lost site with a new one, and compacts again", () => {
 it("ignores records of a superseded incarnation, however late they arrive", () => {
   const cluster = baskets()
   ask(cluster, "add", "a", 1)
-  const [backup, told] = [cluster.node(R0).disk.copy(), cluster.seen.told.length]
+  const [backup, told] = [cluster.node(R0).disk.copy(), cluster.seen.peerMessages.length]
   cluster.network.isLost = () => true
   cluster.call("add", "a", 10)
-  const late = cluster.seen.told.slice(told).filter(({ to }) => to === R1)
+  const late = cluster.seen.peerMessages.slice(told).filter(({ to }) => to === R1)
   cluster.node(R0).disk = backup
   cluster.restart(R0)
   cluster.renewClient()

@@ -285,7 +285,7 @@ describe("a group under lastWriteWins()", () => {
 describe("given corrupt data, a replica", () => {
   it("counts malformed messages and ignores them", () => {
     const cluster = notes()
-    const before = cluster.seen.told.at(-1)?.bytes ?? new Uint8Array()
+    const before = cluster.seen.peerMessages.at(-1)?.bytes ?? new Uint8Array()
     for (const bytes of [Buffer.of(0x4d, 9), before.subarray(0, 5)])
       for (const from of [R1, "no replica"]) cluster.tell(R0, { _tag: "Peer", from, bytes })
     cluster.tell(R0, { _tag: "Message", bytes: Buffer.of(1, 2, 3) })

@@ -11,7 +11,7 @@ const NEVER = 1_000_000
 const SYNCHRONOUS = { replication: "synchronous" } as const
 const SEMI_SYNCHRONOUS = { replication: "semi-synchronous", acknowledgements: 1 } as const
 
-function begun(options: PrimaryBackupOptions) {
+function startGroup(options: PrimaryBackupOptions) {
   const group = new Cluster(primaryBackup(options), { checkpointEveryBatches: NEVER })
   group.advance(1000)
   expect(group.term()?.inSync).toHaveLength(3)
@@ -34,7 +34,7 @@ function hasRecords(bytes: Uint8Array): boolean {
 }
 
 /** Advances time until another replica is primary. */
-function succeed(group: Cluster, primary: ReplicaId): void {
+function awaitFailover(group: Cluster, primary: ReplicaId): void {
   for (let waited = 0; waited < 4000 && group.primary === primary; waited += 50) group.advance(50)
   expect(group.primary).not.toBe(primary)
 }
@@ -47,7 +47,7 @@ function logRead(group: Cluster, name: ReplicaId): number {
 
 describe("an acknowledged write", () => {
   it("survives a power loss of a candidate that held it, and later records, only in memory", () => {
-    const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
+    const { group, primary, first, second } = startGroup(SEMI_SYNCHRONOUS)
     add(group, 2)
     group.advance(500)
     // This write is on the disks of `primary` and `second`.
@@ -71,7 +71,7 @@ describe("an acknowledged write", () => {
   it.each([["dead before its candidacy is logged"], ["dead right after its election"]])(
     "survives a disk loss of the elected replica (%s), because the old primary holds it",
     (when) => {
-      const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
+      const { group, primary, first, second } = startGroup(SEMI_SYNCHRONOUS)
       group.network.isLost = (to, bytes) => to === second && hasRecords(bytes)
       // `primary` and `first` hold this write.
       expect(group.call("add", "a", 1)).toEqual(returned(1))
@@ -82,7 +82,7 @@ describe("an acknowledged write", () => {
         group.stop(first)
         group.arrive()
       } else {
-        succeed(group, primary)
+        awaitFailover(group, primary)
         group.stop(first)
       }
       expect(group.primary).toBe(first)
@@ -97,7 +97,7 @@ describe("an acknowledged write", () => {
   it.each([["dead before its candidacy is logged"], ["dead right after its election"]])(
     "survives a disk loss of the replica elected after a full power loss (%s), because the others hold it",
     (when) => {
-      const { group, primary, first, second } = begun(SYNCHRONOUS)
+      const { group, primary, first, second } = startGroup(SYNCHRONOUS)
       expect(group.call("add", "a", 1)).toEqual(returned(1))
       // Only `first` persists this write.
       group.node(primary).disk.isStuck = true
@@ -110,7 +110,7 @@ describe("an acknowledged write", () => {
       if (when === "dead before its candidacy is logged") group.log.late = []
       for (const name of group.names) group.start(name)
       group.network.cut.add("c")
-      if (group.log.late === undefined) succeed(group, primary)
+      if (group.log.late === undefined) awaitFailover(group, primary)
       else group.advance(1500)
       group.stop(first)
       group.arrive()
@@ -126,7 +126,7 @@ describe("an acknowledged write", () => {
   )
 
   it("still needs the same number of disks if an operator removes a replica after the lease expired", () => {
-    const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
+    const { group, primary, first, second } = startGroup(SEMI_SYNCHRONOUS)
     add(group, 1)
     group.advance(300)
     group.node(primary).disk.isStuck = true // so it cannot renew its lease
@@ -144,7 +144,7 @@ describe("an acknowledged write", () => {
   })
 
   it("is not discarded with a journal because the log is shorter than the underlying checkpoint", () => {
-    const { group, primary, first, second } = begun(SEMI_SYNCHRONOUS)
+    const { group, primary, first, second } = startGroup(SEMI_SYNCHRONOUS)
     add(group, 2)
     group.stop(second)
     group.advance(1500)
@@ -168,7 +168,7 @@ describe("an acknowledged write", () => {
 
 describe("a group whose only in-sync replica was removed while it was down", () => {
   it("recovers all its data once that replica is back", () => {
-    const { group, primary, first, second } = begun(SYNCHRONOUS)
+    const { group, primary, first, second } = startGroup(SYNCHRONOUS)
     add(group, 2)
     for (const name of [first, second]) group.stop(name)
     group.advance(1500)
@@ -193,7 +193,7 @@ describe("a group whose only in-sync replica was removed while it was down", () 
 
 describe("a replica that knows it has not executed a batch", () => {
   it("leaves the outcome unknown if an unreachable earlier primary may have executed it", () => {
-    const { group, primary, first, second } = begun(SYNCHRONOUS)
+    const { group, primary, first, second } = startGroup(SYNCHRONOUS)
     add(group, 2)
     group.advance(500)
     group.network.partition([
@@ -202,7 +202,7 @@ describe("a replica that knows it has not executed a batch", () => {
     ])
     const call = group.call("add", "a", 1) // executed, but not replicated
     const executed = group.seen.executions.length
-    succeed(group, primary)
+    awaitFailover(group, primary)
     const next = group.primary ?? ReplicaId("none")
     group.network.partition([[primary], [first, second, "log", "c"]])
     // The client's lookup is in flight while the next primary hands over.
@@ -218,7 +218,7 @@ describe("a replica that knows it has not executed a batch", () => {
   })
 
   it("leaves the outcome unknown if its copy arrives two terms late and other copies were sent elsewhere", () => {
-    const { group, primary, first, second } = begun(SYNCHRONOUS)
+    const { group, primary, first, second } = startGroup(SYNCHRONOUS)
     add(group, 2)
     group.advance(500)
     group.network.isSlow = (to, bytes) => to === primary && decodeRequest(bytes)._tag === "Execute"
@@ -239,7 +239,7 @@ describe("a replica that knows it has not executed a batch", () => {
     expect([primary, second].map((name) => positionsOf(group, name)?.at(-1))).toEqual([4, 4])
     group.stop(first)
     group.network.isSlow = () => true
-    succeed(group, first)
+    awaitFailover(group, first)
     group.network.slow = []
     group.deliver([late])
     const { slow } = group.network

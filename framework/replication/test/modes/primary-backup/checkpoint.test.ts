@@ -12,7 +12,7 @@ const SETTINGS = [
 const asynchronous = primaryBackup({ replication: "asynchronous" })
 
 /** Starts a group that takes checkpoints, with a primary and two in-sync backups. */
-function begun(mode: ReplicationMode, how: Partial<ReplicaOptions> = {}) {
+function startGroup(mode: ReplicationMode, how: Partial<ReplicaOptions> = {}) {
   const group = new Cluster(mode, { checkpointEveryBatches: EVERY, ...how })
   group.advance(1000)
   const primary = group.primary ?? ReplicaId("none")
@@ -35,7 +35,10 @@ describe("a checkpoint", () => {
     ["is due at the byte threshold, regardless of the record count", 1, true],
     ["is not due below the byte threshold", 1_000_000, false],
   ])("%s", (_, checkpointEveryBytes, isTaken) => {
-    const { group, primary } = begun(asynchronous, { checkpointEveryBatches: 1000, checkpointEveryBytes })
+    const { group, primary } = startGroup(asynchronous, {
+      checkpointEveryBatches: 1000,
+      checkpointEveryBytes,
+    })
     add(group, 6)
     group.advance(2000)
     expect(group.node(primary).disk.checkpoints.newest !== undefined).toBe(isTaken)
@@ -44,7 +47,7 @@ describe("a checkpoint", () => {
 
 describe("a backup that cannot catch up from records", () => {
   it.each(SETTINGS)("fetches the primary's checkpoint and returns to sync ($clientKey)", (mode) => {
-    const { group, primary, first } = begun(mode)
+    const { group, primary, first } = startGroup(mode)
     add(group, 2)
     group.stop(first)
     group.advance(1000)
@@ -64,7 +67,7 @@ describe("a backup that cannot catch up from records", () => {
   })
 
   it("fetches a checkpoint if it acknowledged writes as primary that were then lost", () => {
-    const { group, primary, first, second } = begun(asynchronous)
+    const { group, primary, first, second } = startGroup(asynchronous)
     add(group, 2 * EVERY)
     group.network.partition([
       [primary, "c", "log"],

@@ -12,7 +12,7 @@ import { Cluster } from "../../harness/cluster.ts"
 const EVERY = 5
 const NEVER = 1_000_000
 
-function begun(options: PrimaryBackupOptions, checkpointEveryBatches: number) {
+function startGroup(options: PrimaryBackupOptions, checkpointEveryBatches: number) {
   const group = new Cluster(primaryBackup(options), { checkpointEveryBatches })
   group.advance(1000)
   const primary = group.primary ?? ReplicaId("none")
@@ -43,7 +43,7 @@ function logRead(group: Cluster, name: ReplicaId): number {
 describe("a primary that steps down", () => {
   it("keeps fully caught-up backups in sync, in case its successor fails too", () => {
     const options = { replication: "semi-synchronous", acknowledgements: 2 } as const
-    const { group, primary, first, second } = begun(options, NEVER)
+    const { group, primary, first, second } = startGroup(options, NEVER)
     add(group, 2)
     group.advance(500)
     group.log.late = []
@@ -67,7 +67,7 @@ describe("an old primary's record beyond the start of the next term", () => {
   /** The primary has one unreplicated, unacknowledged record. Another replica is then elected without it. */
   function succeeded() {
     const options = { replication: "synchronous" } as const
-    const { group, primary, first, second } = begun(options, NEVER)
+    const { group, primary, first, second } = startGroup(options, NEVER)
     add(group, 2)
     group.advance(500)
     group.network.partition([
@@ -96,7 +96,7 @@ describe("an old primary's record beyond the start of the next term", () => {
 
 describe("a replica that an operator has removed", () => {
   it("stays a candidate until a primary drops it, because it may hold the only copy of a write", () => {
-    const { group, primary, first, second } = begun({ replication: "asynchronous" }, NEVER)
+    const { group, primary, first, second } = startGroup({ replication: "asynchronous" }, NEVER)
     add(group, 2)
     const voters = [first, second]
     group.put(encodeReconfiguration({ epoch: Epoch(2), voters, standbys: [] }))
@@ -128,7 +128,7 @@ describe("a primary that an operator has removed", () => {
 
 describe("a primary removed after its lease expired", () => {
   it("acknowledges nothing that the next primary may be missing", () => {
-    const { group, primary, first, second } = begun({ replication: "synchronous" }, NEVER)
+    const { group, primary, first, second } = startGroup({ replication: "synchronous" }, NEVER)
     add(group, 2)
     // Its disk is stuck, so it does not renew its lease. One backup receives the next record.
     group.node(primary).disk.isStuck = true
@@ -152,7 +152,7 @@ describe("a primary removed after its lease expired", () => {
 
 describe("candidates that wait for a permanently dead replica", () => {
   it("elect a primary once an operator removes that replica", () => {
-    const { group, primary, first, second } = begun({ replication: "synchronous" }, NEVER)
+    const { group, primary, first, second } = startGroup({ replication: "synchronous" }, NEVER)
     add(group, 2)
     for (const name of group.names) group.stop(name)
     for (const name of [first, second]) group.start(name)
@@ -169,7 +169,7 @@ describe("candidates that wait for a permanently dead replica", () => {
 
 describe("a candidacy", () => {
   it("of a replica that has since died keeps the old primary in sync, as it may hold the only full copy", () => {
-    const { group, primary, first } = begun({ replication: "synchronous", replicas: 2 }, NEVER)
+    const { group, primary, first } = startGroup({ replication: "synchronous", replicas: 2 }, NEVER)
     add(group, 2)
     group.network.cut.add(primary)
     group.log.late = []
@@ -186,7 +186,7 @@ describe("a candidacy", () => {
   })
 
   it("of a live replica does not delay writes while the old primary is down", () => {
-    const { group, primary, first } = begun({ replication: "synchronous", replicas: 2 }, NEVER)
+    const { group, primary, first } = startGroup({ replication: "synchronous", replicas: 2 }, NEVER)
     add(group, 2)
     group.stop(primary)
     const call = group.call("add", "a", 1)
@@ -199,7 +199,7 @@ describe("a candidacy", () => {
 
 describe("a backup with a stuck disk", () => {
   it("does not stand for election, because a power loss could erase its unpersisted records", () => {
-    const { group, primary, first } = begun({ replication: "synchronous", replicas: 2 }, NEVER)
+    const { group, primary, first } = startGroup({ replication: "synchronous", replicas: 2 }, NEVER)
     add(group, 2)
     group.node(first).disk.isStuck = true
     group.call("add", "a", 1)
@@ -215,9 +215,9 @@ describe("a backup with a stuck disk", () => {
 
 describe("a restarted backup", () => {
   it("does not truncate its journal because of messages to its earlier incarnation", () => {
-    const { group, primary, first, second } = begun({ replication: "synchronous" }, NEVER)
+    const { group, primary, first, second } = startGroup({ replication: "synchronous" }, NEVER)
     add(group, 2)
-    const ships = group.seen.told.filter(({ from, to, bytes }) => {
+    const ships = group.seen.peerMessages.filter(({ from, to, bytes }) => {
       const message = decodeMessage(bytes)
       return from === primary && to === first && message?._tag === "Ship" && message.spans.at(-1)?.last === 3
     })
@@ -234,7 +234,7 @@ describe("a restarted backup", () => {
   })
 
   it("does not follow a stale primary", () => {
-    const { group, primary, first, second } = begun({ replication: "synchronous" }, EVERY)
+    const { group, primary, first, second } = startGroup({ replication: "synchronous" }, EVERY)
     add(group, EVERY)
     group.network.partition([
       [primary, "a client of its own"],
@@ -257,7 +257,7 @@ describe("a restarted backup", () => {
 
   it("is in sync only once it has everything an earlier primary may have acknowledged, even unknown to the new one", () => {
     const options = { replication: "semi-synchronous", replicas: 4, acknowledgements: 2 } as const
-    const { group, primary } = begun(options, NEVER)
+    const { group, primary } = startGroup(options, NEVER)
     const [last = primary, ...others] = group.names.filter((name) => name !== primary)
     add(group, 2)
     group.advance(500)
@@ -287,7 +287,7 @@ describe("a restarted backup", () => {
   })
 
   it("is in sync only with a checkpoint that covers the log entries that may be truncated", () => {
-    const { group, primary, first, second } = begun({ replication: "synchronous" }, NEVER)
+    const { group, primary, first, second } = startGroup({ replication: "synchronous" }, NEVER)
     add(group, 2)
     group.stop(first)
     group.stop(second)
@@ -317,7 +317,7 @@ describe("a restarted backup", () => {
 
 describe("a checkpoint without records", () => {
   it("lets other replicas start after the log is truncated", () => {
-    const { group, primary, first } = begun({ replication: "asynchronous", replicas: 2 }, NEVER)
+    const { group, primary, first } = startGroup({ replication: "asynchronous", replicas: 2 }, NEVER)
     group.network.partition([[primary, "c", "log"], [first]])
     add(group, 3)
     group.network.partition([
@@ -349,7 +349,7 @@ describe("a checkpoint without records", () => {
 
 describe("a primary whose hand-over entry is delayed", () => {
   it("executes nothing until it knows that the hand-over failed", () => {
-    const { group, primary, first } = begun({ replication: "synchronous" }, NEVER)
+    const { group, primary, first } = startGroup({ replication: "synchronous" }, NEVER)
     add(group, 2)
     group.log.late = []
     group.tell(primary, { _tag: "HandOver", to: first })
@@ -363,7 +363,7 @@ describe("a primary whose hand-over entry is delayed", () => {
   })
 
   it("resumes once the log shows a later renewal", () => {
-    const { group, primary, first } = begun({ replication: "synchronous" }, NEVER)
+    const { group, primary, first } = startGroup({ replication: "synchronous" }, NEVER)
     add(group, 2)
     group.log.late = []
     group.tell(primary, { _tag: "HandOver", to: first })

@@ -9,7 +9,7 @@ const asynchronous = primaryBackup({ replication: "asynchronous" })
 const SETTINGS = [synchronous, semiSynchronous, asynchronous]
 
 /** Starts a group with an elected primary and in-sync backups. */
-function begun(mode: ReplicationMode) {
+function startGroup(mode: ReplicationMode) {
   const group = new Cluster(mode)
   group.advance(1000)
   const primary = group.primary ?? ReplicaId("none")
@@ -70,7 +70,7 @@ describe("a primary-backup group", () => {
 
 describe("a synchronous primary", () => {
   it("waits for an in-sync backup's acknowledgement until the log shows that it is out of sync", () => {
-    const { group, primary, first } = begun(synchronous)
+    const { group, primary, first } = startGroup(synchronous)
     expect(group.call("add", "a", 1)).toEqual(returned(1))
     group.network.cut.add(first)
     const call = group.call("add", "a", 1)
@@ -82,7 +82,7 @@ describe("a synchronous primary", () => {
   })
 
   it("does not treat a backup as out of sync before the log confirms it", () => {
-    const { group, primary, first } = begun(synchronous)
+    const { group, primary, first } = startGroup(synchronous)
     group.call("add", "a", 1)
     group.network.cut.add(first)
     group.log.isAway = true
@@ -96,7 +96,7 @@ describe("a synchronous primary", () => {
   })
 
   it("refuses writes while fewer than `inSyncMin` replicas are in sync", () => {
-    const { group, first, second } = begun(primaryBackup({ replication: "synchronous", inSyncMin: 2 }))
+    const { group, first, second } = startGroup(primaryBackup({ replication: "synchronous", inSyncMin: 2 }))
     expect(group.call("add", "a", 1)).toEqual(returned(1))
     group.stop(first)
     group.stop(second)
@@ -108,7 +108,7 @@ describe("a synchronous primary", () => {
   })
 
   it("is not replaced by an out-of-sync replica", () => {
-    const { group, primary, first, second } = begun(synchronous)
+    const { group, primary, first, second } = startGroup(synchronous)
     group.network.cut.add(first)
     group.call("add", "a", 1)
     group.advance(1000)
@@ -129,7 +129,7 @@ describe("a synchronous primary", () => {
 
 describe("an old primary", () => {
   it.each(SETTINGS)("serves no read once another primary may have been elected ($clientKey)", (mode) => {
-    const { group, primary } = begun(mode)
+    const { group, primary } = startGroup(mode)
     group.call("add", "a", 1)
     const backups = group.names.filter((name) => name !== primary)
     group.network.partition([
@@ -148,7 +148,7 @@ describe("an old primary", () => {
   it.each([synchronous, semiSynchronous])(
     "truncates records that were never acknowledged ($clientKey)",
     (mode) => {
-      const { group, primary, first, second } = begun(mode)
+      const { group, primary, first, second } = startGroup(mode)
       group.call("add", "a", 1)
       group.network.partition([
         [primary, "c"],
@@ -172,7 +172,7 @@ describe("an old primary", () => {
 
 describe("a semi-synchronous primary", () => {
   it("refuses writes while too few backups can acknowledge them", () => {
-    const { group, first, second } = begun(semiSynchronous)
+    const { group, first, second } = startGroup(semiSynchronous)
     group.stop(first)
     group.advance(1000)
     expect(group.call("add", "a", 1)).toEqual(returned(1))
@@ -182,7 +182,7 @@ describe("a semi-synchronous primary", () => {
   })
 
   it("does not count its own stall against its backups", () => {
-    const { group } = begun(semiSynchronous)
+    const { group } = startGroup(semiSynchronous)
     group.advance(1000)
     expect(group.isWhole).toBe(true)
     const before = group.seen.notices.length
@@ -195,7 +195,7 @@ describe("a semi-synchronous primary", () => {
   })
 
   it('with `below: "degrade"` logs the degradation first, then continues and counts the commands', () => {
-    const { group, primary, first, second } = begun(
+    const { group, primary, first, second } = startGroup(
       primaryBackup({ replication: "semi-synchronous", acknowledgements: 1, below: "degrade" }),
     )
     group.stop(first)
@@ -214,7 +214,7 @@ describe("a semi-synchronous primary", () => {
 
 describe("an asynchronous primary", () => {
   it("loses no more writes than the failover's reported loss window", () => {
-    const { group, primary } = begun(asynchronous)
+    const { group, primary } = startGroup(asynchronous)
     group.call("add", "a", 1)
     group.network.partition([
       [primary, "c"],
@@ -235,7 +235,7 @@ describe("an asynchronous primary", () => {
 
 describe("a planned hand-over", () => {
   it.each(SETTINGS)("loses no write and fails no call ($clientKey)", (mode) => {
-    const { group, primary, first } = begun(mode)
+    const { group, primary, first } = startGroup(mode)
     group.call("add", "a", 1)
     group.tell(primary, { _tag: "HandOver", to: first })
     const call = group.call("add", "a", 1)
@@ -247,7 +247,7 @@ describe("a planned hand-over", () => {
 
 describe("a replica that is shutting down", () => {
   it.each(SETTINGS)("hands over to a backup that is staying if it is the primary ($clientKey)", (mode) => {
-    const { group, primary, first, second } = begun(mode)
+    const { group, primary, first, second } = startGroup(mode)
     group.call("add", "a", 1)
     group.tell(first, { _tag: "Leave" })
     group.tell(primary, { _tag: "Leave" })
@@ -259,7 +259,7 @@ describe("a replica that is shutting down", () => {
   })
 
   it("waits for a briefly unreachable successor", () => {
-    const { group, primary, first, second } = begun(asynchronous)
+    const { group, primary, first, second } = startGroup(asynchronous)
     group.network.partition([
       [primary, "log", "c"],
       [first, second],
@@ -275,7 +275,7 @@ describe("a replica that is shutting down", () => {
   })
 
   it("waits for a successor to get in sync, because leaving alone would stop the group", () => {
-    const { group, primary, first, second } = begun(asynchronous)
+    const { group, primary, first, second } = startGroup(asynchronous)
     group.network.partition([
       [primary, "log", "c"],
       [first, second],
@@ -293,7 +293,7 @@ describe("a replica that is shutting down", () => {
   })
 
   it("leaves the in-sync set immediately if it is a backup, so no write waits for it", () => {
-    const { group, primary, first, second } = begun(synchronous)
+    const { group, primary, first, second } = startGroup(synchronous)
     expect(group.term(first)?.mayLeave).toBe(false)
     group.tell(first, { _tag: "Leave" })
     group.advance(50)
@@ -306,7 +306,7 @@ describe("a replica that is shutting down", () => {
 
 describe("a bounded-staleness query", () => {
   it("is served only by a backup that is fresh enough", () => {
-    const { group, first, second } = begun(synchronous)
+    const { group, first, second } = startGroup(synchronous)
     group.call("add", "a", 1)
     group.advance(300)
     const asked = group.seen.asked.length

@@ -42,7 +42,7 @@ function lostOnce() {
 }
 
 /** Delivers arbitrary reply bytes to the client. */
-function hear(group: Cluster, from: ReplicaId, bytes: Uint8Array): void {
+function deliver(group: Cluster, from: ReplicaId, bytes: Uint8Array): void {
   group.client.step({ _tag: "Reply", from, bytes, nowMs: group.nowMs })
   group.run()
 }
@@ -110,7 +110,7 @@ describe("a reply", () => {
     for (let number = 0; number < 5; number++) {
       const about = { session: 1, number, count: 1, position: 3, term: term - 1 } as const
       const reply = encodeReply({ _tag: "Answered", ...about })
-      for (const bytes of encodeVote(second, reply, outcomes)) hear(group, second, bytes)
+      for (const bytes of encodeVote(second, reply, outcomes)) deliver(group, second, bytes)
     }
     expect(again).toEqual({})
     group.network.cut.delete(third)
@@ -129,7 +129,7 @@ describe("a refusal", () => {
     for (let number = 0; number < 5; number++) {
       const about = { reason: "Overloaded", detail: "", number, term: term - 1 } as const
       const reply = encodeReply({ _tag: "Refused", ...about })
-      for (const bytes of encodeVote(second, reply, Buffer.alloc(0))) hear(group, second, bytes)
+      for (const bytes of encodeVote(second, reply, Buffer.alloc(0))) deliver(group, second, bytes)
     }
     expect(call).toEqual({})
   })

@@ -6,7 +6,7 @@ import { Cluster } from "../../harness/cluster.ts"
 const SYNCHRONOUS = { replication: "synchronous" } as const
 const ASYNCHRONOUS = { replication: "asynchronous" } as const
 
-function begun(options: PrimaryBackupOptions) {
+function startGroup(options: PrimaryBackupOptions) {
   const group = new Cluster(primaryBackup(options))
   group.advance(1000)
   const primary = group.primary ?? ReplicaId("none")
@@ -36,7 +36,7 @@ describe("a replica started with different settings from its group", () => {
       { replication: "semi-synchronous", acknowledgements: 2 },
     ],
   ])("halts and reports both settings: %s", (_, options, other) => {
-    const { group, primary, first } = begun(options)
+    const { group, primary, first } = startGroup(options)
     restart(group, first, other)
     group.advance(1200)
     const [halted, ...others] = haltedOf(group)
@@ -50,7 +50,7 @@ describe("a replica started with different settings from its group", () => {
   })
 
   it("halts if it is in the minority after a full restart", () => {
-    const { group, primary, first, second } = begun(SYNCHRONOUS)
+    const { group, primary, first, second } = startGroup(SYNCHRONOUS)
     for (const name of group.names) group.stop(name)
     group.start(primary)
     group.start(first, { mode: primaryBackup(ASYNCHRONOUS) })
@@ -64,7 +64,7 @@ describe("a replica started with different settings from its group", () => {
   })
 
   it("keeps running if the difference affects only itself", () => {
-    const { group, first } = begun(SYNCHRONOUS)
+    const { group, first } = startGroup(SYNCHRONOUS)
     restart(group, first, { ...SYNCHRONOUS, inSyncMin: 2, timing: { backupTimeoutMs: 700 } })
     group.advance(5000)
     expect(haltedOf(group)).toEqual([])
@@ -72,8 +72,8 @@ describe("a replica started with different settings from its group", () => {
   })
 
   it("ignores a peer report sent under another replica's name", () => {
-    const { group, primary, first, second } = begun(SYNCHRONOUS)
-    const report = group.seen.told
+    const { group, primary, first, second } = startGroup(SYNCHRONOUS)
+    const report = group.seen.peerMessages
       .filter(({ from }) => from === primary)
       .flatMap(({ bytes }) => {
         try {

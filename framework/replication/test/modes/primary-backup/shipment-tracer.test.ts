@@ -9,7 +9,7 @@ const TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 const NONE = ReplicaId("none")
 
 /** Starts an in-sync group with its notices cleared, and records the shipment events of traced commands. */
-function begun(mode: ReplicationMode) {
+function startGroup(mode: ReplicationMode) {
   const told: Array<string> = []
   const shipments: ShipmentObserver = {
     recorded: ({ position }) => ({
@@ -30,7 +30,7 @@ function begun(mode: ReplicationMode) {
 
 describe("a record of a traced command", () => {
   it("is reported once per backup when it is first sent, and when the backup holds it", () => {
-    const { group, told, first, second } = begun(synchronous)
+    const { group, told, first, second } = startGroup(synchronous)
     expect(told).toEqual([])
     group.client.trace = TRACE
     group.call("add", "a", 1)
@@ -43,7 +43,7 @@ describe("a record of a traced command", () => {
   })
 
   it("is reported once even if it is lost and resent", () => {
-    const { group, told, first, second } = begun(asynchronous)
+    const { group, told, first, second } = startGroup(asynchronous)
     group.client.trace = TRACE
     group.network.cut.add(first)
     group.call("add", "a", 1)
@@ -56,7 +56,7 @@ describe("a record of a traced command", () => {
   })
 
   it("ends its span when the backup falls out of sync, and is not reported again on catch-up", () => {
-    const { group, told, first } = begun(synchronous)
+    const { group, told, first } = startGroup(synchronous)
     group.client.trace = TRACE
     group.network.cut.add(first)
     group.call("add", "a", 1)
@@ -72,7 +72,7 @@ describe("a record of a traced command", () => {
   })
 
   it("ends its span when the backup restarts", () => {
-    const { group, told, first } = begun(asynchronous)
+    const { group, told, first } = startGroup(asynchronous)
     group.client.trace = TRACE
     group.network.cut.add(first)
     group.call("add", "a", 1)
@@ -89,7 +89,7 @@ describe("a record of a traced command", () => {
   })
 
   it("ends its spans when the primary is deposed", () => {
-    const { group, told, primary, first, second } = begun(synchronous)
+    const { group, told, primary, first, second } = startGroup(synchronous)
     group.client.trace = TRACE
     group.network.partition([
       [primary, "c"],
@@ -106,12 +106,12 @@ describe("a record of a traced command", () => {
 
 describe("a backup that does not read", () => {
   it("is sent only a few MB per second, so that the servers do not disconnect it", () => {
-    const { group, first } = begun(asynchronous)
+    const { group, first } = startGroup(asynchronous)
     group.network.isLost = (to) => to === first
     for (let i = 0; i < 12; i++) group.call("add", "a", "x".repeat(400_000)) // each call adds 400 kB of state
-    group.seen.told.length = 0
+    group.seen.peerMessages.length = 0
     group.advance(4000)
-    const sentBytes = group.seen.told.reduce(
+    const sentBytes = group.seen.peerMessages.reduce(
       (sum, { to, bytes }) => sum + (to === first ? bytes.length : 0),
       0,
     )
@@ -125,7 +125,7 @@ describe("a backup that does not read", () => {
 
 describe("a primary's operator notices", () => {
   it("report that it serves, and how long the previous primary was silent", () => {
-    const { group, primary } = begun(synchronous)
+    const { group, primary } = startGroup(synchronous)
     group.stop(primary)
     group.advance(3000)
     const serves = group.seen.notices.filter(({ notice }) => notice.event === "serves")
@@ -148,7 +148,7 @@ describe("a primary's operator notices", () => {
   })
 
   it("are not repeated for terms replayed after a restart", () => {
-    const { group, primary, first } = begun(synchronous)
+    const { group, primary, first } = startGroup(synchronous)
     group.tell(primary, { _tag: "HandOver", to: first })
     group.advance(1000)
     const before = group.seen.terms.filter(({ report }) => report.isPrimary).length
@@ -162,7 +162,7 @@ describe("a primary's operator notices", () => {
   })
 
   it("report which replicas leave the in-sync set and why, and which rejoin", () => {
-    const { group, primary, first, second } = begun(asynchronous)
+    const { group, primary, first, second } = startGroup(asynchronous)
     const changes = () =>
       group.seen.notices.splice(0).map(({ from, notice }) => {
         if (notice.event === "serves") return `${from} serves: ${notice.cause}`

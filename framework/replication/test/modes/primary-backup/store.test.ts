@@ -53,7 +53,7 @@ function opened(options: Partial<ReplicaOptions> = {}) {
     reads++
     return rows.get(wanted)
   }
-  const ledger = new ReplicaStore({
+  const store = new ReplicaStore({
     group: GroupName("g"),
     partition: Partition(0),
     logId: "log",
@@ -67,21 +67,21 @@ function opened(options: Partial<ReplicaOptions> = {}) {
   })
   let position = 0
   return {
-    ledger,
+    store,
     reads: () => reads,
     /** Commits a record of `count` commands that sets every actor's row to `bytes`. */
     commit: (count: number, bytes: Uint8Array) => {
       position++
       const record = recordOf(position, 1, count, bytes)
-      ledger.append([{ record, bytes: encodeRecord(record) }])
-      return [...ledger.commit(position)]
+      store.append([{ record, bytes: encodeRecord(record) }])
+      return [...store.commit(position)]
     },
     /** Takes and persists a checkpoint. */
     checkpoint: () => {
-      ledger.wantsCheckpoint = true
-      const changes = ledger.checkpoint(log, terms)
+      store.wantsCheckpoint = true
+      const changes = store.checkpoint(log, terms)
       for (const [row, bytes] of changes?.rows ?? []) if (bytes !== undefined) rows.set(row, bytes)
-      ledger.persisted(position)
+      store.persisted(position)
     },
   }
 }
@@ -93,141 +93,141 @@ describe("truncated records that are still in the journal", () => {
   }
 
   it("block the next checkpoint, so that a restart cannot replay them after it", () => {
-    const { ledger, commit } = opened()
+    const { store, commit } = opened()
     commit(1, Buffer.of(1))
-    ledger.append([written(2, 1)])
-    const { write } = ledger.truncate(1) as ReplicaOutput & { readonly _tag: "Journal" } // truncation writes to the journal
-    ledger.append([written(2, 2)])
-    for (const _ of ledger.commit(2)) void _
-    ledger.wantsCheckpoint = true
-    expect(ledger.checkpoint(log, terms)).toBeUndefined()
-    ledger.journaled(write)
-    expect(ledger.checkpoint(log, terms)).toMatchObject({ seq: 2 })
+    store.append([written(2, 1)])
+    const { write } = store.truncate(1) as ReplicaOutput & { readonly _tag: "Journal" } // truncation writes to the journal
+    store.append([written(2, 2)])
+    for (const _ of store.commit(2)) void _
+    store.wantsCheckpoint = true
+    expect(store.checkpoint(log, terms)).toBeUndefined()
+    store.journaled(write)
+    expect(store.checkpoint(log, terms)).toMatchObject({ seq: 2 })
   })
 
   it("are skipped on restore if their term is older than the previous record's", () => {
     const journal = [written(1, 1), written(2, 3), written(3, 2)].map(({ bytes }) => bytes)
-    const { ledger } = opened({ journal })
-    ledger.restore(undefined, terms)
-    expect([ledger.history.last, ledger.history.lastTerm]).toEqual([2, 3])
+    const { store } = opened({ journal })
+    store.restore(undefined, terms)
+    expect([store.history.last, store.history.lastTerm]).toEqual([2, 3])
   })
 })
 
 describe("a store checkpoint", () => {
   it("is taken incrementally, and ignores records committed after it started", () => {
     const [atOnce, inParts] = [opened(), opened({ checkpointRows: 1 })]
-    for (const { commit, ledger } of [atOnce, inParts]) {
+    for (const { commit, store } of [atOnce, inParts]) {
       commit(1, Buffer.of(1))
-      ledger.wantsCheckpoint = true
+      store.wantsCheckpoint = true
     }
-    const expected = atOnce.ledger.checkpoint(log, terms)
+    const expected = atOnce.store.checkpoint(log, terms)
     expect(expected?.rows.size).toBe(KEYS.length)
-    const { ledger, commit } = inParts
-    expect(ledger.checkpoint(log, terms)).toBeUndefined()
+    const { store, commit } = inParts
+    expect(store.checkpoint(log, terms)).toBeUndefined()
     for (let row = 1; row < KEYS.length; row++) {
-      expect([ledger.needsContinue(), ledger.needsContinue()]).toEqual([true, false])
+      expect([store.needsContinue(), store.needsContinue()]).toEqual([true, false])
       commit(1, Buffer.of(2))
-      expect(ledger.checkpoint(log, terms)).toBeUndefined()
-      ledger.continueCheckpoint()
+      expect(store.checkpoint(log, terms)).toBeUndefined()
+      store.continueCheckpoint()
     }
-    expect(ledger.checkpoint(log, terms)).toEqual(expected)
-    expect(ledger.needsContinue()).toBe(false)
-    ledger.persisted(1)
-    expect(ledger.row(a, "all")).toEqual(Buffer.of(2))
+    expect(store.checkpoint(log, terms)).toEqual(expected)
+    expect(store.needsContinue()).toBe(false)
+    store.persisted(1)
+    expect(store.row(a, "all")).toEqual(Buffer.of(2))
   })
 
   it("is completed by the time the next one is due", () => {
-    const { ledger, commit } = opened({ checkpointRows: 1, checkpointEveryBatches: 2 })
+    const { store, commit } = opened({ checkpointRows: 1, checkpointEveryBatches: 2 })
     commit(1, Buffer.of(1))
     commit(1, Buffer.of(1))
-    expect(ledger.checkpoint(log, terms)).toBeUndefined()
+    expect(store.checkpoint(log, terms)).toBeUndefined()
     commit(1, Buffer.of(2))
     commit(1, Buffer.of(2))
-    ledger.continueCheckpoint()
-    expect(ledger.checkpoint(log, terms)).toMatchObject({ seq: 2 })
+    store.continueCheckpoint()
+    expect(store.checkpoint(log, terms)).toMatchObject({ seq: 2 })
   })
 
   it("is completed when the state digest is read, and excludes later records", () => {
-    const { ledger, commit } = opened({ checkpointRows: 1 })
+    const { store, commit } = opened({ checkpointRows: 1 })
     const twin = opened()
-    for (const one of [twin, { ledger, commit }]) {
+    for (const one of [twin, { store, commit }]) {
       one.commit(1, Buffer.of(1))
-      one.ledger.wantsCheckpoint = true
+      one.store.wantsCheckpoint = true
     }
-    const expected = twin.ledger.checkpoint(log, terms)
-    expect(ledger.checkpoint(log, terms)).toBeUndefined()
+    const expected = twin.store.checkpoint(log, terms)
+    expect(store.checkpoint(log, terms)).toBeUndefined()
     commit(1, Buffer.of(2))
     twin.commit(1, Buffer.of(2))
-    expect(ledger.digest()).toBe(twin.ledger.digest())
-    expect(ledger.checkpoint(log, terms)).toEqual(expected)
+    expect(store.digest()).toBe(twin.store.digest())
+    expect(store.checkpoint(log, terms)).toEqual(expected)
   })
 
   it("counts as persisted when an earlier attempt at the same position is", () => {
-    const { ledger, commit } = opened({ checkpointRows: 1 })
+    const { store, commit } = opened({ checkpointRows: 1 })
     commit(1, Buffer.of(1))
-    ledger.wantsCheckpoint = true
-    expect(ledger.checkpoint(log, terms)).toBeUndefined()
-    ledger.persisted(1)
-    expect(ledger.checkpoint(log, terms)).toMatchObject({ seq: 1 })
-    expect(ledger.lastCheckpoint.position).toBe(1)
+    store.wantsCheckpoint = true
+    expect(store.checkpoint(log, terms)).toBeUndefined()
+    store.persisted(1)
+    expect(store.checkpoint(log, terms)).toMatchObject({ seq: 1 })
+    expect(store.lastCheckpoint.position).toBe(1)
   })
 
   it("counts as persisted even if later ones were taken while the disk was slow", () => {
-    const { ledger, commit } = opened()
+    const { store, commit } = opened()
     for (const position of [1, 2, 3]) {
       commit(1, Buffer.of(position))
-      ledger.wantsCheckpoint = true
-      expect(ledger.checkpoint(log, terms)).toMatchObject({ seq: position })
-      for (let tick = 0; tick < 40; tick++) ledger.tick()
+      store.wantsCheckpoint = true
+      expect(store.checkpoint(log, terms)).toMatchObject({ seq: position })
+      for (let tick = 0; tick < 40; tick++) store.tick()
     }
-    expect(ledger.persisted(1)).toEqual([{ _tag: "Trim", below: 1 }])
-    expect(ledger.lastCheckpoint.position).toBe(1)
-    expect(ledger.row(a, "all")).toEqual(Buffer.of(3))
-    expect(ledger.persisted(3)).toEqual([{ _tag: "Trim", below: 2 }])
-    expect(ledger.persisted(2)).toEqual([])
-    expect(ledger.lastCheckpoint.position).toBe(3)
-    expect(ledger.history.first).toBe(2)
+    expect(store.persisted(1)).toEqual([{ _tag: "Trim", below: 1 }])
+    expect(store.lastCheckpoint.position).toBe(1)
+    expect(store.row(a, "all")).toEqual(Buffer.of(3))
+    expect(store.persisted(3)).toEqual([{ _tag: "Trim", below: 2 }])
+    expect(store.persisted(2)).toEqual([])
+    expect(store.lastCheckpoint.position).toBe(3)
+    expect(store.history.first).toBe(2)
   })
 })
 
 describe("a replica store", () => {
   it("takes a checkpoint after 250,000 commands, however few records hold them", () => {
-    const { ledger, commit } = opened()
+    const { store, commit } = opened()
     commit(249_999, Buffer.of(1))
-    expect(ledger.checkpoint(log, terms)).toBeUndefined()
+    expect(store.checkpoint(log, terms)).toBeUndefined()
     commit(1, Buffer.of(2))
-    expect(ledger.checkpoint(log, terms)).toMatchObject({ seq: 2 })
+    expect(store.checkpoint(log, terms)).toMatchObject({ seq: 2 })
     commit(1, Buffer.of(3))
-    ledger.persisted(2)
-    expect(ledger.checkpoint(log, terms)).toBeUndefined()
+    store.persisted(2)
+    expect(store.checkpoint(log, terms)).toBeUndefined()
   })
 
   it("keeps only the encoded bytes of a committed record, for shipping", () => {
-    const { ledger, commit } = opened()
+    const { store, commit } = opened()
     expect(commit(1, Buffer.of(1))).toMatchObject([{ record: { position: 1 } }])
-    expect(ledger.history.at(1)).toBeUndefined()
-    expect(ledger.history.from(1, 1000)).toHaveLength(1)
+    expect(store.history.at(1)).toBeUndefined()
+    expect(store.history.from(1, 1000)).toHaveLength(1)
   })
 
   it("does not retain the message buffer that a row arrived in", () => {
-    const { ledger, commit, checkpoint } = opened()
+    const { store, commit, checkpoint } = opened()
     const message = Buffer.alloc(1_000_000, 7)
     commit(1, message.subarray(10, 20))
     checkpoint()
-    const row = ledger.row(a, "all")
+    const row = store.row(a, "all")
     expect(row).toEqual(Buffer.alloc(10, 7))
     expect(row?.buffer.byteLength).toBeLessThan(100)
   })
 
   it("returns the latest row, and reads the disk only if it is not cached", () => {
-    const { ledger, commit, checkpoint, reads } = opened({ actorBytesMax: 10_000 })
+    const { store, commit, checkpoint, reads } = opened({ actorBytesMax: 10_000 })
     for (const value of [1, 2, 3]) {
       commit(1, Buffer.of(value))
       checkpoint()
-      for (const id of [a, b, a, b]) expect(ledger.row(id, "all")).toEqual(Buffer.of(value))
+      for (const id of [a, b, a, b]) expect(store.row(id, "all")).toEqual(Buffer.of(value))
     }
     expect(reads()).toBe(0)
-    const { ledger: without, ...other } = opened({ actorBytesMax: 0 })
+    const { store: without, ...other } = opened({ actorBytesMax: 0 })
     other.commit(1, Buffer.of(1))
     other.checkpoint()
     for (const id of [a, b, a, b]) expect(without.row(id, "all")).toEqual(Buffer.of(1))

@@ -21,18 +21,18 @@ function built(name: string, version = 1): Build {
 const [A, B] = [built("A"), built("B")]
 
 /** A log written by the test, with the tracker that reads it. */
-class Told {
+class TestLog {
   readonly stated = new ActiveBuildTracker(2, roster)
   seq = 0
 
-  say(envelope: object): this {
+  append(envelope: object): this {
     const source = "replica" in envelope ? `replica.${String(envelope.replica)}` : "client.c"
     this.stated.read(++this.seq, BigInt(this.seq), envelope as Envelope, source)
     return this
   }
 
   runs(replica: ReplicaId, build: Build, more: object = {}): this {
-    return this.say({
+    return this.append({
       _tag: "Runs",
       replica,
       build,
@@ -44,14 +44,14 @@ class Told {
   }
 
   call(): this {
-    return this.say({ _tag: "Opening" })
+    return this.append({ _tag: "Opening" })
   }
 
   /** Appends the replicas' durable attestations of the checkpoint at `seq`. */
   hold(seq: number, ...replicas: ReadonlyArray<ReplicaId>): this {
     const [chain, state] = [digest(Buffer.from("chain")), digest(Buffer.from(`state ${seq}`))]
     for (const replica of replicas)
-      this.say({ _tag: "Attestation", replica, epoch: Epoch(1), seq, chain, state, durable: true })
+      this.append({ _tag: "Attestation", replica, epoch: Epoch(1), seq, chain, state, durable: true })
     return this
   }
 
@@ -61,14 +61,14 @@ class Told {
 }
 
 /** All replicas run build A and may reply immediately. */
-function settled(): Told {
-  const log = new Told().runs(r0, A).runs(r1, A).runs(r2, A)
+function settled(): TestLog {
+  const log = new TestLog().runs(r0, A).runs(r1, A).runs(r2, A)
   return log.hold(3, r0, r1)
 }
 
 describe("the active build", () => {
   it("is set once all voters run it and each has seen the others' announcements", () => {
-    const log = new Told().runs(r0, A, { knowsAll: false }).runs(r1, A).runs(r2, A)
+    const log = new TestLog().runs(r0, A, { knowsAll: false }).runs(r1, A).runs(r2, A)
     expect(log.build).toBeUndefined()
     expect(log.runs(r0, A).stated.statement).toMatchObject({ build: A, since: 0, at: 4 })
   })
@@ -98,7 +98,7 @@ describe("the active build", () => {
 
   it("never changes to a build with an earlier class version", () => {
     const later = built("later", 2)
-    const log = new Told().runs(r0, later).runs(r1, later).runs(r2, later).hold(3, r0, r1)
+    const log = new TestLog().runs(r0, later).runs(r1, later).runs(r2, later).hold(3, r0, r1)
     log.runs(r0, A).hold(log.seq, r1, r2).runs(r1, A).runs(r2, A)
     expect(log.build).toBe(later.digest)
   })
@@ -167,7 +167,7 @@ it("a tracker restored from a checkpoint matches one that read the whole log", (
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 60 }), fc.nat(60), (steps, cut) => {
       const log = settled()
-      const late = new Told()
+      const late = new TestLog()
       for (const [i, next] of steps.entries()) {
         if (i === cut % steps.length) {
           late.stated.restore(log.stated.encode() ?? Buffer.alloc(0), roster)

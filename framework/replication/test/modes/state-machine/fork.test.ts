@@ -28,7 +28,7 @@ function world(): Cluster {
 }
 
 /** Ticks a replica and returns its peer report. */
-function told(w: Cluster, name: ReplicaId): Uint8Array {
+function reportOf(w: Cluster, name: ReplicaId): Uint8Array {
   const output = w
     .replica(name)
     .step({ _tag: "Tick" }, at(1))
@@ -37,7 +37,7 @@ function told(w: Cluster, name: ReplicaId): Uint8Array {
   return output.bytes
 }
 
-function hear(w: Cluster, from: ReplicaId, bytes: Uint8Array): void {
+function deliver(w: Cluster, from: ReplicaId, bytes: Uint8Array): void {
   w.step(r0, { _tag: "Peer", from, bytes })
 }
 
@@ -50,24 +50,24 @@ function forged(bytes: Uint8Array): Uint8Array {
 describe("a log fork", () => {
   it("is not reported while all replicas read the same log", () => {
     const w = world()
-    for (const peer of [r1, r2]) hear(w, peer, told(w, peer))
+    for (const peer of [r1, r2]) deliver(w, peer, reportOf(w, peer))
     expect(w.seen.halts).toEqual([])
   })
 
   it("makes a replica rejoin when f+1 peers contradict it", () => {
     const w = world()
-    hear(w, r1, forged(told(w, r1)))
+    deliver(w, r1, forged(reportOf(w, r1)))
     expect(w.seen.halts).toEqual([])
-    hear(w, r2, forged(told(w, r2)))
+    deliver(w, r2, forged(reportOf(w, r2)))
     expect(w.seen.halts.map(({ report }) => report.reason)).toEqual(["log-forked"])
     expect(w.seen.halts[0]?.report.detail).toMatch(/r1 \(at 3\), r2 \(at 3\)/)
   })
 
   it("is not inferred from one peer's repeated reports, as that peer may be faulty", () => {
     const w = world()
-    const lie = forged(told(w, r1))
-    for (let i = 0; i < 5; i++) hear(w, r1, lie)
-    hear(w, r2, told(w, r2))
+    const lie = forged(reportOf(w, r1))
+    for (let i = 0; i < 5; i++) deliver(w, r1, lie)
+    deliver(w, r2, reportOf(w, r2))
     expect(w.seen.halts).toEqual([])
   })
 
@@ -75,7 +75,7 @@ describe("a log fork", () => {
     const w = world()
     w.client.issue("add", "a", 1)
     w.run([r1, r2])
-    for (const peer of [r1, r2]) hear(w, peer, forged(told(w, peer)))
+    for (const peer of [r1, r2]) deliver(w, peer, forged(reportOf(w, peer)))
     expect(w.seen.halts).toEqual([])
     w.read(r0)
     expect(w.seen.halts.map(({ report }) => report.reason)).toEqual(["log-forked"])
@@ -84,8 +84,8 @@ describe("a log fork", () => {
 
   it("is reported to a peer on the other branch once per broadcast interval, as reports may be lost", () => {
     const w = world()
-    const other = forged(told(w, r1))
-    told(w, r0)
+    const other = forged(reportOf(w, r1))
+    reportOf(w, r0)
     const answers = (): number =>
       w
         .replica(r0)
@@ -101,12 +101,12 @@ describe("a log fork", () => {
 
   it("is not inferred from reports that are under a false name, from unknown senders, or malformed", () => {
     const w = world()
-    const lie = forged(told(w, r1))
-    hear(w, r2, lie)
-    hear(w, r0, lie)
-    hear(w, ReplicaId("mallory"), lie)
-    hear(w, r1, Buffer.from("nonsense"))
-    hear(w, r1, lie)
+    const lie = forged(reportOf(w, r1))
+    deliver(w, r2, lie)
+    deliver(w, r0, lie)
+    deliver(w, ReplicaId("mallory"), lie)
+    deliver(w, r1, Buffer.from("nonsense"))
+    deliver(w, r1, lie)
     expect(w.seen.halts).toEqual([])
     expect(w.replica(r0).status.malformed).toBe(4)
   })

@@ -83,15 +83,19 @@ function report(protocol: ReplicaProtocol, from: ReplicaId, seq: number): Readon
     setting: "state-machine",
     votersMin: 2,
   }
-  return hear(protocol, from, encodePeerReport(said))
+  return deliver(protocol, from, encodePeerReport(said))
 }
 
-function hear(protocol: ReplicaProtocol, from: ReplicaId, bytes: Uint8Array): ReadonlyArray<ReplicaOutput> {
+function deliver(
+  protocol: ReplicaProtocol,
+  from: ReplicaId,
+  bytes: Uint8Array,
+): ReadonlyArray<ReplicaOutput> {
   return protocol.step({ _tag: "Peer", from, bytes })
 }
 
 /** Ticks a replica and returns its peer report. */
-function told(protocol: ReplicaProtocol): Uint8Array {
+function reportOf(protocol: ReplicaProtocol): Uint8Array {
   const ticks = Array.from({ length: 11 }, () => protocol.step({ _tag: "Tick" }, at(1)))
   const tell = ticks.flat().find((output) => output._tag === "SendToPeer")
   if (tell === undefined) throw new Error("it told its peers nothing")
@@ -176,8 +180,8 @@ describe("a replica whose log was rewritten", () => {
   })
 
   it("reports being on probation, for operators who rely on its vote", () => {
-    expect(decodePeerReport(told(replica("open"))).onProbation).toBe(true)
-    expect(decodePeerReport(told(replica("passed"))).onProbation).toBe(false)
+    expect(decodePeerReport(reportOf(replica("open"))).onProbation).toBe(true)
+    expect(decodePeerReport(reportOf(replica("passed"))).onProbation).toBe(false)
   })
 
   it("halts permanently the second time, during or after probation", () => {
@@ -200,7 +204,7 @@ describe("replicas that executed entries which the log lost", () => {
     show(a, old.slice(0, 9))
     show(b, old)
     show(c, old.slice(0, 7)) // lags behind
-    const before = told(b) // delayed in transit
+    const before = reportOf(b) // delayed in transit
     const heard: Array<ReplicaOutput> = []
     // Two servers show the new log to r0, which halts.
     for (let i = 0; i < 2; i++) {
@@ -209,7 +213,7 @@ describe("replicas that executed entries which the log lost", () => {
     }
     expect(a.status.halted?.reason).toBe("log-rewritten")
     show(c, next.slice(7))
-    heard.push(...hear(a, r1, before), ...hear(a, r2, told(c)))
+    heard.push(...deliver(a, r1, before), ...deliver(a, r2, reportOf(c)))
     expect(heard).toEqual([])
     // r1 also detects the change and halts.
     for (let i = 0; i < 2; i++) {
@@ -217,7 +221,7 @@ describe("replicas that executed entries which the log lost", () => {
       show(b, next.slice(9))
     }
     expect(b.status.halted?.reason).toBe("log-rewritten")
-    heard.push(...hear(b, r2, told(c)))
+    heard.push(...deliver(b, r2, reportOf(c)))
     expect(heard).toEqual([])
   })
 
@@ -233,7 +237,7 @@ describe("replicas that executed entries which the log lost", () => {
     const last = w.log.entries.at(-1)
     if (last === undefined) throw new Error("the log is empty")
     w.step(r1, { _tag: "Entries", entries: [{ ...last, timeNs: last.timeNs + 1n }] })
-    const [from0, from1] = [told(w.replica(r0)), told(w.replica(r1))]
+    const [from0, from1] = [reportOf(w.replica(r0)), reportOf(w.replica(r1))]
     w.step(r0, { _tag: "Peer", from: r1, bytes: from1 })
     w.step(r1, { _tag: "Peer", from: r0, bytes: from0 })
     expect(w.seen.halts.map(({ does, report: { reason } }) => `${does} ${reason}`)).toEqual([

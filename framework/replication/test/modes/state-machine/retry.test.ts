@@ -45,7 +45,7 @@ function readAll(w: Cluster, names = w.names): void {
   for (const name of names) w.read(name)
 }
 
-function hear(w: Cluster, messages: ReadonlyArray<Cluster["network"]["toClient"][number]>): void {
+function deliver(w: Cluster, messages: ReadonlyArray<Cluster["network"]["toClient"][number]>): void {
   w.network.toClient.push(...messages)
   while (w.network.toClient.length > 0) w.vote()
 }
@@ -57,7 +57,7 @@ function hear(w: Cluster, messages: ReadonlyArray<Cluster["network"]["toClient"]
 function callWithoutBytes(w: Cluster): Call {
   const call = w.client.issue("text", "a", 100_000)
   execute(w)
-  hear(
+  deliver(
     w,
     w.network.toClient.splice(0).filter(({ bytes }) => bytes.length < 10_000),
   )
@@ -82,7 +82,7 @@ describe("a retry", () => {
     for (let i = 0; i < FORGETFUL.answersMax + 20; i++) {
       w.client.issue("get", "a")
       execute(w)
-      hear(w, [])
+      deliver(w, [])
       w.network.toReplica.length = 0
     }
     w.tick(1001)
@@ -113,7 +113,7 @@ describe("a retry", () => {
     w.tick(1001)
     expect(call.error).toBeInstanceOf(NoQuorum)
     w.network.toReplica.length = 0
-    hear(w, late)
+    deliver(w, late)
     // The next call tells the replicas that the first one is settled.
     const next = w.client.issue("add", "a", 1)
     w.run()
@@ -166,7 +166,7 @@ describe("a retry", () => {
     w.tick(1001)
     for (const call of calls) expect(call.error).toBeInstanceOf(NoQuorum)
     w.network.toReplica.length = 0
-    hear(w, late)
+    deliver(w, late)
     // At most the first call is executed. The second call's caller may already have issued it again.
     w.client.retry(calls[0])
     expect(w.client.retry(calls[1]).error).toBeInstanceOf(SessionExpired)
@@ -184,7 +184,7 @@ describe("a retry", () => {
     const late = w.network.toClient.splice(0)
     w.tick(1001)
     w.network.toReplica.length = 0
-    hear(w, late)
+    deliver(w, late)
     const again = w.client.retry(call)
     w.tick(20) // before the new session is open
     w.run()
@@ -220,7 +220,7 @@ describe("a session opening", () => {
       for (const message of w.network.toClient.splice(0)) due.push({ at: w.nowMs + 1200, message })
       const arrived = due.filter(({ at }) => at <= w.nowMs)
       due.splice(0, arrived.length)
-      hear(
+      deliver(
         w,
         arrived.map(({ message }) => message),
       )

@@ -28,7 +28,7 @@ const schema = { number: 0, versions: new Map() }
 const CHAIN = digest("chain")
 
 /** One peer's checkpoints, in memory. */
-class Shelves implements TransferSource {
+class MemoryCheckpoints implements TransferSource {
   readonly #checkpoints = new Map<number, ReadonlyMap<number, ReadonlyMap<string, Uint8Array>>>()
 
   add(seq: number, rows: ReadonlyMap<string, Uint8Array>): this {
@@ -139,7 +139,7 @@ class Fetching {
 
 describe("a replica that fetches a checkpoint", () => {
   const rows = rowsOf(500, "row")
-  const library = new Shelves().add(7, rows)
+  const library = new MemoryCheckpoints().add(7, rows)
 
   it("gets all rows from a peer, once f+1 replicas attest the checkpoint", () => {
     const fetching = new Fetching(new Map([[r0, library]]))
@@ -165,7 +165,7 @@ describe("a replica that fetches a checkpoint", () => {
 
   it("gets a row larger than a message in pieces, and resumes after a partial reply", () => {
     const large = new Map([...rows, ["actor\0T\0large", Buffer.alloc(9_000_000, "x")]])
-    const holder = new Shelves().add(7, large)
+    const holder = new MemoryCheckpoints().add(7, large)
     let pieces = 0
     const fetching = new Fetching(new Map([[r0, holder]]), (_, answer) => {
       if (answer._tag === "Piece" && answer.parts > 1) pieces++
@@ -178,7 +178,7 @@ describe("a replica that fetches a checkpoint", () => {
   })
 
   it("tries another peer if one is missing the checkpoint, is silent, or sends wrong data", () => {
-    const forged = new Shelves().add(7, rowsOf(500, "forged"))
+    const forged = new MemoryCheckpoints().add(7, rowsOf(500, "forged"))
     const damaging = (from: ReplicaId, answer: TransferReply): ReadonlyArray<TransferReply> =>
       from === r0 && answer._tag === "Piece"
         ? [{ ...answer, bytes: Buffer.from(answer.bytes).fill(1) }]
@@ -188,7 +188,7 @@ describe("a replica that fetches a checkpoint", () => {
     const silent = (from: ReplicaId, answer: TransferReply): ReadonlyArray<TransferReply> =>
       from === r0 && answer._tag === "Piece" ? [] : [answer]
     for (const [peer, distort] of [
-      [new Shelves(), undefined],
+      [new MemoryCheckpoints(), undefined],
       [forged, undefined],
       [library, damaging],
       [library, garbage],
@@ -206,7 +206,7 @@ describe("a replica that fetches a checkpoint", () => {
 
   it("reuses fetched buckets when it switches to a newer checkpoint", () => {
     const changed = new Map([...rows, ["actor\0T\0new", Buffer.from("new")]])
-    const both = new Shelves().add(7, rows).add(9, changed)
+    const both = new MemoryCheckpoints().add(7, rows).add(9, changed)
     let dropped = 0
     const fetching = new Fetching(new Map([[r0, both]]), (_, answer) =>
       answer._tag === "Piece" && answer.seq === 7 && ++dropped > 400 ? [] : [answer],
@@ -226,7 +226,7 @@ describe("a replica that fetches a checkpoint", () => {
     fetching.transfer.attached(20, roster, undefined)
     expect(fetching.run(20)).toBeUndefined()
     // A later attested checkpoint is used even though too few replicas have persisted it yet.
-    const later = new Shelves().add(25, rows)
+    const later = new MemoryCheckpoints().add(25, rows)
     const again = new Fetching(new Map([[r0, later]]))
     again.transfer.attached(20, roster, undefined)
     again.transfer.read(attested(library, 7, [r0, r1]))

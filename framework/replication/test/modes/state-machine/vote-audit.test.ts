@@ -46,22 +46,22 @@ describe("a late vote", () => {
   ] as const)("%s", (_, says, isMatch) => {
     const ballot = new Ballot({ needed: 2, replicas, count: 1 })
     for (const replica of [r0, r1]) ballot.add(vote(replica, "right"))
-    const verdicts = new VoteAudit()
-    verdicts.decided({ number: 1, ballot }, ballot.decision, 0)
-    const told = verdicts.late(vote(r2, says))
+    const audit = new VoteAudit()
+    audit.decided({ number: 1, ballot }, ballot.decision, 0)
+    const told = audit.late(vote(r2, says))
     expect(told[0]).toMatchObject({ _tag: "Late", replica: r2, seq: 7, isMatch })
     expect(told.length).toBe(isMatch ? 1 : 2)
-    expect(verdicts.counts.dissents.size).toBe(isMatch ? 0 : 1)
+    expect(audit.counts.dissents.size).toBe(isMatch ? 0 : 1)
   })
 
   it("is not awaited once the retained decisions exceed a byte limit", () => {
     const large = "x".repeat(500_000)
-    const verdicts = new VoteAudit()
+    const audit = new VoteAudit()
     for (let number = 0; number < 100; number++) {
       const ballot = new Ballot({ needed: 2, replicas, count: 1 })
       for (const replica of [r0, r1]) ballot.add(vote(replica, large, number))
-      verdicts.decided({ number, ballot }, ballot.decision, 0)
+      audit.decided({ number, ballot }, ballot.decision, 0)
     }
-    expect([0, 50, 99].map((number) => verdicts.late(vote(r2, large, number)).length)).toEqual([0, 0, 1])
+    expect([0, 50, 99].map((number) => audit.late(vote(r2, large, number)).length)).toEqual([0, 0, 1])
   })
 })
