@@ -142,7 +142,7 @@ const FAULTS: ReadonlyArray<readonly [what: string, fault: () => unknown, said: 
 describe.each(["guarded", "checked"] as const)(
   "in %s mode, an actor whose migration fails",
   (determinism) => {
-    it.each(MISDEEDS)("because it %s is frozen, with the reason", (_, misdeed, said) => {
+    it.each(FAULTS)("because it %s is frozen, with the reason", (_, fault, said) => {
       const Account = accountV3(failing(fault))
       const stage = restored(determinism, Account, depositedV1(5, 7))
       const detail = refused(stage.callKey(Account, "alice", "deposit", 1n))
@@ -155,7 +155,7 @@ describe.each(["guarded", "checked"] as const)(
       expect(stage.actors.takeUncaught()).toMatchObject([{ target: "bank/Account/migrations", seq: 1 }])
     })
 
-    it.each(MISDEEDS)("because it %s keeps its row for a corrected build", (_, misdeed) => {
+    it.each(FAULTS)("because it %s keeps its row for a corrected build", (_, fault) => {
       const rows = depositedV1(5, 7)
       const Account = accountV3(failing(fault))
       const stage = restored(determinism, Account, rows)

@@ -82,7 +82,7 @@ const errors: ReadonlyArray<readonly [string, LockstepError, Effect, ReadonlyArr
     "unknown",
     [
       /^bank\/Account\.deposit: the client's session was evicted/,
-      /unknown whether it was executed/,
+      /unknown whether the command was executed/,
       /Check the actor's state/,
     ],
   ],
