@@ -1,4 +1,10 @@
-import { type ActorDefinition, actorFromState, encodedStateOf } from "@lockstep/actor"
+import {
+  type ActorClass,
+  type ActorDefinition,
+  actorFromState,
+  defineActor,
+  encodedStateOf,
+} from "@lockstep/actor"
 import { ActorError, decode, encode, encodeState, Unsupported } from "@lockstep/core"
 import { callAtomically } from "./atomically.ts"
 import type { SequentialModel } from "./linearizability.ts"
@@ -7,20 +13,33 @@ import type { SequentialModel } from "./linearizability.ts"
  * Builds a sequential model from a replicated class, for {@link checkLinearizability}. The class is its own
  * specification: a result is valid if the class returns it when called by one caller at a time.
  *
+ * In the history, each `input` is `[method, ...arguments]`, and each `output` is `{ returned: value }` or
+ * `{ threw: code }`. Throws DefinitionError if the class is not an actor class.
+ *
  * Model states are the actor's canonical bytes as a string. Only use the model for methods that do not take
  * the context, because a history does not record context values.
  *
  * @example
  * ```ts
- * import { checkLinearizability, classModel, type Operation } from "lockstep/testing"
+ * import { Command, Replicated, stateMachine } from "lockstep"
+ * import { checkLinearizability, classModel } from "lockstep/testing"
  *
- * declare const definition: Parameters<typeof classModel>[0]
- * declare const history: ReadonlyArray<Operation>
+ * @Replicated({ name: "Counter", version: 1, mode: stateMachine({ faults: 1, faultModel: "crash" }) })
+ * class Counter {
+ *   value = 0
  *
- * const verdict = checkLinearizability(history, classModel(definition))
+ *   @Command()
+ *   add(amount: number): number {
+ *     return (this.value += amount)
+ *   }
+ * }
+ *
+ * const history = [{ client: "c1", key: "a", call: 0, return: 5, input: ["add", 2], output: { returned: 2 } }]
+ * console.log(checkLinearizability(history, classModel(Counter))._tag) // "Linearizable"
  * ```
  */
-export function classModel(definition: ActorDefinition): SequentialModel<string> {
+export function classModel(actorClass: ActorClass | ActorDefinition): SequentialModel<string> {
+  const definition = typeof actorClass === "function" ? defineActor(actorClass) : actorClass
   return {
     initial: () => stateTextOf(new definition.actorClass()),
     step(state, input, output) {
