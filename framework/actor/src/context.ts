@@ -3,7 +3,8 @@ import { callerNameOf, type CallerIdentityMode } from "./access.ts"
 
 /**
  * Gives a command the time, randomness and its caller's identity. In a state machine all values derive from
- * the log, so they are the same on every replica.
+ * the log, so they are the same on every replica. A method receives the context by declaring it as its last
+ * parameter, named `context` or `ctx`. Callers do not pass it.
  */
 export interface ActorContext {
   /**

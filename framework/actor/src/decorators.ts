@@ -4,6 +4,7 @@ import type { StandardSchemaV1 } from "@standard-schema/spec"
 import type { Migrations } from "./migration.ts"
 import type { MergedParameters, WithoutContext } from "./signature.ts"
 
+/** Options for {@link Replicated}. */
 export interface ReplicatedOptions<ClassMode extends Mode = Mode> {
   /**
    * The actor type's name in logs and messages, such as `"bank/Account"`. Do not change it when you rename
@@ -12,26 +13,30 @@ export interface ReplicatedOptions<ClassMode extends Mode = Mode> {
   readonly name: string
   /** The version of the state's shape, starting at 1. */
   readonly version: number
-  /** The replication mode, which determines the failures that the actor survives. */
+  /**
+   * The replication mode, which determines the failures that the actor survives. Omit it only if the class
+   * declares `static readonly mode`.
+   */
   readonly mode: ClassMode
   /**
-   * Functions that upgrade stored state, keyed by source version: `1` converts version 1 to version 2. A
-   * stored actor is migrated only when a command needs it, so keep a migration as long as any checkpoint may
-   * contain its source version.
+   * {@link Migration} functions that upgrade stored state, keyed by source version: `1` converts version 1 to
+   * version 2. A stored actor is migrated only when a command needs it, so keep a migration as long as any
+   * checkpoint may contain its source version.
    */
   readonly migrations?: Migrations
   /**
-   * The effect of a failed command on the state. `"keep"` (default) keeps the changes made before the error.
-   * `"rollback"` undoes them. Effects outside the actor are never undone.
+   * The effect of a failed command on the state. `"keep"` keeps the changes made before the error.
+   * `"rollback"` undoes them. Effects outside the actor are never undone. Default: `"keep"`.
    */
   readonly onError?: "keep" | "rollback"
   /**
-   * The scope of idempotency keys in a signed group. `"per-caller"` (default): a key belongs to the caller
-   * that used it first. `"shared"`: any caller that repeats the call gets the first result.
+   * The scope of idempotency keys in a signed group. `"per-caller"`: a key belongs to the caller that used it
+   * first. `"shared"`: any caller that repeats the call gets the first result. Default: `"per-caller"`.
    */
   readonly idempotencyKeys?: "per-caller" | "shared"
 }
 
+/** Options for {@link Command} and {@link Query}. */
 export interface MethodOptions<
   Args extends ReadonlyArray<StandardSchemaV1> = ReadonlyArray<StandardSchemaV1>,
   Returns extends StandardSchemaV1 = StandardSchemaV1,

@@ -16,11 +16,20 @@ import { findPrivateField } from "./private-field.ts"
 import { unsendableTypeOf } from "./rehydrate.ts"
 import { encodedStateOf } from "./row.ts"
 
-/** A class is not a valid actor class. The message names the class and member, the problem, and the fix. */
+/**
+ * A class is not a valid actor class, or the group cannot host it. Thrown when the class is first hosted or
+ * called.
+ *
+ * Effect: Nothing was executed.
+ *
+ * Remedy: Change the class as the message says. It names the class and member, the problem, and the fix.
+ */
 export class DefinitionError extends Error {
   readonly _tag = "DefinitionError"
   override readonly name = "DefinitionError"
+  /** The name of the class. */
   readonly actorClass: string
+  /** The name of the field or method, if the problem concerns one. */
   readonly member: string | undefined
 
   constructor(problem: {

@@ -3,7 +3,16 @@ import { syncBuiltinESMExports } from "node:module"
 import os from "node:os"
 import timers from "node:timers"
 
-/** A command called an API whose result can differ between replicas, such as `Date.now` or `Math.random`. */
+/**
+ * A command called an API whose result can differ between replicas, such as `Date.now` or `Math.random`. The
+ * error is thrown inside the command. The caller receives an ActorError with the code `"Nondeterminism"`,
+ * even if the command catches it.
+ *
+ * Effect: The command fails. Its earlier changes are undone if the class has `onError: "rollback"`.
+ *
+ * Remedy: Take time and randomness from the ActorContext. Do I/O in the caller, and pass the result as an
+ * argument.
+ */
 export class Nondeterminism extends Error {
   readonly _tag = "Nondeterminism"
   override readonly name = "Nondeterminism"

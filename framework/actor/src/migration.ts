@@ -25,13 +25,17 @@ export interface ClassVersions {
 }
 
 /**
- * This build cannot read the stored actors: their class is missing, or their version is newer than the class
- * or older than its migrations. Nothing was executed and the checkpoint is unchanged. Start a build that can
- * read it.
+ * This build cannot read the stored actors: their class is missing, its fields changed without a new version,
+ * or their version is newer than the class or older than its migrations.
+ *
+ * Effect: Nothing was executed, and the checkpoint is unchanged.
+ *
+ * Remedy: Start a build that can read the checkpoint. The message says what to change.
  */
 export class WrongBuild extends Error {
   readonly _tag = "WrongBuild"
   override readonly name = "WrongBuild"
+  /** The actor type that cannot be read. */
   readonly type: string
 
   constructor(type: string, problem: string, remedy: string) {

@@ -17,6 +17,7 @@ export interface CommandId {
 
 /** One replica's reply to a command, as reported in an error. */
 export interface Testimony {
+  /** The replica that replied. */
   readonly replica: ReplicaId
   /** The log position at which the replica executed the command. */
   readonly seq: number
@@ -27,23 +28,32 @@ export interface Testimony {
 }
 
 /**
- * The base class of all errors that a call can fail with. `_tag` identifies the error, and `tookEffect` says
- * whether the command changed the actor.
+ * The base class of the errors with which a call is refused, fails or stays undecided. A call can also reject
+ * with DefinitionError, or with TypeError if its result does not match the method's `returns` schema; the
+ * command was then executed.
  */
 export abstract class LockstepError extends Error {
+  /** The name of the error's class, for `switch` statements and Effect's `catchTag`. */
   abstract readonly _tag: string
+  /** Whether the command changed the actor: `"yes"`, `"no"` or `"unknown"`. */
   abstract readonly tookEffect: Effect
 }
 
 /**
- * The call is invalid: the actor type or method is unknown, or an argument failed validation. Nothing was
- * executed. Fix the call.
+ * The call is invalid: the actor type or method is unknown, a key is malformed or was used for another call,
+ * or an argument failed validation.
+ *
+ * Effect: Nothing was executed.
+ *
+ * Remedy: Fix the call. Repeating it unchanged fails again.
  */
 export class InvalidArgument extends LockstepError {
   readonly _tag = "InvalidArgument"
   override readonly name = "InvalidArgument"
   readonly tookEffect = "no"
+  /** The actor or method that was called. */
   readonly target: string
+  /** The problem with the call. */
   readonly detail: string
 
   constructor(target: string, detail: string) {
@@ -53,12 +63,20 @@ export class InvalidArgument extends LockstepError {
   }
 }
 
-/** The caller is not in the method's `allow` list. Nothing was executed. */
+/**
+ * The caller is not in the method's `allow` list, or the group cannot identify its callers.
+ *
+ * Effect: Nothing was executed.
+ *
+ * Remedy: Connect with the key of a caller that the method allows.
+ */
 export class Forbidden extends LockstepError {
   readonly _tag = "Forbidden"
   override readonly name = "Forbidden"
   readonly tookEffect = "no"
+  /** The actor and method that were called. */
   readonly target: string
+  /** Why the caller was refused. */
   readonly detail: string
 
   constructor(target: string, detail: string) {
@@ -69,13 +87,18 @@ export class Forbidden extends LockstepError {
 }
 
 /**
- * A capacity limit was reached, or the log is not accepting entries. Nothing was executed. Back off, then
- * retry.
+ * A capacity limit was reached, the log is not accepting entries, or the client was closed.
+ *
+ * Effect: Nothing was executed.
+ *
+ * Remedy: Back off, then call again, or make fewer concurrent calls. If the log is full, truncate or enlarge
+ * it. If the client was closed, connect a new one.
  */
 export class Overloaded extends LockstepError {
   readonly _tag = "Overloaded"
   override readonly name = "Overloaded"
   readonly tookEffect = "no"
+  /** Which limit was reached. */
   readonly detail: string
 
   constructor(
@@ -96,13 +119,17 @@ export function clientClosedError(): Overloaded {
 }
 
 /**
- * Too few replicas are in sync for the class's mode to accept a write. Nothing was executed. Retry once more
- * replicas have recovered or been restarted.
+ * Too few replicas are in sync for the class's mode to accept a write.
+ *
+ * Effect: Nothing was executed.
+ *
+ * Remedy: Call again once more replicas have recovered or been restarted.
  */
 export class NotEnoughReplicas extends LockstepError {
   readonly _tag = "NotEnoughReplicas"
   override readonly name = "NotEnoughReplicas"
   readonly tookEffect = "no"
+  /** Which requirement is not met. */
   readonly detail: string
 
   constructor(detail: string) {
@@ -125,11 +152,15 @@ interface UndecidedDetails {
 }
 
 abstract class UndecidedError extends LockstepError {
+  /** The number of matching replies needed to decide the command. */
   readonly needed: number
+  /** The replies that arrived. */
   readonly testimonies: ReadonlyArray<Testimony>
   /** In modes with write quorums instead of votes: the replicas known to have stored the command. */
   declare readonly holders?: ReadonlyArray<ReplicaId>
+  /** Replicas that did not reply in time. */
   readonly missing: ReadonlyArray<ReplicaId>
+  /** Identifies the command for `client.retry`. Undefined if the command was never sent. */
   readonly command: CommandId | undefined
 
   constructor(undecided: UndecidedDetails, advice: string) {
@@ -145,9 +176,12 @@ abstract class UndecidedError extends LockstepError {
 /**
  * Too few replicas sent matching replies before the deadline; more may still recover.
  *
- * If `seq` is set, the command is in the log. It executes once, or not at all if its session was evicted
- * first, and only a quorum can tell which. Otherwise the command was never sent, because too few replicas
- * confirmed a session. In both cases, `client.retry(error)` settles the command without executing it twice.
+ * Effect: If `seq` is set, the command is in the log. It executes once, or not at all if its session was
+ * evicted first, and only a quorum can tell which. Otherwise the command was never sent, because too few
+ * replicas confirmed a session.
+ *
+ * Remedy: Call `client.retry(error)`, which settles the command without executing it twice. If the error
+ * persists, start the replicas in `missing`.
  */
 export class NoQuorum extends UndecidedError {
   readonly _tag = "NoQuorum"
@@ -170,7 +204,10 @@ export class NoQuorum extends UndecidedError {
 
 /**
  * The replicas' results differ so much that none can reach a quorum, so more than f replicas are faulty.
- * Alert an operator. `testimonies` lists each replica's reply.
+ *
+ * Effect: Unknown. Do not trust any of the results.
+ *
+ * Remedy: Alert an operator. `testimonies` lists each replica's reply.
  */
 export class Diverged extends UndecidedError {
   readonly _tag = "Diverged"
@@ -186,8 +223,12 @@ export class Diverged extends UndecidedError {
 }
 
 /**
- * The command was sent but not confirmed in time, so it may or may not take effect. Check the actor's state,
- * or call `client.retry(error)`, which settles the same command without executing it twice.
+ * The command was sent but not confirmed in time.
+ *
+ * Effect: The command may or may not take effect, even later.
+ *
+ * Remedy: Call `client.retry(error)`, which settles the same command without applying it twice, or check the
+ * actor's state. A new call could apply the command a second time.
  */
 export class OutcomeUnknown extends UndecidedError {
   readonly _tag = "OutcomeUnknown"
@@ -204,7 +245,11 @@ export class OutcomeUnknown extends UndecidedError {
 
 /**
  * The replicas have evicted this client's session, so they cannot tell whether the command was executed.
- * Check the actor's state before repeating it.
+ *
+ * Effect: Unknown.
+ *
+ * Remedy: Check the actor's state before repeating the command. A call with an idempotency key is safe to
+ * repeat.
  */
 export class SessionExpired extends LockstepError {
   readonly _tag = "SessionExpired"
@@ -229,7 +274,28 @@ interface ActorErrorOptions<Code, Data> {
 
 /**
  * An application error. An actor throws it to reject a command, and the caller catches it. Replicas vote on
- * `code` and `data`; the message is not sent to the caller.
+ * `code` and `data`; the message is not sent to the caller. Lockstep also reports other failures of a method
+ * as an ActorError, with the codes listed in docs/reference/errors.md.
+ *
+ * Effect: With `onError: "rollback"`, the command's changes are undone. Otherwise, changes made before the
+ * error are kept.
+ *
+ * Remedy: Handle the `code` in the caller.
+ *
+ * @example
+ * ```ts
+ * import { ActorError, Command } from "lockstep"
+ *
+ * class Account {
+ *   balance = 0
+ *
+ *   @Command()
+ *   withdraw(amount: number): number {
+ *     if (amount > this.balance) throw new ActorError("InsufficientFunds", { balance: this.balance })
+ *     return (this.balance -= amount)
+ *   }
+ * }
+ * ```
  */
 export class ActorError<Code extends string = string, Data = unknown> extends LockstepError {
   readonly _tag = "ActorError"
@@ -239,7 +305,9 @@ export class ActorError<Code extends string = string, Data = unknown> extends Lo
    * or was rolled back.
    */
   readonly tookEffect: "yes" | "no"
+  /** Identifies the failure, such as `"InsufficientFunds"`. */
   readonly code: Code
+  /** Plain data that describes the failure. */
   readonly data: Data
 
   constructor(error: ActorErrorOptions<Code, Data>)

@@ -86,8 +86,10 @@ export interface EffectClient {
     options?: runtime.ActorOptions<ReadsOf<Way>, ReadQuorumOf<Way>>,
   ) => EffectActorClient<Instance>
   /**
-   * Resumes waiting for a command that ended undecided. The command is never executed twice. The type
-   * argument, as in `retry<number>(error)`, sets the result type.
+   * Resumes a command that failed with an unknown outcome, like `Client.retry`. The command keeps its
+   * identity, so replicas that have recorded it do not apply it again. Outside `stateMachine` the method
+   * itself may run again, with the same `context.id`, so external side effects can repeat. Pass the result
+   * type explicitly, as in `retry<number>(error)`.
    */
   readonly retry: {
     <Result = unknown>(error: NoQuorum | OutcomeUnknown | Diverged): Effect.Effect<NoInfer<Result>, CallError>
@@ -184,8 +186,11 @@ export const fromEnvironment: Config.Config<runtime.ConnectOptions> = Config.all
 )
 
 /**
- * Connecting failed because the group is unreachable, does not exist or has an unsafe setting. The class of
- * `cause` identifies the reason. No call was sent.
+ * Connecting failed because the group is unreachable, does not exist or has an unsafe setting.
+ *
+ * Effect: No call was sent.
+ *
+ * Remedy: Follow the remedy for the error in `cause`, such as LogUnavailable or UnknownGroup.
  */
 export class ConnectError extends Error {
   readonly _tag = "ConnectError"

@@ -19,7 +19,9 @@ export type ReplicaSettings = Readonly<Record<string, string | number>> & {
 
 /** One JSON line of the replica program's log. */
 export interface LogLine {
+  /** When the line was logged. */
   readonly time: string
+  /** The kind of event, which determines the line's other fields. */
   readonly event: string
   /** Error message, if the event is a failure. */
   readonly error?: string
@@ -28,32 +30,36 @@ export interface LogLine {
 
 /** Status of one partition, as returned by the replica's `/status` endpoint. */
 export interface PartitionStatus {
+  /** The last executed position; 0 before the first. */
   readonly applied: number
+  /** The hash chain at `applied`. */
   readonly chain: string
+  /** Number of actors, in memory or on disk. */
   readonly actors: number
+  /** Number of commands executed. */
   readonly executed: number
-  /**
-   * Position of the latest checkpoint that f+1 replicas agree on. `durable` is the latest that f+1 replicas
-   * have on disk.
-   */
+  /** Position of the latest checkpoint that f+1 replicas agree on. */
   readonly stable: number
+  /** Position of the latest checkpoint that f+1 replicas have on disk. */
   readonly durable: number
-  /** Epoch of the latest roster the replica has read. `role` is the replica's role in that roster. */
+  /** Epoch of the latest roster that the replica has read. */
   readonly epoch: number
+  /** The replica's role in that roster. */
   readonly role: "voter" | "standby" | "unlisted"
+  /** Whether the replica is on probation: it executes, but does not vote. */
   readonly onProbation: boolean
-  /**
-   * Number of schemas that operators have published up to the applied position. `waits` gives the reason if
-   * the replica is not executing, for example because another build is required.
-   */
+  /** Number of schemas that operators have published up to the applied position. */
   readonly schema: number
+  /** Why the replica is not executing, for example because another build is required. */
   readonly waits: string | undefined
   /**
    * Id of a log that the replica has executed but that is now missing. The replica executes nothing until an
    * operator intervenes.
    */
   readonly lostLog?: string
+  /** Number of duplicate batches detected by the session table. */
   readonly repeated: number
+  /** Number of invalid entries and messages. */
   readonly malformed: number
   /** The current term and its primary. Present only in modes that have a primary. */
   readonly term?: PartitionTerm
@@ -64,6 +70,7 @@ export interface PartitionStatus {
   }
   /** Repair and hinted handoff statistics. Present only in leaderless mode. */
   readonly quorums?: QuorumStatus
+  /** Why the replica halted. Undefined if it has not. */
   readonly halted: { readonly reason: string; readonly detail: string } | undefined
 }
 
@@ -71,16 +78,27 @@ export interface PartitionStatus {
 export interface PartitionTerm {
   /** Term number. Starts at 1 and increases with each new primary. */
   readonly term: number
+  /** The term's primary. Absent if there is none. */
   readonly primary?: string
+  /** Replicas known to have every acknowledged write, including the primary. */
   readonly inSync: ReadonlyArray<string>
+  /** Number of backups that must persist a write before it is acknowledged. */
   readonly acknowledgements: number
+  /** Whether writes are acknowledged with fewer backups than the class requests. */
   readonly degraded: boolean
+  /** The last position that the primary held when its term started. */
   readonly position: number
+  /** Upper bound on the acknowledged positions that may have been lost with the previous primary. */
   readonly lossWindow: number
+  /** Whether this replica holds the lease. */
   readonly leased: boolean
+  /** The highest position that this replica knows to be acknowledged. */
   readonly committed: number
+  /** Number of positions by which each in-sync backup is behind. Known only on the primary. */
   readonly lag: Readonly<Record<string, number>>
+  /** Number of positions that this replica discarded because a later primary did not have them. */
   readonly truncated: number
+  /** Number of commands acknowledged while `degraded`. */
   readonly degradedCommands: number
 }
 
@@ -101,6 +119,7 @@ export interface PartitionTerm {
  * ```
  */
 export class ReplicaProcess implements AsyncDisposable {
+  /** The replica's name. */
   readonly replica: string
   /** All lines that the replica has logged, across restarts. */
   readonly log: Array<LogLine> = []
@@ -120,10 +139,12 @@ export class ReplicaProcess implements AsyncDisposable {
     this.#env = { ...process.env, ...env, ...environmentOf(settings) }
   }
 
+  /** Id of the most recently started process; 0 before the first start. */
   get pid(): number {
     return this.#child?.pid ?? 0
   }
 
+  /** True from the start of the process until it exits. */
   get running(): boolean {
     const child = this.#child
     return child !== undefined && child.exitCode === null && child.signalCode === null

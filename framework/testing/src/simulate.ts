@@ -60,12 +60,19 @@ export interface SimulateOptions<Instance extends object> {
 }
 
 /**
- * Thrown by {@link simulate} if the class or the framework violates a rule. Carries the seed and the run of
+ * Thrown by {@link simulate} if the class or the framework violates a rule. The message shows the rule and
  * the smallest failing scenario found.
+ *
+ * Effect: The remaining seeds were not run.
+ *
+ * Remedy: Reproduce the failure with `{ firstSeed: error.seed, seeds: 1 }`, and fix the class or the
+ * invariant.
  */
 export class SimulationFailed extends Error {
   override readonly name = "SimulationFailed"
+  /** The seed of the world that failed. */
   readonly seed: number
+  /** The run of the smallest failing scenario, with its `failures`. */
   readonly run: SimulationResult
 
   constructor(actorClass: string, seed: number, run: SimulationResult) {

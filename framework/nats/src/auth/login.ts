@@ -5,7 +5,9 @@ import { inboxPrefixOf, type NatsKey, parseKey } from "./key.ts"
 
 /** NATS credentials: either a key, or a user name and password. */
 export interface LoginOptions {
+  /** NATS user name, to use with `password`. */
   readonly user?: string
+  /** The password of `user`. */
   readonly password?: string
   /** The contents of a key file created by `lockstep keys`, or a plain nkey seed. */
   readonly key?: string

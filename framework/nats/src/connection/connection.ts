@@ -12,6 +12,9 @@ import { type ReconnectingConnection, openReconnectingConnection } from "./recon
 import { resolveLogin, type LoginOptions } from "../auth/login.ts"
 import { isSupportedServerVersion, SERVER_VERSION_MIN } from "../dev-server/server-version.mjs"
 
+/**
+ * The servers and credentials of a connection. Shared by `connect`, `host` and the administration functions.
+ */
 export interface ConnectionOptions extends LoginOptions {
   /** NATS server URLs, such as `"nats://127.0.0.1:4222"`, as an array or a comma-separated string. */
   readonly servers: string | ReadonlyArray<string>
@@ -99,13 +102,18 @@ const CONGESTION_BYTES = 64 * 1024 * 1024
 const LARGE_REPLY_BYTES_MIN = 64 * 1024
 
 /**
- * NATS or JetStream could not be reached or used at the given addresses. No command was sent. If an
- * administrative change may have taken effect, the message says so.
+ * NATS or JetStream could not be reached or used at the given addresses.
+ *
+ * Effect: No command was sent. If an administrative change may have taken effect, the message says so.
+ *
+ * Remedy: Check the addresses and credentials, and that the servers run with JetStream. Then try again.
  */
 export class LogUnavailable extends Error {
   readonly _tag = "LogUnavailable"
   override readonly name = "LogUnavailable"
+  /** The addresses that were tried, separated by commas. */
   readonly servers: string
+  /** The underlying failure. */
   readonly detail: string
 
   constructor(
@@ -121,11 +129,19 @@ export class LogUnavailable extends Error {
   }
 }
 
-/** The nats-server version is older than the minimum that Lockstep supports. Nothing was sent. */
+/**
+ * The nats-server version is older than the minimum that Lockstep supports.
+ *
+ * Effect: Nothing was sent.
+ *
+ * Remedy: Upgrade nats-server to the version in `needed`, or newer.
+ */
 export class ServerTooOld extends Error {
   readonly _tag = "ServerTooOld"
   override readonly name = "ServerTooOld"
+  /** The server's version. */
   readonly found: string
+  /** The minimum supported version. */
   readonly needed: string
 
   constructor(found: string) {

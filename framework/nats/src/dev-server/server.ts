@@ -12,7 +12,9 @@ import { findBinaryProblem, findVersionProblem, SERVER_VERSION_MIN } from "./ser
 
 /** A nats-server child process for development and tests. */
 export interface Server extends AsyncDisposable {
+  /** The URL that clients connect to. */
   readonly url: string
+  /** The server's process id. */
   readonly pid: number
   /**
    * Sends a signal to the server (default: SIGKILL). Resolves immediately for SIGSTOP and SIGCONT, otherwise
@@ -25,6 +27,7 @@ export interface Server extends AsyncDisposable {
   stop(): Promise<void>
 }
 
+/** Options for {@link startServer}. */
 export interface ServerOptions {
   /** The JetStream store directory. Default: a temporary directory. */
   readonly storeDir?: string
@@ -45,7 +48,13 @@ export interface ServerOptions {
   readonly config?: string
 }
 
-/** No supported nats-server binary could be found or installed. The message explains how to install one. */
+/**
+ * No supported nats-server binary could be found or installed.
+ *
+ * Effect: No server was started.
+ *
+ * Remedy: Install nats-server as the message explains, or set `NATS_SERVER` to the path of a binary.
+ */
 export class NatsServerMissing extends Error {
   readonly _tag = "NatsServerMissing"
   override readonly name = "NatsServerMissing"

@@ -25,11 +25,13 @@ import { streamName } from "../log/subjects.ts"
  * streams.
  */
 export interface GroupDescriptor {
+  /** The group's name. */
   readonly group: GroupName
   /** The replicas that the group was created with. */
   readonly replicas: ReadonlyArray<ReplicaId>
   /** The current roster of each partition, according to the copy in the stream metadata. */
   readonly rosters: ReadonlyArray<Roster>
+  /** Number of partitions. */
   readonly partitions: number
   /** The unique id of each partition's log. */
   readonly logIds: ReadonlyArray<string>
@@ -48,10 +50,18 @@ export interface GroupDescriptor {
   readonly checkpointEveryBytes: number
 }
 
-/** The group does not exist on these NATS servers. Nothing was sent. */
+/**
+ * The group does not exist on these NATS servers.
+ *
+ * Effect: Nothing was sent.
+ *
+ * Remedy: Check the name, or create the group with `createGroup()`. If the group existed before, its logs
+ * have been lost: read docs/operating/backup.md before recreating it.
+ */
 export class UnknownGroup extends Error {
   readonly _tag = "UnknownGroup"
   override readonly name = "UnknownGroup"
+  /** The name of the missing group. */
   readonly group: string
 
   constructor(group: GroupName, known: ReadonlyArray<string>) {
@@ -63,7 +73,13 @@ export class UnknownGroup extends Error {
   }
 }
 
-/** The group already exists with a configuration different from the requested one. Nothing was changed. */
+/**
+ * The group already exists with a configuration different from the requested one.
+ *
+ * Effect: Nothing was changed.
+ *
+ * Remedy: Use the existing value, which the message shows, or a different group name.
+ */
 export class GroupMismatch extends Error {
   readonly _tag = "GroupMismatch"
   override readonly name = "GroupMismatch"

@@ -19,6 +19,7 @@ export type AcceptedRisk =
   | "other-engine"
   | "unverified-callers"
 
+/** Size and replication of one partition's log. */
 export interface LogSettings {
   /** Number of NATS servers that store each entry: 1 in development, 3 or 5 in production. */
   readonly copies: 1 | 3 | 5
@@ -46,12 +47,22 @@ function invalidSizeError(name: keyof LogSettings, wanted: string, found: unknow
   return new RangeError(`log.${name} must be ${wanted}, not ${JSON.stringify(found) ?? "undefined"}`)
 }
 
-/** A NATS server or stream setting would break a durability or consistency guarantee. Nothing was sent. */
+/**
+ * A NATS server or stream setting would break a durability or consistency guarantee.
+ *
+ * Effect: Nothing was sent.
+ *
+ * Remedy: Change the setting to `wanted`. If the message names a risk that you are willing to take, add it to
+ * the `accept` option instead.
+ */
 export class UnsafeSetting extends Error {
   readonly _tag = "UnsafeSetting"
   override readonly name = "UnsafeSetting"
+  /** The name of the setting. */
   readonly setting: string
+  /** Its current value. */
   readonly found: string
+  /** The value that it must have. */
   readonly wanted: string
 
   constructor(unsafe: {

@@ -18,14 +18,17 @@ export class EWFlag extends Crdt {
     super(NodeKind.Flag)
   }
 
+  /** Sets the flag. */
   enable(): void {
     this[NODE_REF].assign("")
   }
 
+  /** Clears the flag, unless another replica enables it concurrently. */
   disable(): void {
     this[NODE_REF].clear()
   }
 
+  /** Whether the flag is set. */
   get value(): boolean {
     return this[NODE_REF].node !== undefined
   }

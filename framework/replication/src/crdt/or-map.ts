@@ -64,18 +64,22 @@ export class ORMap<K, V extends Crdt> extends Crdt {
     return made
   }
 
+  /** Returns the CRDT for `key`, or undefined if the key is missing. */
   get(key: K): V | undefined {
     return this.has(key) ? this.at(key) : undefined
   }
 
+  /** Whether the map contains `key`. */
   has(key: K): boolean {
     return this[NODE_REF].child(this.#nameOf(key)).node !== undefined
   }
 
+  /** Removes `key`. Concurrent changes to its value survive. */
   remove(key: K): void {
     this[NODE_REF].child(this.#nameOf(key)).clear()
   }
 
+  /** Number of keys. */
   get size(): number {
     return this[NODE_REF].places.count(this.#kind)
   }

@@ -31,14 +31,17 @@ export class ORSet<T> extends Crdt {
     this[NODE_REF].child(nameOf(element)).assign("")
   }
 
+  /** Removes `element`, unless another replica adds it concurrently. */
   remove(element: T): void {
     this[NODE_REF].child(nameOf(element)).clear()
   }
 
+  /** Whether the set contains an element equal to `element`. */
   has(element: T): boolean {
     return this[NODE_REF].child(nameOf(element)).node !== undefined
   }
 
+  /** Number of elements. */
   get size(): number {
     return this[NODE_REF].places.count(NodeKind.Flag)
   }

@@ -22,13 +22,14 @@ export interface LateVote {
   readonly spans: VoteSpans | undefined
 }
 
-/**
- * A vote that differs from the decision, with the digests of the decided (`expected`) and the voted
- * (`actual`) outcomes.
- */
+/** A replica's vote that differs from the decided result. */
 export interface Dissent {
+  /** The replica that dissented. */
   readonly replica: ReplicaId
+  /** The log position of the batch. */
   readonly seq: number
+  /** Digest of the decided outcomes. */
   readonly expected: Digest
+  /** Digest of the outcomes that the replica voted for. */
   readonly actual: Digest
 }

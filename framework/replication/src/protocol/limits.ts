@@ -1,18 +1,32 @@
 /** Limits on a client's queues, batches and waiting time. */
 export interface ClientLimits {
-  /** How long a call waits for its result. */
+  /** How long a call waits for its result, in milliseconds. Default: 10,000. */
   readonly deadlineMs: number
-  /** Maximum number of commands that are queued or in flight. */
+  /**
+   * Maximum number of commands that are queued or in flight. Further calls fail with Overloaded. Default:
+   * 65,536.
+   */
   readonly commandsMax: number
-  /** Maximum argument bytes that are queued or in flight. */
+  /**
+   * Maximum argument bytes that are queued or in flight. Further calls fail with Overloaded. Default: 64 MiB.
+   */
   readonly bytesMax: number
-  /** Maximum number of batches in flight. At this limit, new commands accumulate into larger batches. */
+  /**
+   * Maximum number of batches in flight. At this limit, new commands accumulate into larger batches. Default:
+   * 64.
+   */
   readonly windowMax: number
-  /** Maximum number of commands per batch. */
+  /** Maximum number of commands per batch. Default: 1,024. */
   readonly batchCommandsMax: number
-  /** Maximum size of a batch, and so of a single command. */
+  /**
+   * Maximum size of a batch, and so of a single command. Lowered to fit the group's maximum entry size.
+   * Default: 512 KiB.
+   */
   readonly batchBytesMax: number
-  /** Maximum number of undecided batches retained after their deadline, so that they can be retried. */
+  /**
+   * Maximum number of undecided batches retained after their deadline, so that they can be retried. Default:
+   * 64.
+   */
   readonly undecidedMax: number
 }
 

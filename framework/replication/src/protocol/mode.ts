@@ -316,20 +316,25 @@ export interface ClientProtocol<Call> {
 
 /** A client's counters since it started, and its current queue sizes. */
 export interface ClientCounts {
+  /** Number of decided batches. */
   readonly batches: number
+  /** Number of commands in those batches. */
   readonly commands: number
+  /** Number of votes that matched the decision. */
   readonly matched: number
-  /** Votes that matched the decision, by replica. `matched` is their total. */
+  /** Votes that matched the decision, by replica. */
   readonly matches: ReadonlyMap<ReplicaId, number>
   /** Votes that differed from the decision, by replica. */
   readonly dissents: ReadonlyMap<ReplicaId, number>
   /** Votes that were discarded: malformed, or from a non-voter, another epoch or another group. */
   readonly strangers: number
-  /** Number of entries resent to the log. `asked` counts the requests for missing votes. */
+  /** Number of entries resent to the log. */
   readonly appendedAgain: number
+  /** Number of requests for missing votes. */
   readonly asked: number
-  /** Commands that are now queued or in flight. `unsent` counts the queued batches. */
+  /** Number of commands that are now queued or in flight. */
   readonly waiting: number
+  /** Number of batches that are now queued. */
   readonly unsent: number
 }
 

@@ -20,16 +20,21 @@ export type ReplicaRole = "voter" | "standby" | "unlisted"
 export interface CommonStatus {
   /** Whether the replica has everything that its peers had when it started, as far as it can tell. */
   readonly caughtUp: boolean
+  /** Why the replica halted. Undefined if it has not. */
   readonly halted: HaltReport | undefined
   /** Why the replica is not executing and needs an operator's action; undefined otherwise. */
   readonly waits: string | undefined
+  /** The voters and standbys, as far as the replica knows. */
   readonly roster: Roster
+  /** The replica's role in `roster`: `"voter"`, `"standby"` or `"unlisted"`. */
   readonly role: ReplicaRole
+  /** Number of actors, in memory or on disk. */
   readonly actors: number
   /** Number of actors in memory. */
   readonly resident: number
-  /** Number of commands executed. `malformed` counts the invalid entries and messages. */
+  /** Number of commands executed. */
   readonly executed: number
+  /** Number of invalid entries and messages. */
   readonly malformed: number
   /**
    * After a `Leave` input, whether the other replicas can continue without this one. Undefined if none
@@ -47,6 +52,7 @@ export interface CommonStatus {
 export interface LogStatus {
   /** The last executed position; 0 before the first. `roster` and `schema` are as of this position. */
   readonly applied: number
+  /** The hash chain at `applied`. */
   readonly chain: Digest
   /** The log position to read from. The last executed entry is read again, to check that it is unchanged. */
   readonly from: number
@@ -55,6 +61,7 @@ export interface LogStatus {
    * operator intervenes.
    */
   readonly lostLog?: string
+  /** Number of client sessions in the session table. */
   readonly sessions: number
   /** Number of duplicate batches detected by the session table. */
   readonly repeated: number
@@ -68,13 +75,11 @@ export interface LogStatus {
   readonly build?: BuildStatus | undefined
 }
 
-/**
- * Status fields of a replica that takes checkpoints. `stable` is the position of the latest one that f+1
- * replicas agree on, and `durable` of the latest one that enough replicas have persisted. Both are 0 before
- * the first.
- */
+/** Status fields of a replica that takes checkpoints. */
 export interface CheckpointStatus {
+  /** Position of the latest checkpoint that f+1 replicas agree on; 0 before the first. */
   readonly stable: number
+  /** Position of the latest checkpoint that enough replicas have persisted; 0 before the first. */
   readonly durable: number
 }
 

@@ -4,6 +4,7 @@ import type { ReplicaId } from "@lockstep/core"
 export interface TermReport {
   /** The term number. Starts at 1, and increases with each new primary. */
   readonly term: number
+  /** The term's primary. Undefined if there is none. */
   readonly primary: ReplicaId | undefined
   /** Replicas known to have every acknowledged write, including the primary. */
   readonly inSync: ReadonlyArray<ReplicaId>

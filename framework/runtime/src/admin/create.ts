@@ -25,16 +25,20 @@ export interface CreateGroupOptions extends Omit<ConnectionOptions, "name"> {
   readonly partitions?: number
   /**
    * Number of batches between checkpoints. Replicas checkpoint sooner after 250,000 commands, or after an
-   * eighth of the log's capacity in bytes. Cannot be changed later. Default: 10,000.
+   * eighth of the log's capacity in bytes (at most 128 MiB). Cannot be changed later. Default: 10,000.
    */
   readonly checkpointEveryBatches?: number
+  /** Size and replication of each partition's log. */
   readonly log: LogSettings
   /**
    * If true, replicas accept only messages signed with a key from the same `lockstep keys` set as the
    * operator's `keyFile`. Cannot be changed later. Default: false.
    */
   readonly signed?: boolean
-  /** Selects the safety checks. Default: `"production"`, which rejects unsafe settings. */
+  /**
+   * Selects the safety checks: `"production"` rejects unsafe settings, and `"development"` allows them.
+   * Default: `"production"`.
+   */
   readonly environment?: Environment
   /** Unsafe settings to allow despite the safety checks. */
   readonly accept?: ReadonlyArray<AcceptedRisk>
@@ -52,7 +56,8 @@ export interface CreatedGroup extends GroupDescriptor {
  * limit or number of copies. Settings are never lowered: any that still differ from the request are listed in
  * `differences` and emitted as a process warning.
  *
- * Rejects with LogUnavailable, ServerTooOld, GroupMismatch or UnsafeSetting.
+ * Rejects with GroupMismatch if the group exists with other replicas or partitions. Also rejects with
+ * LogUnavailable, ServerTooOld or UnsafeSetting.
  *
  * @example
  * ```ts

@@ -23,12 +23,17 @@ export interface HandOverOptions extends Omit<ConnectionOptions, "name"> {
 }
 
 /**
- * The target replica did not confirm that it is the primary before the deadline. The request was sent, so the
- * hand-over may still complete.
+ * The target replica did not confirm that it is the primary before the deadline.
+ *
+ * Effect: The request was sent, so the hand-over may still complete.
+ *
+ * Remedy: Check that the target and the primary are running and that the target is in sync, then call
+ * `handOver()` again.
  */
 export class HandOverUnfinished extends Error {
   readonly _tag = "HandOverUnfinished"
   override readonly name = "HandOverUnfinished"
+  /** The partition whose hand-over was not confirmed. */
   readonly partition: Partition
   /** The current primary, according to the replica that reported the highest term. Undefined if unknown. */
   readonly primary: string | undefined

@@ -61,11 +61,17 @@ export interface UnfitReplica {
 
 /**
  * Too few of the requested voters are healthy: the group would have no quorum, or would count on a new voter
- * that is not ready. Nothing was changed.
+ * that is not ready.
+ *
+ * Effect: Nothing was changed.
+ *
+ * Remedy: Start the replicas in `unfit` (new ones as standbys), let them catch up, then call
+ * `changeMembership()` again.
  */
 export class MarginTooSmall extends Error {
   readonly _tag = "MarginTooSmall"
   override readonly name = "MarginTooSmall"
+  /** The partition whose voters are not healthy. */
   readonly partition: Partition
   /** Number of healthy voters (running, caught up and not on probation) minus the quorum. */
   readonly margin: number
@@ -98,12 +104,16 @@ export class MarginTooSmall extends Error {
 }
 
 /**
- * Another operator changed the membership concurrently, to a different roster. The requested change was not
- * applied to this partition.
+ * Another operator changed the membership concurrently, to a different roster.
+ *
+ * Effect: The requested change was not applied to this partition.
+ *
+ * Remedy: Review `roster`, then call `changeMembership()` again if needed.
  */
 export class MembershipConflict extends Error {
   readonly _tag = "MembershipConflict"
   override readonly name = "MembershipConflict"
+  /** The partition with the conflict. */
   readonly partition: Partition
   /** The roster that the other operator set. */
   readonly roster: Roster

@@ -7,11 +7,17 @@ import { peerSenderOf, allPeersSubject } from "../transport/subjects.ts"
 
 /**
  * Actors cannot be moved to the requested voters now, because replicas are missing or the previous move is
- * incomplete. Nothing was changed.
+ * incomplete.
+ *
+ * Effect: Nothing was changed.
+ *
+ * Remedy: Start the replicas in `missing` (new ones as standbys), let them catch up, then call
+ * `changeMembership()` again.
  */
 export class MoveRefused extends Error {
   readonly _tag = "MoveRefused"
   override readonly name = "MoveRefused"
+  /** The partition whose actors cannot be moved. */
   readonly partition: Partition
   /** The replicas that were unreachable or not ready. */
   readonly missing: ReadonlyArray<ReplicaId>
@@ -26,12 +32,17 @@ export class MoveRefused extends Error {
 }
 
 /**
- * The new roster is in effect, but actors were still moving to their new owners at the deadline. Calls
- * continue. Keep the removed replicas running.
+ * Actors were still moving to their new owners at the deadline.
+ *
+ * Effect: The new roster is in effect, and calls continue.
+ *
+ * Remedy: Keep the removed replicas running. Start the missing voters, then repeat the same
+ * `changeMembership()` call to keep waiting.
  */
 export class MoveUnfinished extends Error {
   readonly _tag = "MoveUnfinished"
   override readonly name = "MoveUnfinished"
+  /** The partition whose actors are still moving. */
   readonly partition: Partition
   /** The replicas that had not finished by the deadline. */
   readonly missing: ReadonlyArray<ReplicaId>

@@ -39,12 +39,16 @@ export interface UpgradeOptions extends Omit<ConnectionOptions, "name"> {
 }
 
 /**
- * A precondition of the schema upgrade failed. Nothing was changed, and the group keeps running its current
- * build.
+ * A precondition of the schema upgrade failed.
+ *
+ * Effect: Nothing was changed, and the group keeps running its current build.
+ *
+ * Remedy: Fix the problem that the message names, then call `upgradeSchema()` again.
  */
 export class UpgradeRefused extends Error {
   readonly _tag = "UpgradeRefused"
   override readonly name = "UpgradeRefused"
+  /** The partition in which the precondition failed. */
   readonly partition: Partition
 
   constructor(partition: Partition, why: string, remedy: string) {
@@ -56,14 +60,19 @@ export class UpgradeRefused extends Error {
 }
 
 /**
- * The upgrade is in the log and the old build has stopped executing, but too few replicas have persisted the
- * checkpoint that the new build starts from. Start the missing replicas with the old build, then call
+ * Too few replicas have persisted the checkpoint that the new build starts from.
+ *
+ * Effect: The upgrade is in the log, and the old build has stopped executing.
+ *
+ * Remedy: Do not start the new build yet. Start the missing replicas with the old build, then call
  * `upgradeSchema()` again to keep waiting.
  */
 export class UpgradeUnfinished extends Error {
   readonly _tag = "UpgradeUnfinished"
   override readonly name = "UpgradeUnfinished"
+  /** The partition whose checkpoint has too few copies. */
   readonly partition: Partition
+  /** The replicas that have persisted the checkpoint. */
   readonly holders: ReadonlyArray<ReplicaId>
 
   constructor(partition: Partition, seq: number, found: Holders) {
@@ -77,12 +86,16 @@ export class UpgradeUnfinished extends Error {
 }
 
 /**
- * Another operator upgraded the group concurrently, to different class versions. The requested upgrade was
- * not applied to this partition.
+ * Another operator upgraded the group concurrently, to different class versions.
+ *
+ * Effect: The requested upgrade was not applied to this partition.
+ *
+ * Remedy: Review `versions`, then call `upgradeSchema()` again if needed.
  */
 export class SchemaConflict extends Error {
   readonly _tag = "SchemaConflict"
   override readonly name = "SchemaConflict"
+  /** The partition with the conflict. */
   readonly partition: Partition
   /** The class versions that the other operator set, by class name. */
   readonly versions: ReadonlyMap<string, number>

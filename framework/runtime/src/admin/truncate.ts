@@ -31,9 +31,11 @@ export interface TruncateOptions extends Omit<ConnectionOptions, "name"> {
 
 /** The range of entries that a partition's log holds after truncation. */
 export interface TruncatedLog {
+  /** The partition's index. */
   readonly partition: Partition
   /** Position of the first remaining entry. */
   readonly firstSeq: number
+  /** Position of the last entry. */
   readonly lastSeq: number
 }
 

@@ -26,13 +26,13 @@ import type { CallRequest } from "./pending-call.ts"
 /** Options for {@link Client.actor}. They apply to every call made through the returned object. */
 export interface ActorOptions<Allowed extends Reads = Reads, Quorum extends number = number> {
   /**
-   * Consistency of queries. Must be a level that the class's mode supports. Default: `"linearizable"` if the
-   * mode can guarantee it. With `leaderless`, a query by default sees the writes that its r replicas hold.
+   * Consistency of queries. Must be a level that the class's mode supports. Default: `"linearizable"`, or
+   * `"eventual"` with `multiMaster` and `leaderless`.
    */
   readonly reads?: Allowed
   /**
    * For `leaderless`: how many of the actor's n replicas a call reads. A value below the class's `r` may miss
-   * acknowledged writes.
+   * acknowledged writes. Default: the class's `r`.
    */
   readonly r?: Quorum
   /**
@@ -46,6 +46,7 @@ export interface ActorOptions<Allowed extends Reads = Reads, Quorum extends numb
 
 /** A connection to one replica group. */
 export interface Client extends AsyncDisposable {
+  /** The group's configuration. */
   readonly group: GroupDescriptor
   /**
    * Returns a typed proxy for one actor. Sends no message: the actor is created on first use.

@@ -59,11 +59,16 @@ const VERSION = 1
 
 /**
  * `client.converged()` timed out: some replicas did not confirm that they have everything this session has
- * seen. They are probably down or cut off, and will catch up when they reconnect.
+ * seen. They are probably down or cut off.
+ *
+ * Effect: Nothing is lost. The replicas catch up when they reconnect.
+ *
+ * Remedy: Restore the replicas in `missing`, then call `converged()` again.
  */
 export class NotConverged extends Error {
   readonly _tag = "NotConverged"
   override readonly name = "NotConverged"
+  /** The replicas that did not confirm. */
   readonly missing: ReadonlyArray<ReplicaId>
 
   constructor(missing: ReadonlyArray<ReplicaId>) {

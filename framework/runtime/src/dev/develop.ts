@@ -6,13 +6,13 @@ import { ClockOffsets } from "./clock-offsets.ts"
 
 /** Options for {@link develop} and {@link developSites}. */
 export interface DevelopOptions {
-  /** Number of replicas. Default: as many as the classes' modes require. */
+  /** Number of replicas. Default: as many as the classes' modes require, or 3 for `developSites`. */
   readonly replicas?: number
-  /** Number of partitions. Default: 1. */
+  /** Number of partitions. Not available for `developSites`. Default: 1. */
   readonly partitions?: number
   /**
-   * Receives the events of all replicas. Default: writes mode warnings and unexpected actor errors to stderr,
-   * because callers receive only such an error's name.
+   * Receives the events of all replicas. By default, mode warnings and unexpected actor errors are written to
+   * stderr, because callers receive only such an error's name.
    */
   readonly onEvent?: (event: HostEvent & { readonly replica: string }) => void
 }
@@ -24,13 +24,16 @@ export interface DevelopOptions {
 export interface Development extends AsyncDisposable {
   /** Server URL to pass to `connect()`. */
   readonly servers: string
+  /** The nats-server, for tests that kill or restart it. */
   readonly server: Server
+  /** The replicas. */
   readonly hosts: ReadonlyArray<Host>
   /**
    * Permanently moves `context.now` forward by `ms` milliseconds for subsequent commands, so tests can check
-   * expiry without waiting. Does not affect classes with a primary, which read the system clock.
+   * expiry without waiting. Affects only `stateMachine` classes: the other modes read the system clock.
    */
   advance(ms: number): void
+  /** Stops the replicas and the server. */
   close(): Promise<void>
 }
 
@@ -40,18 +43,27 @@ export interface Development extends AsyncDisposable {
  *
  * @example
  * ```ts
- * import { connect } from "lockstep"
+ * import { type ActorContext, Command, connect, Replicated, stateMachine } from "lockstep"
  * import { develop } from "lockstep/develop"
  *
- * declare class Counter {
- *   increment(): number
+ * @Replicated({ name: "Seat", version: 1, mode: stateMachine({ faults: 1, faultModel: "byzantine" }) })
+ * class Seat {
+ *   heldUntilMs = 0
+ *
+ *   @Command()
+ *   hold(context: ActorContext): boolean {
+ *     if (context.now < this.heldUntilMs) return false
+ *     this.heldUntilMs = context.now + 60_000
+ *     return true
+ *   }
  * }
  *
- * const group = await develop([Counter])
- * const client = await connect({ servers: group.servers })
- * await client.actor(Counter, "visits").increment()
- * await client.close()
- * await group.close()
+ * await using group = await develop([Seat])
+ * await using client = await connect({ servers: group.servers })
+ * const seat = client.actor(Seat, "12A")
+ * console.log(await seat.hold(), await seat.hold()) // true false
+ * group.advance(60_000)
+ * console.log(await seat.hold()) // true
  * ```
  */
 export async function develop(
@@ -101,11 +113,13 @@ export async function develop(
 export interface DevelopedSites extends AsyncDisposable {
   /** The server URL of each site, to pass to `connect()`. */
   readonly servers: ReadonlyArray<string>
+  /** The replica of each site. */
   readonly hosts: ReadonlyArray<Host>
   /** Cuts the network between the sites, isolating each from all others. */
   cut(): void
   /** Restores the network. The sites reconnect within about two seconds. */
   join(): void
+  /** Stops all replicas and servers. */
   close(): Promise<void>
 }
 

@@ -4,12 +4,14 @@ import { type PrimaryEvent, type TermBegunEvent, withDeprecatedNames } from "./d
 
 /** An operational event from a running replica, delivered to the `onEvent` option of `host()`. */
 export type HostEvent =
+  /** The replica connected to the log, which holds the entries from `firstSeq` to `lastSeq`. */
   | {
       readonly event: "attached"
       readonly partition: number
       readonly firstSeq: number
       readonly lastSeq: number
     }
+  /** The replica has caught up with the state that the group had when it started. */
   | {
       readonly event: "caught-up"
       readonly partition: number
@@ -23,6 +25,10 @@ export type HostEvent =
    * Emitted once until an append succeeds.
    */
   | { readonly event: "log-refuses"; readonly partition: number; readonly detail: string }
+  /**
+   * The replica stopped executing, because the log or its own data cannot be trusted or used. `reason` and
+   * `detail` give the cause.
+   */
   | ({ readonly event: "halted"; readonly partition: number } & HaltReport)
   /** The replica started from its own checkpoint instead of replaying the log from the first entry. */
   | { readonly event: "restored"; readonly partition: number; readonly seq: number; readonly actors: number }
@@ -79,6 +85,7 @@ export type HostEvent =
    * acknowledged writes.
    */
   | { readonly event: "recovered"; readonly partition: number; readonly acceptsDataLoss: boolean }
+  /** The replica could not truncate the log. */
   | { readonly event: "truncation-failed"; readonly partition: number; readonly error: string }
   /**
    * `"log-filling"`: the log is 75% full, because nothing truncates it or no entries can be removed yet.
@@ -136,6 +143,9 @@ export type HostEvent =
       readonly replica: string
       readonly aheadMs: number
     }
+  /**
+   * The method `target` threw something other than an ActorError. The caller receives only the error's name.
+   */
   | { readonly event: "actor-threw"; readonly target: string; readonly seq: number; readonly error: string }
   /**
    * NATS rejected a publish or subscription. Either this replica uses another replica's NATS user, a
@@ -153,6 +163,7 @@ export type HostEvent =
    * The build digest does not cover some code, such as an import that cannot be resolved. Emitted at start.
    */
   | { readonly event: "build-warning"; readonly detail: string }
+  /** An unexpected error stopped the partition: a bug in Lockstep, or a wrong setting. */
   | { readonly event: "failed"; readonly partition: number; readonly error: string }
 
 /** Converts a protocol's event into the public {@link HostEvent}. */

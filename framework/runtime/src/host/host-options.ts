@@ -16,7 +16,10 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
    * voter still votes. Default: false.
    */
   readonly standby?: boolean
-  /** Creates the group with these settings if it does not exist. If omitted, the group must already exist. */
+  /**
+   * Creates the group with these settings if it does not exist: see {@link createGroup}. `log` defaults to
+   * one copy of up to 1 GiB, with entries of up to 1 MiB. Without `create`, the group must already exist.
+   */
   readonly create?: {
     readonly replicas: ReadonlyArray<string>
     readonly partitions?: number

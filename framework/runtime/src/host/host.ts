@@ -40,7 +40,9 @@ import { ReplicaMetrics } from "../telemetry/metrics/replica-metrics.ts"
 
 /** One replica of a group, running in this process. */
 export interface Host extends AsyncDisposable {
+  /** The group's configuration. */
   readonly group: GroupDescriptor
+  /** This replica's name. */
   readonly replica: ReplicaId
   /** The build that this replica runs: the code of its classes and the JavaScript engine. */
   readonly build: Build

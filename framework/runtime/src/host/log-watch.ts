@@ -3,16 +3,15 @@ import type { HostEvent } from "./events.ts"
 
 /** Size and health of one partition's log, as reported by the NATS servers. */
 export interface LogStatus {
+  /** The log's current size in bytes. */
   readonly bytes: number
   /** The log's capacity in bytes. Infinity if unlimited. */
   readonly bytesMax: number
   /** True if the log is at least 95% full, so calls are being rejected or soon will be. */
   readonly isFull: boolean
-  /**
-   * The copy on each server that replied, with a lower bound on its missing entries. `damaged` lists the
-   * copies that are missing any.
-   */
+  /** The copy on each server that replied, with a lower bound on its missing entries. */
   readonly copies: ReadonlyArray<LogCopyStatus>
+  /** The copies that are missing entries. */
   readonly damaged: ReadonlyArray<LogCopyStatus>
 }
 

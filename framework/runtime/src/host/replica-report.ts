@@ -13,9 +13,13 @@ import { RateLimiter } from "../telemetry/rate-limiter.ts"
 
 /** A replica's status report, served on `/status` and sent in reply to an operator's survey. */
 export interface ReplicaReport {
+  /** The replica's name. */
   readonly replica: string
+  /** The group's name. */
   readonly group: string
+  /** Identifies the build that the replica runs. */
   readonly build: string
+  /** Identifies the JavaScript engine that the replica runs on. */
   readonly engine: string | undefined
   /** The mode with the largest quorum among the replica's classes. */
   readonly mode: {
@@ -24,13 +28,17 @@ export interface ReplicaReport {
     readonly quorum: number
     readonly usesLog: boolean
   }
+  /** True unless a partition has halted or failed. */
   readonly live: boolean
+  /** True once the replica has caught up after its start. */
   readonly caughtUp: boolean
   /** The replica's wall clock, in milliseconds since the Unix epoch. */
   readonly clockMs: number
   /** Free and total space of the file system that holds `dataDir`. Undefined without a `dataDir`. */
   readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | undefined
+  /** The replica's default deadline for draining, in milliseconds. */
   readonly drainMs: number
+  /** The status of each partition. */
   readonly partitions: ReadonlyArray<PartitionReport>
   /** The versions and fields of the replica's classes. Absent in reports from earlier releases. */
   readonly shapes?: ReadonlyArray<ClassShape>

@@ -71,7 +71,13 @@ export function canonicalJsonOf(value: unknown): string {
   return JSON.stringify(toJson(value))
 }
 
-/** Thrown by {@link readHistory} for a line that is not a valid operation. */
+/**
+ * Thrown by {@link readHistory} for a line that is not a valid operation.
+ *
+ * Effect: No operations are returned.
+ *
+ * Remedy: Correct the line. The format is described in docs/reference/history-format.md.
+ */
 export class MalformedHistory extends Error {
   readonly _tag = "MalformedHistory"
   override readonly name = "MalformedHistory"

@@ -40,6 +40,7 @@ export interface PruningHints<State, Input = unknown, Output = unknown> {
  */
 export type LinearizabilityVerdict =
   | {
+      /** Every key's operations are linearizable. */
       readonly _tag: "Linearizable"
       /** Number of operations checked. */
       readonly operations: number
@@ -47,6 +48,7 @@ export type LinearizabilityVerdict =
       readonly steps: number
     }
   | {
+      /** The operations of `key` are not linearizable. */
       readonly _tag: "NotLinearizable"
       /** The first key, in string order, that is not linearizable. */
       readonly key: string
@@ -61,6 +63,7 @@ export type LinearizabilityVerdict =
   | {
       /** Inconclusive: the step budget ran out for `key`, and no violation was found for any other key. */
       readonly _tag: "OutOfSteps"
+      /** The key whose check was inconclusive. */
       readonly key: string
       /** Number of model steps executed for this key. */
       readonly steps: number

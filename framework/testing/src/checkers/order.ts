@@ -30,10 +30,28 @@ export interface ReferenceExecution {
  * ```ts
  * import { checkLogOrder } from "lockstep/testing"
  *
- * declare const calls: Parameters<typeof checkLogOrder>[0]
- * declare const executions: Parameters<typeof checkLogOrder>[1]
- *
- * for (const violation of checkLogOrder(calls, executions)) console.error(violation)
+ * const call = { member: "add", key: "a", args: [2] }
+ * const output = { returned: 2 }
+ * const violations = checkLogOrder(
+ *   [
+ *     {
+ *       id: "c1/1",
+ *       caller: "c1",
+ *       client: "c1",
+ *       call,
+ *       reads: undefined,
+ *       calledAtMs: 0,
+ *       returnedAtMs: 5,
+ *       output,
+ *       seq: 1,
+ *       errors: [],
+ *       failedAtMs: [],
+ *       tookEffect: "yes",
+ *     },
+ *   ],
+ *   new Map([["c1/1", [{ seq: 1, index: 0, member: "add", key: "a", output }]]]),
+ * )
+ * console.log(violations) // []
  * ```
  */
 export function checkLogOrder(

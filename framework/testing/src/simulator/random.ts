@@ -20,6 +20,7 @@ export class Random {
   #c: number
   #counter = 1
 
+  /** Creates the generator for a seed. */
   constructor(seed: number | string) {
     const text = String(seed)
     this.#a = hash32(text, 0x9e3779b9)
@@ -66,6 +67,7 @@ export class Random {
     return -Math.log(1 - this.real()) * mean
   }
 
+  /** Returns a random element of `items`. */
   pick<Item>(items: ReadonlyArray<Item>): Item {
     const item = items[this.integer(0, items.length - 1)]
     if (item === undefined && items.length === 0)

@@ -2,23 +2,34 @@ import type { SimulationResult } from "./run.ts"
 
 /** Statistics summed over many simulated runs: calls made, faults injected and checks performed. */
 export class Totals {
+  /** Number of runs. */
   seeds = 0
+  /** Simulated time, in milliseconds. */
   virtualMs = 0
+  /** Number of log entries. */
   entries = 0
+  /** Number of calls that returned a result. */
   answered = 0
+  /** Number of calls that failed without taking effect. */
   failed = 0
+  /** Number of calls whose outcome the caller never learned. */
   indeterminate = 0
+  /** Number of keys whose linearizability check exhausted its step budget. */
   outOfSteps = 0
   /** Number of runs that were repeated and gave an identical trace. */
   repeated = 0
+  /** Number of items, mostly calls, that each checker covered. */
   readonly checked: Record<string, number> = {}
+  /** Number of injected faults, by kind. */
   readonly faults: Record<string, number> = {}
   /** Number of would-be violations that each documented limit of the mode explains. */
   readonly excused: Record<string, number> = {}
+  /** Number of runs, by the class of faults that they injected. */
   readonly purposes: Record<string, number> = {}
   /** Statistics on primary changes. Empty for modes without a primary. */
   readonly primaries: Record<string, number> = {}
 
+  /** Adds one run to these totals. */
   add(run: SimulationResult): void {
     const { judgement, scenario } = run
     this.seeds++

@@ -5,6 +5,7 @@
 export type PrimaryBackupOptions = {
   /** Number of replicas, including the primary. Default: 3. */
   readonly replicas?: number
+  /** Overrides for the failure-detection timing. */
   readonly timing?: Partial<Timing>
 } & (
   | {
