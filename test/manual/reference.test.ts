@@ -1,7 +1,10 @@
 import { describe, expect, it } from "vitest"
-import { type PublicExport, publicExports } from "../../infra/docs/declarations.ts"
+import { type Declaration, type PublicExport, publicExports } from "../../infra/docs/declarations.ts"
+import { basesOf } from "../../infra/docs/members.ts"
+import { referenceEntries, renderReference } from "../../infra/docs/reference.ts"
+import { EXIT_CODES } from "../../framework/cli/src/failure.ts"
 import { manifest } from "../e2e/installation.ts"
-import { sources } from "../source.ts"
+import { Source, sources } from "../source.ts"
 
 const exported = publicExports()
 const label = ({ entryPoint, name }: PublicExport): string => `${entryPoint}: ${name}`
@@ -32,3 +35,52 @@ describe("the public API", () => {
     expect(exported.filter(({ name }) => !words.has(name)).map(label)).toEqual([])
   })
 })
+
+describe("the reference", () => {
+  it("is up to date: run `npm run docs` after changing a docstring or a flag", async () => {
+    const pages = await renderReference()
+    expect(pages.size).toBeGreaterThan(10)
+    for (const [path, text] of pages) expect({ path, text: new Source(path).text }).toEqual({ path, text })
+  })
+
+  it("has a section for every export", () => {
+    const sections = referenceEntries()
+    const hasSection = ({ name, declaration }: PublicExport): boolean =>
+      sections.some((entry) => entry.name === name && entry.declaration.node === declaration.node)
+    expect(exported.filter((each) => !hasSection(each)).map(label)).toEqual([])
+  })
+
+  it("describes every option, property, method and event", async () => {
+    const pages = [...(await renderReference()).keys()].map((path) => new Source(path))
+    expect(pages.flatMap((page) => page.matching(/^\| `.*\| +\|$/))).toEqual([])
+  })
+
+  it("gives the effect and the remedy of every error", () => {
+    const errors = exported.filter(
+      ({ name, declaration }) => name !== "LockstepError" && isError(declaration),
+    )
+    expect(errors.length).toBeGreaterThan(25)
+    const incomplete = errors.filter(
+      ({ declaration }) => !/\n\nEffect: [^]+\n\nRemedy: /.test(declaration.doc),
+    )
+    expect(incomplete.map(label)).toEqual([])
+  })
+
+  it("lists every ActorError code that a refusal becomes", () => {
+    const { text } = new Source("framework/runtime/src/client/pending-call.ts")
+    const cases = /(?:\s+case "\w+":)+(?= \{[^}]+new ActorError)/.exec(text)?.[0] ?? ""
+    const codes = cases.match(/(?<=")\w+(?=")/g) ?? []
+    expect(codes).toContain("ResultTooLarge")
+    const page = new Source("docs/reference/errors.md").text
+    expect(codes.filter((code) => !page.includes(`\n| \`${code}\` `))).toEqual([])
+  })
+
+  it("lists every exit code of the CLI", () => {
+    const listed = new Source("docs/reference/cli.md").text.match(/(?<=^\| )\d+(?= )/gm) ?? []
+    expect(listed.map(Number)).toEqual([0, ...Object.values(EXIT_CODES)])
+  })
+})
+
+function isError(declaration: Declaration): boolean {
+  return basesOf(declaration).some((name) => name.endsWith("Error"))
+}
