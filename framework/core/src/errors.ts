@@ -28,14 +28,14 @@ export interface Testimony {
 }
 
 /**
- * The base class of the errors with which a call is refused, fails or stays undecided. A call can also reject
- * with DefinitionError, or with TypeError if its result does not match the method's `returns` schema; the
- * command was then executed.
+ * The base class of the errors with which a call is refused, fails or stays undecided. Two other errors can
+ * reject a call: DefinitionError, and TypeError if the command was executed but its result does not match the
+ * method's `returns` schema.
  */
 export abstract class LockstepError extends Error {
   /** The name of the error's class, for `switch` statements and Effect's `catchTag`. */
   abstract readonly _tag: string
-  /** Whether the command changed the actor: `"yes"`, `"no"` or `"unknown"`. */
+  /** Whether the command changed the actor. */
   abstract readonly tookEffect: Effect
 }
 
@@ -275,7 +275,7 @@ interface ActorErrorOptions<Code, Data> {
 /**
  * An application error. An actor throws it to reject a command, and the caller catches it. Replicas vote on
  * `code` and `data`; the message is not sent to the caller. Lockstep also reports other failures of a method
- * as an ActorError, with the codes listed in docs/reference/errors.md.
+ * as an ActorError, with the codes listed in docs/reference/errors.md#actorerror-codes.
  *
  * Effect: With `onError: "rollback"`, the command's changes are undone. Otherwise, changes made before the
  * error are kept.

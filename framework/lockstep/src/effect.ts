@@ -118,6 +118,7 @@ export interface EffectClient {
  * ```
  */
 export class Lockstep extends Context.Service<Lockstep, EffectClient>()("lockstep/effect/Lockstep") {
+  /** Connects with these options, and closes the connection when the layer is released. */
   static readonly layer = (options: runtime.ConnectOptions): Layer.Layer<Lockstep, ConnectError> =>
     Layer.effect(Lockstep, connect(options))
 

@@ -11,7 +11,15 @@ import { allEntriesSubject, streamName } from "../log/subjects.ts"
  */
 export type Environment = "development" | "production"
 
-/** The name of an unsafe setting that an operator can explicitly accept in production. */
+/**
+ * The name of an unsafe setting that an operator can explicitly accept in production.
+ *
+ * - `"single-copy-log"`: the log has one copy, so one disk failure loses acknowledged writes.
+ * - `"sync-interval"`: the servers acknowledge entries before they reach disk.
+ * - `"unverified-sync-interval"`: the servers' `sync_interval` cannot be read.
+ * - `"other-engine"`: the replica executes although its JavaScript engine differs from the active build's.
+ * - `"unverified-callers"`: an unsigned group trusts the `callerName` that a client claims.
+ */
 export type AcceptedRisk =
   | "single-copy-log"
   | "sync-interval"

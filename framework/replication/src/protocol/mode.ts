@@ -316,7 +316,7 @@ export interface ClientProtocol<Call> {
 
 /** A client's counters since it started, and its current queue sizes. */
 export interface ClientCounts {
-  /** Number of decided batches. */
+  /** Number of batches sent, not counting resends. */
   readonly batches: number
   /** Number of commands in those batches. */
   readonly commands: number

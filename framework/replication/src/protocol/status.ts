@@ -26,7 +26,7 @@ export interface CommonStatus {
   readonly waits: string | undefined
   /** The voters and standbys, as far as the replica knows. */
   readonly roster: Roster
-  /** The replica's role in `roster`: `"voter"`, `"standby"` or `"unlisted"`. */
+  /** The replica's role in `roster`. */
   readonly role: ReplicaRole
   /** Number of actors, in memory or on disk. */
   readonly actors: number

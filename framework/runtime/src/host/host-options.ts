@@ -64,9 +64,9 @@ export interface HostOptions extends Omit<ConnectionOptions, "name"> {
    */
   readonly acceptDataLoss?: ReadonlyArray<string>
   /**
-   * How commands are checked for nondeterminism. Must be the same on all replicas. Default: `"guarded"` in
-   * production and `"checked"` in development. `"checked"` runs every command twice on copies of the actor,
-   * so it is slower for large actors.
+   * How commands are checked for nondeterminism: see {@link Determinism}. Must be the same on all replicas.
+   * Default: `"guarded"` in production and `"checked"` in development. `"checked"` runs every command twice
+   * on copies of the actor, so it is slower for large actors.
    */
   readonly determinism?: Determinism
   /**

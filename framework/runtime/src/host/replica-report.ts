@@ -17,9 +17,9 @@ export interface ReplicaReport {
   readonly replica: string
   /** The group's name. */
   readonly group: string
-  /** Identifies the build that the replica runs. */
+  /** The first eight characters of the digest of the replica's build. */
   readonly build: string
-  /** Identifies the JavaScript engine that the replica runs on. */
+  /** The replica's Node version. */
   readonly engine: string | undefined
   /** The mode with the largest quorum among the replica's classes. */
   readonly mode: {

@@ -17,8 +17,8 @@ export interface MultiMasterOptions {
  * the others, even during a network partition. Changes propagate asynchronously, and all replicas converge to
  * the same state.
  *
- * A command runs once, on one replica, so it may be asynchronous and have external side effects. See Shapiro
- * et al., Conflict-free replicated data types, 2011.
+ * A command runs on one replica, so it may be asynchronous and have external side effects. `Client.retry`
+ * describes when it can run again. See Shapiro et al., Conflict-free replicated data types, 2011.
  *
  * Throws `RangeError` if `replicas` is not a positive integer.
  *

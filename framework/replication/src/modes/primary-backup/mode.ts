@@ -14,8 +14,8 @@ import { type PrimaryBackupOptions, primaryBackupRulesOf } from "./rules.ts"
  * resulting state to the backups. The mode tolerates crashes but not wrong results, because no replica
  * verifies the primary.
  *
- * A command runs once, on the primary, so it may be asynchronous and have external side effects. See
- * Budhiraja et al., The primary-backup approach, 1993.
+ * A command runs only on the primary, so it may be asynchronous and have external side effects. A retry after
+ * a failover can run it again: see `Client.retry`. See Budhiraja et al., The primary-backup approach, 1993.
  *
  * Throws `RangeError` if a numeric option is out of range.
  *
