@@ -15,10 +15,6 @@ export async function renderSubcommands(): Promise<string> {
 }
 
 function sectionOf(command: string, { description, usage, args = [], flags }: HelpDoc.HelpDoc): string {
-  const row = (label: string, help: Option.Option<string>, isRequired: boolean): ReadonlyArray<string> => {
-    const [, text = "", value] = /^(.*?)(?: \(default: (.*)\))?$/.exec(Option.getOrElse(help, () => "")) ?? []
-    return [code(label), value ?? (isRequired ? "required" : ""), `${text}.`]
-  }
   const rows = [
     ...args.map((argument) => row(`<${argument.name}>`, argument.description, argument.required)),
     ...flags.map(({ name, aliases, type, description: help }) =>
@@ -31,6 +27,11 @@ function sectionOf(command: string, { description, usage, args = [], flags }: He
     description,
     table(["Argument", "Default", "Description"], rows),
   ])
+}
+
+function row(label: string, help: Option.Option<string>, isRequired: boolean): ReadonlyArray<string> {
+  const [, text = "", value] = /^(.*?)(?: \(default: (.*)\))?$/.exec(Option.getOrElse(help, () => "")) ?? []
+  return [code(label), value ?? (isRequired ? "required" : ""), `${text}.`]
 }
 
 async function helpOf(path: ReadonlyArray<string>): Promise<HelpDoc.HelpDoc> {

@@ -37,7 +37,7 @@ export function signatureOf(module: Module, name: string, node: FunctionNode): s
     const pattern = parameter.type === "AssignmentPattern" ? parameter.left : parameter
     if (pattern.type !== "Identifier" && pattern.type !== "ObjectPattern") return codeOf(module, pattern)
     const label = pattern.type === "Identifier" ? pattern.name : "options"
-    const isOptional = pattern !== parameter || pattern.optional === true
+    const isOptional = pattern !== parameter || Boolean(pattern.optional)
     return `${label}${isOptional ? "?" : ""}${codeOf(module, pattern.typeAnnotation)}`
   })
   const [head, tail] = [name + codeOf(module, node.typeParameters), codeOf(module, node.returnType)]
@@ -130,10 +130,8 @@ function memberOf(module: Module, node: MemberNode, owner: string): ReadonlyArra
   if (node.type === "TSMethodSignature") return method(name, node)
   if ("kind" in node) {
     if (node.kind === "get") return [{ ...common, type: codeOf(module, node.value.returnType).slice(2) }]
-    if (node.kind === "method") return method(name, node.value)
-    return node.value.params.length === 0 || node.accessibility === "protected"
-      ? []
-      : method(`new ${owner}`, node.value)
+    if (node.kind === "method") return method(node.static ? `${owner}.${name}` : name, node.value)
+    return node.value.params.length === 0 || node.accessibility ? [] : method(`new ${owner}`, node.value)
   }
   const value = "value" in node ? node.value : null
   if (value?.type === "ArrowFunctionExpression") return method(node.static ? `${owner}.${name}` : name, value)

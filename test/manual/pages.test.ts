@@ -23,33 +23,34 @@ const shipped = new Set(
     .flatMap(withAncestors),
 )
 
-describe.each([...pages])("%s", (path, page) => {
-  const linksWhere = (isWrong: (target: string) => boolean): ReadonlyArray<string> =>
-    relativeLinksOf(page)
-      .filter((link) => isWrong(resolve(page, link)))
-      .map(({ line, target }) => `${path}:${line} ${target}`)
-
+describe.each([...pages])("%s", (_, page) => {
   it("links only to files and headings that exist", () => {
-    expect(linksWhere((target) => !exists(target))).toEqual([])
+    expect(linksWhere(page, (target) => !exists(target))).toEqual([])
   })
 
   it("cites only source paths that exist", () => {
     expect(missingPathsIn(page, proseOf(page))).toEqual([])
   })
+})
 
-  if (shipped.has(path))
-    it("links only to files that the package ships", () => {
-      expect(linksWhere((target) => !shipped.has(target.replace(/\/?(#.*)?$/, "")))).toEqual([])
-    })
+describe.each([...pages].filter(([path]) => shipped.has(path)))("%s", (_, page) => {
+  it("links only to files that the package ships", () => {
+    expect(linksWhere(page, (target) => !shipped.has(target.replace(/\/?(#.*)?$/, "")))).toEqual([])
+  })
+})
 
-  if (isManualPage(page))
-    it("has no TypeScript block that the test of the examples would miss", () => {
-      const known = ["ts", "ts compile-only", ...(path.startsWith("docs/reference/") ? ["ts signature"] : [])]
-      const missed = codeBlocksOf(page.lines).filter(
-        ({ info }) => /^([mc]?tsx?|typescript)\b/i.test(info) && !known.includes(info),
-      )
-      expect(missed.map(({ line, info }) => `${path}:${line - 1} ${info}`)).toEqual([])
-    })
+describe.each([...pages].filter(([, page]) => isManualPage(page)))("%s", (path, page) => {
+  it("has no TypeScript block that the test of the examples would miss", () => {
+    const known = new Set([
+      "ts",
+      "ts compile-only",
+      ...(path.startsWith("docs/reference/") ? ["ts signature"] : []),
+    ])
+    const missed = codeBlocksOf(page.lines).filter(
+      ({ info }) => /^([mc]?tsx?|typescript)\b/i.test(info) && !known.has(info),
+    )
+    expect(missed.map(({ line, info }) => `${path}:${line - 1} ${info}`)).toEqual([])
+  })
 })
 
 it("messages, comments and configuration files cite only paths that exist", () => {
@@ -65,6 +66,12 @@ it("the program in docs/guides/effect.md uses a configured layer and a test laye
   expect(program?.code).toContain("Lockstep.layerConfig(")
   expect(program?.code).toContain("Lockstep.layerTest(")
 })
+
+function linksWhere(page: Source, isWrong: (target: string) => boolean): ReadonlyArray<string> {
+  return relativeLinksOf(page)
+    .filter((link) => isWrong(resolve(page, link)))
+    .map(({ line, target }) => `${page.path}:${line} ${target}`)
+}
 
 function withAncestors(path: string): ReadonlyArray<string> {
   return path.split("/").map((_, index, segments) => segments.slice(0, index + 1).join("/"))
