@@ -12,10 +12,10 @@ import { Scribe } from "./bench/scribe.ts"
 import { Solo } from "./bench/solo.ts"
 import { callSteadily, noticed, type Sent } from "./bench/steady.ts"
 
-// What the figures of `npm run bench` rest on.
+// Tests the building blocks that the figures of `npm run bench` depend on.
 
-describe("an audit of counters", () => {
-  it("accepts what was acknowledged, with or without what failed", async () => {
+describe("the counter audit", () => {
+  it("accepts a counter whether or not failed calls took effect", async () => {
     const counter = new Counter()
     const audit = new Audit([() => counter.add()])
     await audit.add(0)
@@ -26,7 +26,7 @@ describe("an audit of counters", () => {
     await audit.check("it")
   })
 
-  it("notices a call that was acknowledged and lost", async () => {
+  it("detects an acknowledged call that was lost", async () => {
     const counter = new Counter()
     const audit = new Audit([() => counter.add()])
     counter.next = "is lost"
@@ -34,7 +34,7 @@ describe("an audit of counters", () => {
     await expect(audit.check("it")).rejects.toThrow("key 0 is 0; 1 calls were acknowledged, and 0 failed")
   })
 
-  it("notices a call that took effect twice", async () => {
+  it("detects a call that took effect twice", async () => {
     const counter = new Counter()
     const audit = new Audit([() => counter.add()])
     counter.next = "is doubled"
@@ -43,8 +43,8 @@ describe("an audit of counters", () => {
   })
 })
 
-describe("an audit of counters that others have called", () => {
-  it("knows what they must have come to before", async () => {
+describe("the audit of counters with earlier calls", () => {
+  it("includes the given initial count", async () => {
     const counter = new Counter()
     for (let i = 0; i < 3; i++) await counter.add()
     await new Audit([() => counter.add()], () => 3).check("it")
@@ -52,8 +52,8 @@ describe("an audit of counters that others have called", () => {
   })
 })
 
-describe("a log that is written by hand", () => {
-  it("is executed as if clients had called, each command once", async () => {
+describe("a log written directly, without a client", () => {
+  it("is executed like client calls, each command once", async () => {
     await using server = await startServer({ syncInterval: "2m" })
     const { url: servers } = server
     const log = { copies: 1, maxBytes: 1024 ** 3, maxEntryBytes: 1024 ** 2 } as const
@@ -75,10 +75,10 @@ describe("a log that is written by hand", () => {
   })
 })
 
-describe("a process's time of a processor", () => {
+describe("the CPU time of a process", () => {
   it.runIf(
-    existsSync("/proc/self/schedstat"), // elsewhere the bench leaves it out
-  )("grows by what it computes, and not while it sleeps", async () => {
+    existsSync("/proc/self/schedstat"), // needs /proc; the benchmark omits CPU time elsewhere
+  )("grows while the process computes, but not while it sleeps", async () => {
     const before = cpuMs(process.pid) ?? Number.NaN
     const untilMs = performance.now() + 200
     while (performance.now() < untilMs);
@@ -90,8 +90,8 @@ describe("a process's time of a processor", () => {
   })
 })
 
-describe("a steady stream of calls", () => {
-  it("goes on while nothing is answered, and counts from when each call was due", async () => {
+describe("the constant-rate load generator", () => {
+  it("keeps calling during a stall, and measures latency from each call's due time", async () => {
     const over = new AbortController()
     const stall = Promise.withResolvers<void>()
     const calls = callSteadily({ perSecond: 1000, signal: over.signal }, () => stall.promise)
@@ -105,19 +105,19 @@ describe("a steady stream of calls", () => {
     expect(first).toBeGreaterThanOrEqual(99)
   })
 
-  it("counts what was due before this process got to it", async () => {
+  it("includes its own scheduling delay in the latency", async () => {
     const over = new AbortController()
     const calls = callSteadily({ perSecond: 1000, signal: over.signal }, () => Promise.resolve())
     await sleep(20)
     const untilMs = performance.now() + 50
-    while (performance.now() < untilMs); // what is due meanwhile is late
+    while (performance.now() < untilMs); // delays the calls that become due meanwhile
     await sleep(20)
     over.abort()
     const sent = await calls
     expect(Math.max(...sent.map(({ dueMs, endedMs }) => endedMs - dueMs))).toBeGreaterThan(40)
   })
 
-  it("has a gap in the phase in which most of it lies, and failures among the latencies", () => {
+  it("assigns a gap to the phase that holds most of it, and includes failed calls in the latencies", () => {
     const answered = (dueMs: number, endedMs: number): Sent => ({ dueMs, endedMs, failed: false })
     const sent = [answered(5, 6), answered(8, 9), { dueMs: 12, endedMs: 90, failed: true }, answered(20, 30)]
     expect(noticed(sent, { fromMs: 0, toMs: 10 })).toEqual({
@@ -136,7 +136,7 @@ describe("a steady stream of calls", () => {
   })
 })
 
-describe("a picture", () => {
+describe("the SVG chart", () => {
   const chart: Chart = {
     title: "A < B & C",
     unit: "milliseconds",
@@ -146,7 +146,7 @@ describe("a picture", () => {
   }
   const svg = draw({ title: "What it costs", subtitle: "a machine" }, [chart])
 
-  it("says all that it shows in words, and has no script", () => {
+  it("has a text description of its data and no script", () => {
     expect(svg).toContain(
       '<desc id="description">A &lt; B &amp; C (less is better). a log: lockstep: 1.50 ms ±10 %.</desc>',
     )
@@ -154,7 +154,7 @@ describe("a picture", () => {
     expect(svg).not.toContain("<script")
   })
 
-  it("draws longer bars for larger values, also where they differ by a thousand times", () => {
+  it("draws longer bars for larger values, even across three orders of magnitude", () => {
     const values = [0.4, 3, 700]
     const bars = values.map((value) => ({ name: String(value), value }))
     const drawn = draw({ title: "", subtitle: "" }, [{ ...chart, groups: [{ bars }] }])

@@ -6,13 +6,14 @@ import { dirname, join } from "node:path"
 import { afterAll, beforeAll, expect, it } from "vitest"
 import { root } from "./source.ts"
 
-// As authors compile them: against the declarations that are built, with the settings that docs/guides/compilers.md names.
+// Compiles the classes as users do: against the built declarations, with the settings in
+// docs/guides/compilers.md.
 const folder = mkdtempSync(join(tmpdir(), "lockstep-typescript-5-"))
 const config = {
   compilerOptions: {
     module: "nodenext",
     target: "es2022",
-    lib: ["es2022", "esnext.disposable", "dom"], // what Effect declares needs the last one
+    lib: ["es2022", "esnext.disposable", "dom"], // Effect's declarations need "dom"
     strict: true,
     experimentalDecorators: true,
     emitDecoratorMetadata: true,
@@ -43,7 +44,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }))
 it.each([
   ["5.9", join(folder, "package.json")],
   ["7.", import.meta.url],
-])("ten classes and their calls are accepted by TypeScript %s", (version, from) => {
+])("TypeScript %s accepts ten typical classes and their calls", (version, from) => {
   const compiler = join(dirname(createRequire(from).resolve("typescript/package.json")), "bin/tsc")
   expect(run(process.execPath, compiler, "--version").said).toContain(`Version ${version}`)
   expect(run(process.execPath, compiler, "-p", folder)).toEqual({ status: 0, said: "" })

@@ -3,7 +3,7 @@ import { develop } from "lockstep/develop"
 import { expect, it } from "vitest"
 import { callAll, CLASSES } from "./library/calls.ts"
 
-it("runs ten classes as authors write them, and answers calls as they are typed", async () => {
+it("runs ten typical classes, and returns results that match their client types", async () => {
   await using group = await develop(CLASSES)
   await using client = await connect({ servers: group.servers })
   expect(await callAll(client)).toEqual({

@@ -4,7 +4,7 @@ import { root } from "./source.ts"
 
 const HOOKS = new URL("../infra/scripts/ts-hooks.mjs", import.meta.url).href
 
-/** What package.json runs, without what comes before it. */
+/** The entry points of the scripts in package.json. */
 const COMMANDS = {
   simulate: "test/simulation/main.ts",
   mutants: "test/simulation/mutation.ts",
@@ -18,7 +18,7 @@ function run(file: string, argument: string): { status: number | null; stdout: s
 }
 
 describe("npm run", () => {
-  it.each(Object.entries(COMMANDS))("%s -- --help says how it is used, and does nothing", (name, file) => {
+  it.each(Object.entries(COMMANDS))("%s -- --help prints the usage and exits", (name, file) => {
     expect(run(file, "--help")).toMatchObject({
       status: 0,
       stdout: expect.stringContaining(`npm run ${name} -- `),
@@ -26,7 +26,7 @@ describe("npm run", () => {
     })
   })
 
-  it.each(Object.entries(COMMANDS))("%s refuses an option that there is not, in words", (_name, file) => {
+  it.each(Object.entries(COMMANDS))("%s rejects an unknown option without a stack trace", (_name, file) => {
     const { status, stderr } = run(file, "--no-such-option")
     expect({ status, stderr }).toEqual({ status: 2, stderr: expect.stringContaining("--help") })
     expect(stderr).not.toMatch(/^ +at /m)

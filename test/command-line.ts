@@ -1,6 +1,6 @@
 import { parseArgs, type ParseArgsConfig } from "node:util"
 
-/** What a command of this repository was given. `--help` prints the usage and ends it; an option that there is not ends it with 2. */
+/** Parses a script's arguments. `--help` prints the usage and exits; an unknown option exits with code 2. */
 export function commandLine<const Config extends ParseArgsConfig>(
   usage: string,
   config: Config,
@@ -16,8 +16,8 @@ export function commandLine<const Config extends ParseArgsConfig>(
   }
 }
 
-/** Ends a command that was called with what it does not take. */
+/** Reports a usage error and exits with code 2. */
 export function misuse(message: string): never {
-  process.stderr.write(`${message}\n--help says what there is.\n`)
+  process.stderr.write(`${message}\nUse --help to list the options.\n`)
   process.exit(2)
 }

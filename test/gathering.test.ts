@@ -1,8 +1,8 @@
 import { describe, expect, it } from "vitest"
 import { Gathering } from "./bench/peers/gathering.ts"
 
-describe("gathering calls into groups", () => {
-  it("takes the calls that come while a group is under way together, and answers each with its own", async () => {
+describe("the call batcher", () => {
+  it("batches the calls that arrive while a batch is in flight, and gives each its own result", async () => {
     const groups: Array<ReadonlyArray<number>> = []
     const doors: Array<() => void> = []
     const gathering = new Gathering(3, async (calls: ReadonlyArray<number>) => {
@@ -22,7 +22,7 @@ describe("gathering calls into groups", () => {
     expect(groups).toEqual([[1, 2], [3, 4, 5], [6]])
   })
 
-  it("fails all calls of a group that fails, and goes on with the next", async () => {
+  it("rejects all calls of a failed batch, and continues with the next batch", async () => {
     let groups = 0
     const gathering = new Gathering(2, async (calls: ReadonlyArray<number>) => {
       if (groups++ === 0) throw new Error("no replica")

@@ -36,7 +36,7 @@ const attributes = {
   list: ["a", "b"],
 }
 
-/** Spans of every kind of thing that a span has. */
+/** Returns spans that use every span feature. */
 async function someSpans(): Promise<ReadonlyArray<ReadableSpan>> {
   const memory = new InMemorySpanExporter()
   const provider = new TracerProvider({
@@ -65,7 +65,7 @@ class Reader extends MetricReader {
   }
 }
 
-/** One metric of each kind that we make. */
+/** Returns one metric of each kind that Lockstep uses. */
 async function someMetrics(): Promise<ResourceMetrics> {
   const reader = new Reader()
   const meter = new MeterProvider({ resource, readers: [reader] }).getMeter("scope")
@@ -96,7 +96,7 @@ async function someRecords(): Promise<Array<ReadableLogRecord>> {
   return memory.getFinishedLogRecords()
 }
 
-/** Until it is sent. */
+/** Resolves once the items are exported. */
 function exported<What>(
   exporter: {
     export(items: What, done: (result: { code: number; error?: Error }) => void): void
@@ -109,7 +109,7 @@ function exported<What>(
   }).then(() => exporter.shutdown())
 }
 
-/** What arrives of the same things. */
+/** Exports the telemetry over the given protocol, and returns the receiver that got it. */
 async function received(protocol: "json" | "protobuf", things: Things): Promise<Receiver> {
   await using receiver = await Receiver.start()
   const to = (path: string) => ({ url: `${receiver.url}/v1/${path}` })
@@ -138,9 +138,9 @@ const things = async (): Promise<Things> => ({
 
 afterEach(() => vi.unstubAllEnvs())
 
-describe("the tests' receiver", () => {
+describe("the OTLP test receiver", () => {
   it.each(["none", "gzip"])(
-    "gets the same from protobuf as from JSON, compressed: %s",
+    "decodes protobuf and JSON to the same data, with compression %s",
     async (compression) => {
       vi.stubEnv("OTEL_EXPORTER_OTLP_COMPRESSION", compression)
       const same = await things()
@@ -154,7 +154,7 @@ describe("the tests' receiver", () => {
     },
   )
 
-  it.each(["json", "protobuf"] as const)("understands what was sent as %s", async (protocol) => {
+  it.each(["json", "protobuf"] as const)("decodes spans, metrics and logs sent as %s", async (protocol) => {
     const sent = await things()
     const { spans, measured, records } = await received(protocol, sent)
     const [root, child] = ["root", "child"].map((name) => spans.find(({ span }) => span.name === name)?.span)
@@ -176,12 +176,12 @@ describe("the tests' receiver", () => {
   })
 
   it.each([
-    ["no protobuf", "/v1/traces", "application/x-protobuf", Buffer.from("nothing of the kind")],
-    ["no JSON", "/v1/traces", "application/json", Buffer.from("{")],
-    ["no gzip", "/v1/logs", "application/json; gzip", Buffer.from("{}")],
-    ["another path", "/v1/profiles", "application/json", Buffer.from("{}")],
-    ["another protocol", "/v1/traces", "text/plain", gzipSync("{}")],
-  ])("refuses %s, and says so", async (_, path, type, body) => {
+    ["invalid protobuf", "/v1/traces", "application/x-protobuf", Buffer.from("nothing of the kind")],
+    ["invalid JSON", "/v1/traces", "application/json", Buffer.from("{")],
+    ["invalid gzip", "/v1/logs", "application/json; gzip", Buffer.from("{}")],
+    ["an unknown path", "/v1/profiles", "application/json", Buffer.from("{}")],
+    ["an unknown content type", "/v1/traces", "text/plain", gzipSync("{}")],
+  ])("rejects %s with status 400", async (_, path, type, body) => {
     await using receiver = await Receiver.start()
     const [contentType = "", encoding] = type.split("; ")
     const headers = { "content-type": contentType, ...(encoding && { "content-encoding": encoding }) }

@@ -25,8 +25,8 @@ import {
 } from "@lockstep/replication"
 
 /**
- * The smallest way to replicate, which is none: one replica executes what it is asked, and keeps that in memory. Nothing of it is in the log, in a journal or in a
- * checkpoint, and its commands have no order.
+ * The smallest possible mode: one replica executes each request and keeps the state in memory. It uses no
+ * log, journal or checkpoint, and does not order commands.
  */
 export function solitary() {
   return {
@@ -45,7 +45,7 @@ export function solitary() {
   } as const satisfies ReplicationMode
 }
 
-/** A call, as it is sent: `number` tells it from others of its client. */
+/** A call on the wire. `number` identifies it among its client's calls. */
 type Question = readonly [
   client: ClientId,
   number: number,
@@ -60,11 +60,11 @@ type Answer = readonly [number: number, outcomes: Uint8Array]
 
 class SolitaryReplica implements ReplicaProtocol {
   readonly #options: ReplicaOptions
-  /** Actors, by type and key. */
+  /** Actor rows, by type and key. */
   readonly #rows = new Map<string, Uint8Array>()
-  /** Questions in the order in which they came, and what is known of each. */
+  /** Requests in arrival order. */
   readonly #asked: Array<{ readonly client: ClientId; readonly number: number; readonly id: string }> = []
-  /** By client and number: a question that comes again is not executed again. */
+  /** Replies by client and number, so that a resent request is not executed again. */
   readonly #answers = new Map<string, ReadonlyArray<ReplicaOutput>>()
 
   constructor(options: ReplicaOptions) {
@@ -77,7 +77,7 @@ class SolitaryReplica implements ReplicaProtocol {
   }
 
   step(input: ReplicaInput): ReadonlyArray<ReplicaOutput> {
-    if (input._tag === "Message") return this.#execute(decode(input.bytes) as unknown as Question) // of a client below
+    if (input._tag === "Message") return this.#execute(decode(input.bytes) as unknown as Question) // sent by SolitaryClient
     if (input._tag !== "Executed") return []
     const { token, outcomes, rows } = input.executed
     const asked = this.#asked[token]
@@ -113,7 +113,7 @@ class SolitaryClient<Call extends SubmittedCall> implements ClientProtocol<Call>
 
   constructor({ client, roster }: ClientOptions) {
     const [replica] = roster.voters
-    invariant(replica !== undefined, "somebody votes")
+    invariant(replica !== undefined, "the roster must have a voter")
     this.#client = client
     this.#replica = replica
   }
@@ -133,9 +133,9 @@ class SolitaryClient<Call extends SubmittedCall> implements ClientProtocol<Call>
       case "Submit":
         return input.calls.map((call) => this.#ask(++this.#last, call))
       case "Tick":
-        return [...this.#waiting.values()] // the answer may be lost
+        return [...this.#waiting.values()] // resends, since a reply may be lost
       case "Reply":
-        return this.#answered(decode(input.bytes) as unknown as Answer) // of the replica above
+        return this.#answered(decode(input.bytes) as unknown as Answer) // sent by SolitaryReplica
       case "Close":
         return [...this.#waiting.values()].map(({ call }) => ({
           _tag: "Fail",

@@ -5,9 +5,9 @@ import { parseSync, Visitor, type VisitorObject } from "rolldown/utils"
 
 export const root = join(import.meta.dirname, "..")
 
-/** A text file of the repository, as the tidy test reads it. */
+/** A text file of the repository, as `tidy.test.ts` reads it. */
 export class Source {
-  /** From the root of the repository, with forward slashes. */
+  /** Relative to the repository root, with forward slashes. */
   readonly path: string
   readonly text: string
   readonly lines: ReadonlyArray<string>
@@ -36,17 +36,17 @@ export class Source {
     new Visitor(visitor).visit(this.parsed.program)
   }
 
-  /** Where the character at this offset stands, as an editor can open it. */
+  /** Returns `path:line` for the character at this offset. */
   at(offset: number, note = ""): string {
     return `${this.path}:${this.lineAt(offset)}${note && ` ${note}`}`
   }
 
-  /** Counted from 1. */
+  /** Returns the one-based line number. */
   lineAt(offset: number): number {
     return this.text.slice(0, offset).split("\n").length
   }
 
-  /** Is there a `//` comment on one of the lines from `start` to `end`? */
+  /** Whether a line from `start` to `end` has a `//` comment. */
   isExplained(start: number, end: number): boolean {
     const [first, last] = [this.lineAt(start), this.lineAt(end)]
     return this.parsed.comments.some((comment) => {
@@ -55,7 +55,7 @@ export class Source {
     })
   }
 
-  /** The lines that match, as an editor can open them. */
+  /** Returns `path:line` and the match for each matching line. */
   matching(pattern: RegExp): ReadonlyArray<string> {
     return this.lines.flatMap((line, index) =>
       pattern.test(line) ? [`${this.path}:${index + 1} ${pattern.exec(line)?.[0] ?? ""}`] : [],

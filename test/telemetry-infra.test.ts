@@ -16,13 +16,13 @@ import {
 
 const read = (file: string): string => readFileSync(new URL(`../infra/${file}`, import.meta.url), "utf8")
 
-/** What Prometheus calls a name that comes by OTLP. */
+/** The Prometheus form of an OTLP name. */
 const underscored = (name: string): string => name.replaceAll(".", "_")
 
-/** Units that are part of a name there; what is in braces is none. */
+/** Units that Prometheus appends to a name. Annotations in braces add no suffix. */
 const UNITS: Readonly<Record<string, string>> = { s: "_seconds", By: "_bytes" }
 
-/** The series of a metric, as OTLP is translated by default. */
+/** The Prometheus series of a metric, under the default OTLP translation. */
 function seriesOf({ name, kind, unit }: MetricDefinition): ReadonlyArray<string> {
   const base = underscored(name) + (UNITS[unit] ?? "")
   switch (kind) {
@@ -49,7 +49,7 @@ const everyLabel: ReadonlySet<string> = new Set([
   ...Object.values(METRICS).flatMap(({ attributes }) => attributes.map(underscored)),
 ])
 
-/** What a label may say, where that is known. */
+/** The valid values of the labels that have a fixed set. */
 const said: Readonly<Record<string, ReadonlySet<string>>> = {
   [underscored(ATTRIBUTES.state)]: new Set(REPLICA_STATES),
   [underscored(ATTRIBUTES.role)]: new Set(REPLICA_ROLES),
@@ -59,7 +59,7 @@ const said: Readonly<Record<string, ReadonlySet<string>>> = {
   [underscored(ATTRIBUTES.rpcSystem)]: new Set(["lockstep"]),
 }
 
-/** What an expression asks for, and nobody says. */
+/** Returns the series, labels and values in a PromQL expression that Lockstep does not export. */
 function unknownIn(expression: string): ReadonlyArray<string> {
   const found: Array<string> = []
   const bare = expression
@@ -84,7 +84,7 @@ function unknownIn(expression: string): ReadonlyArray<string> {
   return [...found, ...named.filter((name) => !labels.has(name))]
 }
 
-/** Labels that a text is filled in with. */
+/** Returns the unknown labels that a template refers to. */
 function unknownLabels(text: string): ReadonlyArray<string> {
   const filled = [...text.matchAll(/\{\{\s*(?:\$labels\.)?([a-z_]+)[^}]*\}\}/g)].map(
     ([, label = ""]) => label,
@@ -92,7 +92,7 @@ function unknownLabels(text: string): ReadonlyArray<string> {
   return filled.filter((label) => !everyLabel.has(label))
 }
 
-describe("what reads expressions", () => {
+describe("the PromQL checker", () => {
   it.each([
     ["lockstep_replica_stat", "lockstep_replica_stat"],
     ['lockstep_replica_state{lockstep_state="folowing"}', 'lockstep_state="folowing"'],
@@ -100,7 +100,7 @@ describe("what reads expressions", () => {
     ["sum by (lockstep_grup) (lockstep_replica_state)", "lockstep_grup"],
     ["lockstep_replica_commands", "lockstep_replica_commands"],
     ["up == 0", "no metric in up == 0"],
-  ])("finds what is wrong in %s", (expression, wrong) => {
+  ])("finds the mistake in %s", (expression, wrong) => {
     expect(unknownIn(expression)).toEqual([wrong])
   })
 })
@@ -111,12 +111,12 @@ describe("infra/grafana/alerts.yaml", () => {
   }
   const rules = groups.flatMap((group) => group.rules)
 
-  it("asks for nothing that is not measured", () => {
+  it("queries only metrics that exist", () => {
     expect(rules.flatMap(({ alert, expr }) => unknownIn(expr).map((name) => `${alert}: ${name}`))).toEqual([])
     expect(rules.length).toBeGreaterThan(0)
   })
 
-  it("says of each alert how bad it is, and what it means", () => {
+  it("gives each alert a unique name, a severity, a summary and a description", () => {
     const bare = rules.filter(
       ({ labels: { severity }, annotations: { summary, description } }) =>
         !/^(critical|warning)$/.test(severity) || summary === "" || description === "",
@@ -131,7 +131,7 @@ describe("infra/grafana/lockstep.json", () => {
   const dashboard: Dashboard = JSON.parse(read("grafana/lockstep.json"))
   const targets = dashboard.panels.flatMap((panel) => panel.targets ?? [])
 
-  it("asks for nothing that is not measured", () => {
+  it("queries only metrics that exist", () => {
     expect(targets.flatMap(({ expr }) => unknownIn(expr))).toEqual([])
     expect(targets.flatMap(({ legendFormat }) => unknownLabels(legendFormat))).toEqual([])
     const queries = dashboard.templating.list.flatMap(({ definition }) => definition ?? [])
@@ -142,7 +142,7 @@ describe("infra/grafana/lockstep.json", () => {
     ).toEqual([])
   })
 
-  it("shows everything that is measured", () => {
+  it("shows every metric", () => {
     const shown = targets.map(({ expr }) => expr).join("\n")
     const hidden = Object.values(METRICS).filter(
       (metric) => !seriesOf(metric).some((series) => new RegExp(`\\b${series}\\b`).test(shown)),
@@ -150,7 +150,7 @@ describe("infra/grafana/lockstep.json", () => {
     expect(hidden.map(({ name }) => name)).toEqual([])
   })
 
-  it("puts no panel upon another, and gives each a number of its own", () => {
+  it("has no overlapping panels and no duplicate panel ids", () => {
     const { panels } = dashboard
     expect(new Set(panels.map(({ id }) => id)).size).toBe(panels.length)
     const cells = panels.flatMap(({ gridPos: { x, y, w, h } }) =>
@@ -163,13 +163,13 @@ describe("infra/grafana/lockstep.json", () => {
 describe("infra/otel/collector.yaml", () => {
   const collector = parse(read("otel/collector.yaml")) as Collector
 
-  it("keeps traces by an attribute that there is", () => {
+  it("samples traces by an attribute that exists", () => {
     const { policies } = collector.processors.tail_sampling
     expect(policies.flatMap(({ numeric_attribute: by }) => by?.key ?? [])).toEqual([ATTRIBUTES.votesDissent])
     expect(policies.map(({ type }) => type)).toEqual(["numeric_attribute", "status_code", "probabilistic"])
   })
 
-  it("connects what it defines, and defines nothing else", () => {
+  it("uses exactly the components that it defines", () => {
     const pipelines = Object.values(collector.service.pipelines)
     for (const part of ["receivers", "processors", "exporters"] as const)
       expect(new Set(pipelines.flatMap((pipeline) => pipeline[part]))).toEqual(
@@ -177,7 +177,7 @@ describe("infra/otel/collector.yaml", () => {
       )
   })
 
-  it("runs in the collector that we build: it has the parts, all of one release", () => {
+  it("uses only components of the collector in infra/otel/collector, all from one release", () => {
     const program = read("otel/collector/main.go")
     const modules = read("otel/collector/go.mod")
     const parts = (["receivers", "processors", "exporters"] as const).flatMap((kind) =>
@@ -190,7 +190,7 @@ describe("infra/otel/collector.yaml", () => {
     expect(parts.filter((part) => !modules.includes(`/${part} v${release}\n`))).toEqual([])
   })
 
-  it("is told by its environment what its README says", () => {
+  it("reads exactly the environment variables that its README lists", () => {
     const variables = (text: string) => new Set([...text.matchAll(/LOCKSTEP_[A-Z_]+/g)].map(([name]) => name))
     expect(variables(read("otel/README.md"))).toEqual(variables(read("otel/collector.yaml")))
   })

@@ -28,7 +28,7 @@ class Note {
 
 const { named, records } = inMemory()
 
-/** A group of one replica, and its caller. */
+/** Starts a group of one replica, and a client. */
 async function begun() {
   const stack = new AsyncDisposableStack()
   const meters = stack.use(new Meters())
@@ -43,8 +43,8 @@ async function begun() {
   return { server, meters, events, replica, client, [Symbol.asyncDispose]: () => stack.disposeAsync() }
 }
 
-describe("a mode that nobody here knows", () => {
-  it("is run, called and observed like any other, without a log for its data", async () => {
+describe("a custom mode", () => {
+  it("is hosted, called and monitored like a built-in mode, without using the log", async () => {
     await using run = await begun()
     const note = run.client.actor(Note, "a")
     expect(await note.write("hello")).toBe(5)
@@ -59,7 +59,7 @@ describe("a mode that nobody here knows", () => {
     expect(lastSeq).toBe(0)
   })
 
-  it("tells what its calls came to in traces and metrics", async () => {
+  it("reports its calls in traces and metrics", async () => {
     await using run = await begun()
     await run.client.actor(Note, "a").write("hello")
     const [[call], [send], [process]] = [
@@ -75,10 +75,10 @@ describe("a mode that nobody here knows", () => {
     expect(records.getFinishedLogRecords().map(({ eventName }) => eventName)).toEqual([])
   })
 
-  it("refuses reads that it does not promise", async () => {
+  it("rejects a read consistency that it does not offer", async () => {
     await using run = await begun()
     expect(() => run.client.actor(Note, "a", { reads: "linearizable" })).toThrow(
-      /reads of Note cannot be linearizable: its mode is solitary, in which they are eventual/,
+      /Note does not support linearizable reads: its solitary mode offers only eventual reads/,
     )
   })
 })

@@ -13,13 +13,13 @@ import { bytes, count, milliseconds, plusMinus, ratio, type Row, type Table } fr
 
 const OPEN = 1000
 const FILLING_OPEN = 4096
-/** So that all of them stay in memory, which is what is measured here; `idle-actors` has those that leave it. */
+/** Large enough to keep all actors in memory. The `idle-actors` benchmark covers eviction. */
 const ACTOR_BYTES_MAX = 4 * 1024 ** 3
-/** Where there are fewer, what they take is less than what a process takes now and then. */
+/** With fewer actors, their memory is smaller than the noise in a process's memory use. */
 const WEIGHED_FROM = 10_000
-/** Prime to every number of actors, so that calls go round all of them, and not to neighbours. */
+/** Coprime to every actor count, so that calls visit all actors, and not in key order. */
 const STRIDE = 611_953
-/** A checkpoint is due after so many commands, in however many batches they were. */
+/** A checkpoint is due after this many commands, regardless of the number of batches. */
 const CHECKPOINT_COMMANDS_MAX = 250_000
 const STATE_BYTES = encode({ value: 1 }).length
 
@@ -30,15 +30,15 @@ const COLUMNS: Table["columns"] = [
   { title: `calls/s, ${count(OPEN)} open`, figure: "perSecond", format: count },
   { title: "", figure: "perSecondSpread", format: plusMinus },
   { title: "p50", figure: "busyP50Ms", format: milliseconds },
-  { title: "at a checkpoint", figure: "checkpointMs", format: milliseconds },
-  { title: "changed in it", figure: "changed", format: count },
+  { title: "checkpoint stall", figure: "checkpointMs", format: milliseconds },
+  { title: "changed actors", figure: "changed", format: count },
   { title: "heap", figure: "heapBytes", format: bytes },
   { title: "RSS", figure: "rssBytes", format: bytes },
   { title: "heap per actor beyond its state", figure: "beyondStateBytes", format: bytes },
   { title: "RSS per actor", figure: "rssPerActorBytes", format: bytes },
 ]
 
-/** Whether anything depends on how many actors there are: latency, throughput, and the memory of each. */
+/** Measures how latency, throughput and memory per actor depend on the number of actors. */
 export async function measureActors(scale: Scale): Promise<Table> {
   const sizes = scale === "quick" ? [1, 100, 20_000] : [1, 1000, 100_000, 1_000_000]
   const rounds = scale === "quick" ? 1 : 3
@@ -63,7 +63,7 @@ export async function measureActors(scale: Scale): Promise<Table> {
     populations.push(population)
     process.stderr.write("o")
   }
-  // the first round warms up, and counts for nothing
+  // Round 0 is a warm-up, and is discarded.
   for (let round = 0; round <= rounds; round++) {
     for (const population of round % 2 === 0 ? populations : populations.toReversed())
       await population.measure({ aloneMs, busyMs }, round === 0 ? "forgotten" : "counted")
@@ -75,30 +75,33 @@ export async function measureActors(scale: Scale): Promise<Table> {
   return {
     title: "Actors",
     settings: {
-      replicas: "three processes for each number of actors, with a folder each; one nats-server for all",
-      actors: `counters, of which ${STATE_BYTES} bytes are their state; all in memory (actorBytesMax)`,
+      replicas: "three processes per actor count, each with a data directory; one shared nats-server",
+      actors: `counters with ${STATE_BYTES} bytes of state, all in memory (actorBytesMax)`,
       checkpoints: `every ${count(checkpointEveryBatches)} batches`,
-      rounds: `${rounds}, in which all take turns: ${count(aloneMs)} ms with one call at a time, ${count(busyMs)} ms with ${count(OPEN)} open, over all actors`,
-      "checked at the end": "every counter is what was acknowledged of it",
+      rounds: `${rounds}, interleaved: ${count(aloneMs)} ms with one call at a time, ${count(busyMs)} ms with ${count(OPEN)} open, over all actors`,
+      "checked at the end": "every counter equals its acknowledged calls",
     },
     columns: COLUMNS,
     rows: populations.map((population) => population.row()),
     notes: [
-      "Medians of rounds (spread). At a checkpoint: the longest call of those with many open, and of ones after them, one at a time, until all that",
-      "was changed is in a checkpoint. One holds at most so many changed actors: replicas take it at the same entry, and go on meanwhile.",
-      "Memory is the median of three processes, after collections and a checkpoint of all actors; per actor: by how much it grew with them.",
+      "Medians of rounds (spread). Checkpoint stall: the longest call under load, or among the sequential calls that follow until all",
+      "changes are checkpointed. Changed actors: the most in one checkpoint. Replicas take it at the same entry, and keep serving.",
+      "Memory is the median of three processes, after garbage collection and a full checkpoint. Per actor: the growth divided by the count.",
       ...(first === undefined || last === undefined ? [] : growth(first, last)),
     ],
     charts: chartsOf(populations),
   }
 }
 
-/** A group with so many actors. */
+/** A group with a given number of actors. */
 class Population {
   readonly size: number
   readonly alone: Array<Burst> = []
   readonly busy: Array<Burst> = []
-  /** The longest call until all that the busy ones changed was in a checkpoint, and how many actors that held, at most. */
+  /**
+   * Per round: the longest call until all changes were checkpointed, and the most actors that the checkpoint
+   * held.
+   */
   readonly checkpoints: Array<{ readonly longestMs: number; readonly changed: number }> = []
   readonly #group: BenchGroup
   readonly #audit: Audit
@@ -114,7 +117,7 @@ class Population {
     )
   }
 
-  /** A process takes memory with its first commands, whatever they are for: so those go first. */
+  /** Warms up first: a process allocates memory for its first commands, regardless of the actor count. */
   async fill(warmUpCalls: number): Promise<void> {
     await callAll({ calls: warmUpCalls, open: FILLING_OPEN }, () => this.#audit.add(0))
     this.#before = await this.#held()
@@ -122,7 +125,7 @@ class Population {
     this.#after = await this.#held()
   }
 
-  /** Nothing of it is under way afterwards, and no checkpoint is due soon. */
+  /** Runs one round. Afterwards no call is in flight, and no checkpoint is due soon. */
   async measure(
     { aloneMs, busyMs }: { readonly aloneMs: number; readonly busyMs: number },
     round: "counted" | "forgotten",
@@ -131,7 +134,7 @@ class Population {
     const before = this.#calls
     const busy = await callFor({ forMs: busyMs, open: OPEN }, () => this.#next())
     const changed = Math.min(this.size, this.#calls - before, CHECKPOINT_COMMANDS_MAX)
-    // one may have been taken in the midst of them
+    // A checkpoint may have been taken during the busy phase.
     const longestMs = Math.max(busy.longestMs, await this.#checkpointed(() => this.#next()))
     if (round === "forgotten") return
     this.alone.push(alone)
@@ -174,7 +177,7 @@ class Population {
     return this.#audit.add((this.#calls++ * STRIDE) % this.size)
   }
 
-  /** Yields the longest of the calls until all that was in the log is in a checkpoint, milliseconds. */
+  /** Calls until the whole log is checkpointed. Returns the longest call in milliseconds. */
   async #checkpointed(call: () => Promise<void>): Promise<number> {
     let longestMs = 0
     await this.#group.checkpointed(async () => {
@@ -192,15 +195,15 @@ class Population {
   }
 }
 
-/** With the most actors by that with one, of each round: the machine drifts from one to the next. */
+/** Compares the largest group with the smallest, round by round, because the machine's speed drifts. */
 function growth(first: Population, last: Population): ReadonlyArray<string> {
   const times = (of: "alone" | "busy", figure: keyof Burst): string => {
     const ratios = last[of].map((burst, i) => burst[figure] / (first[of][i]?.[figure] ?? Number.NaN))
     return ratio(median(ratios))
   }
   return [
-    `${count(last.size)} actors by one: latency p50 ${times("alone", "p50Ms")} ×, p99 ${times("alone", "p99Ms")} ×; throughput ${times("busy", "perSecond")} ×`,
-    `Aimed at: latency 1.00 ×, and at most 300 B of an idle actor beyond its state.`,
+    `${count(last.size)} actors / 1 actor: latency p50 ${times("alone", "p50Ms")} ×, p99 ${times("alone", "p99Ms")} ×; throughput ${times("busy", "perSecond")} ×`,
+    "Target: latency 1.00 ×, and at most 300 B per idle actor beyond its state.",
   ]
 }
 

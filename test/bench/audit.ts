@@ -1,12 +1,12 @@
 import { callAll } from "./callers.ts"
 
-/** Calls counters, one for each key, and knows what they must have come to: more than was acknowledged, or less, is a bug. */
+/** Increments one counter per key, and checks that no acknowledged call was lost or applied twice. */
 export class Audit {
   readonly #counters: ReadonlyArray<Tallied>
 
   /**
-   * Each adds one to the counter of a key, and resolves with what that is then. Nobody else calls them, but for what was added
-   * before: `before` says how often, of each key.
+   * Each function in `adds` increments one key's counter, and resolves with its new value. No other caller
+   * may use the counters meanwhile. `before` returns a key's initial value.
    */
   constructor(adds: ReadonlyArray<() => Promise<number>>, before: (key: number) => number = () => 0) {
     this.#counters = adds.map((add, key) => ({ add, acknowledged: before(key), unknown: 0 }))
@@ -16,10 +16,10 @@ export class Audit {
     return this.#counters.length
   }
 
-  /** Adds one to the counter of this key. Rejects as the call does: it may have taken effect then. */
+  /** Increments this key's counter. If the call rejects, it may still have taken effect. */
   async add(key: number): Promise<void> {
     const counter = this.#counters[key]
-    if (counter === undefined) throw new Error(`there is no key ${key}`)
+    if (counter === undefined) throw new Error(`Unknown key ${key}.`)
     try {
       await counter.add()
       counter.acknowledged++
@@ -29,7 +29,7 @@ export class Audit {
     }
   }
 
-  /** Throws where a counter is not what was acknowledged. Nothing may be under way. */
+  /** Throws if a counter does not match its acknowledged calls. No call may be in flight. */
   async check(who: string): Promise<void> {
     await callAll({ calls: this.keys, open: OPEN }, (key) => this.#checkOne(key, who))
   }
@@ -47,12 +47,12 @@ export class Audit {
   }
 }
 
-/** Counters that are checked at a time. */
+/** The number of counters that are checked concurrently. */
 const OPEN = 1000
 
 interface Tallied {
   readonly add: () => Promise<number>
   acknowledged: number
-  /** Calls that failed: they took effect or did not. */
+  /** Failed calls, which may or may not have taken effect. */
   unknown: number
 }

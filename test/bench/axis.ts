@@ -1,9 +1,9 @@
 import type { Chart, Unit } from "./chart.ts"
 import { bytes, count, milliseconds, ratio } from "./table.ts"
 
-/** Where values are on a picture, and how they are written. */
+/** Maps values to positions on a chart. */
 export interface Axis {
-  /** From 0 to 1. */
+  /** Returns a position from 0 to 1. */
   readonly place: (value: number) => number
   readonly ticks: ReadonlyArray<number>
 }
@@ -29,7 +29,7 @@ function linear(most: number): Axis {
   return { place: (value) => clamp(value / end), ticks }
 }
 
-/** It begins a power of ten below the least value, so that every bar has a length. */
+/** Starts at a power of ten below the smallest value, so that every bar is visible. */
 function logarithmic(least: number, most: number): Axis {
   const from = Math.floor(Math.log10(least) - 0.2)
   const to = Math.max(from + 1, Math.ceil(Math.log10(most)))
@@ -49,7 +49,7 @@ function clamp(share: number): number {
   return Math.min(1, Math.max(0, share))
 }
 
-/** A value with what it is of. */
+/** Formats a value with its unit. */
 export function written(value: number, unit: Unit): string {
   switch (unit) {
     case "milliseconds":
@@ -63,7 +63,7 @@ export function written(value: number, unit: Unit): string {
   }
 }
 
-/** The same at an axis, where round values are. */
+/** Formats a round value for an axis tick. */
 export function writtenShort(value: number, unit: Unit): string {
   switch (unit) {
     case "milliseconds":

@@ -1,14 +1,13 @@
 import { percentile } from "./measure.ts"
 
 /**
- * Makes so many calls, as callers do that each wait for their own answer before they call again: `open` of them are under way at
- * a time. Yields how long it took, milliseconds.
+ * Makes `calls` calls in a closed loop, `open` of them in flight at a time. Returns the elapsed milliseconds.
  */
 export async function callAll(
   options: {
     readonly calls: number
     readonly open: number
-    /** What each caller makes its calls in the midst of, a few at a time. */
+    /** Groups each caller's calls into requests of `calls` calls, each run inside `within`. */
     readonly requests?: { readonly calls: number; within: (run: () => Promise<void>) => Promise<void> }
   },
   call: (index: number) => Promise<unknown>,
@@ -26,7 +25,7 @@ export async function callAll(
   return performance.now() - start
 }
 
-/** The latency of each of so many calls, one after the other, milliseconds. */
+/** Makes `calls` sequential calls, and returns their latencies in milliseconds. */
 export async function latencies(
   calls: number,
   call: (index: number) => Promise<unknown>,
@@ -40,16 +39,15 @@ export async function latencies(
   return took
 }
 
-/** What a burst of calls came to. */
+/** The measurements of one burst of calls. */
 export interface Burst {
   readonly perSecond: number
   readonly p50Ms: number
   readonly p99Ms: number
-  /** The longest of them. */
   readonly longestMs: number
 }
 
-/** Calls for so long with so many callers, each of which waits for its answer before it calls again. */
+/** Calls for `forMs` in a closed loop with `open` callers. */
 export async function callFor(
   options: { readonly forMs: number; readonly open: number },
   call: (index: number) => Promise<unknown>,
@@ -81,5 +79,5 @@ export async function callFor(
   }
 }
 
-/** Looking at the clock twice for every call would cost plain code a tenth of its throughput. */
+/** Reading the clock twice for every call would cost the baseline a tenth of its throughput. */
 const TIMED_CALLERS_MAX = 64

@@ -17,7 +17,7 @@ const FILLED_AT_ONCE = 10_000
 type Change = () => Promise<void>
 type Cost = Readonly<Record<"cpuMs" | "writtenBytes", number>>
 
-/** What one change costs three replicas, in a small and in a large actor. */
+/** Measures what one change costs three replicas, in a small and in a large actor. */
 export async function measureChangeCost(mode: "multiMaster" | "leaderless", scale: Scale): Promise<Table> {
   const [rounds, changes, large] = scale === "quick" ? [1, 20, 5000] : [7, 100, 100_000]
   const env = { [MODE_VARIABLE]: mode }
@@ -37,7 +37,7 @@ export async function measureChangeCost(mode: "multiMaster" | "leaderless", scal
     title: `One change: ${mode}`,
     settings: {
       rounds: `${rounds}, of ${changes} changes by one caller`,
-      figures: "of three replicas together; written: to files and sockets",
+      figures: "summed over three replicas; written: to files and sockets",
     },
     columns: [
       { title: "CPU", figure: "cpuMs", format: milliseconds },
@@ -47,7 +47,7 @@ export async function measureChangeCost(mode: "multiMaster" | "leaderless", scal
     ],
     rows,
     notes: [
-      "Medians of rounds. Means include checkpoints, which write each changed actor whole, in whichever round they fall.",
+      "Medians of rounds. Means include the occasional checkpoint, which writes each changed actor in full.",
       `Large / small set: ${compared(rows.slice(0, 2))}`,
       `Long / empty text: ${compared(rows.slice(2))}`,
     ],
@@ -66,7 +66,7 @@ async function typing(board: ActorClient<Board>, characters: number): Promise<Ch
   let last: Uint8Array = new Uint8Array()
   editor.on("update", (update) => (last = update))
   editor.transact(() => {
-    while (text.length < characters) text.insert(0, "some word ") // each stays an item of its own
+    while (text.length < characters) text.insert(0, "some word ") // each insert stays a separate Yjs item
   })
   if (characters > 0) await board.edit(last)
   return async () => {

@@ -1,9 +1,11 @@
-/** A picture of what a subject found: bars in groups. All of it is data, so that it can be drawn later, from what --json printed. */
+/** A grouped bar chart. It is plain data, so that it can be drawn later from the output of `--json`. */
 export interface Chart {
   readonly title: string
   readonly unit: Unit
   readonly better: "more" | "less"
-  /** Where values differ by more than a hundred times, short bars could not be told apart on a linear axis. */
+  /**
+   * Use a logarithmic scale if values differ more than a hundredfold: short bars would look alike otherwise.
+   */
   readonly scale: "linear" | "logarithmic"
   readonly groups: ReadonlyArray<BarGroup>
 }
@@ -11,16 +13,16 @@ export interface Chart {
 export type Unit = "milliseconds" | "calls per second" | "bytes per second" | "times"
 
 export interface BarGroup {
-  /** What its bars are of. None where that is in the chart's title. */
+  /** The group's label. Omit it if the chart's title says enough. */
   readonly name?: string
   readonly bars: ReadonlyArray<Bar>
 }
 
 export interface Bar {
-  /** {@link LOCKSTEP} and {@link PLAIN} have a colour of their own in all charts, also where more follows. */
+  /** {@link PLAIN}, and names that start with {@link LOCKSTEP}, have a fixed colour in all charts. */
   readonly name: string
   readonly value: number
-  /** Half of the rounds lay as far from the value, or less: a share of it. */
+  /** Half the interquartile range of the rounds, as a fraction of the value. */
   readonly spread?: number
 }
 

@@ -6,11 +6,11 @@ import type { Scale } from "./scale.ts"
 import { count, microseconds, milliseconds, ratio, type Row, type Table } from "./table.ts"
 
 const CHANGED = 1000
-/** Actors are made in larger steps than they are changed. */
+/** Actors are created in larger batches than they are changed in. */
 const FILLED_AT_ONCE = 50_000
 const ACTOR_BYTES_MAX = 256 * 1024 * 1024
 
-/** What a checkpoint costs for each actor that has changed, with few and with many actors that have not. */
+/** Measures the cost of a checkpoint per changed actor, with few and with many unchanged actors. */
 export async function measureCheckpointCost(scale: Scale): Promise<Table> {
   const sizes = scale === "quick" ? [1000, 20_000] : [1000, 100_000, 1_000_000]
   const rounds = scale === "quick" ? 5 : 30
@@ -19,21 +19,20 @@ export async function measureCheckpointCost(scale: Scale): Promise<Table> {
   return {
     title: "Checkpoint cost",
     settings: {
-      measured:
-        "in this process: the replica's protocol, and the store that hosts use (SQLite, synchronous = FULL)",
-      changed: `${count(CHANGED)} actors of about 300 bytes, spread over all, and one session`,
+      measured: "in this process: the replica protocol and the hosts' store (SQLite, synchronous = FULL)",
+      changed: `${count(CHANGED)} evenly spread actors of about 300 bytes, and one session`,
       rounds,
     },
     columns: [
       { title: "rows, digests", figure: "takenMs", format: milliseconds },
       { title: "to disk", figure: "keptMs", format: milliseconds },
       { title: "per changed actor", figure: "perChangedUs", format: microseconds },
-      { title: "of it CPU", figure: "takenPerChangedUs", format: microseconds },
+      { title: "of which CPU", figure: "takenPerChangedUs", format: microseconds },
     ],
     rows,
     notes: [
-      `with ${count((sizes.at(-1) ?? 0) / (sizes[0] ?? 1))} times the actors it costs ${ratio((many ?? 0) / (few ?? 1))} times as much per changed actor`,
-      "medians, from the entry that makes a checkpoint due to its being on the disk",
+      `With ${count((sizes.at(-1) ?? 0) / (sizes[0] ?? 1))} times the actors, a changed actor costs ${ratio((many ?? 0) / (few ?? 1))} times as much.`,
+      "Medians, from the entry that triggers a checkpoint until the checkpoint is on disk.",
     ],
   }
 }

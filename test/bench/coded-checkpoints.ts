@@ -36,13 +36,13 @@ const GROUPS: ReadonlyArray<{ readonly name: string; readonly mode: ReplicationM
   },
 ]
 
-/** The disks of all replicas together, where each keeps a whole copy of a checkpoint and where each keeps a shard of it. */
+/** Measures the total disk use of all replicas, with full checkpoint copies and with erasure-coded shards. */
 export async function measureCodedCheckpoints(scale: Scale): Promise<Table> {
   const actors = scale === "quick" ? 2000 : 20_000
   const rows: Array<Row> = []
   for (const { name, mode } of GROUPS) {
     const size = await disksOf(mode, actors)
-    // each group of shards stands below that of copies that it is compared with
+    // Each row with shards follows the row with copies that it is compared with.
     const copies = mode.storage === "copies" ? size : rows.at(-1)?.figures
     rows.push({
       name,
@@ -58,7 +58,7 @@ export async function measureCodedCheckpoints(scale: Scale): Promise<Table> {
     title: "Checkpoints on all disks",
     settings: {
       actors: `${count(actors)} of about 300 bytes, the same in every group`,
-      replicas: "hosts in this process, with a folder each and a nats-server for each group",
+      replicas: "hosts in this process, each with a data directory; one nats-server per group",
       checkpoints: `every ${CHECKPOINT_EVERY_BATCHES} batches; measured after the hosts have closed their stores`,
     },
     columns: [
@@ -71,15 +71,15 @@ export async function measureCodedCheckpoints(scale: Scale): Promise<Table> {
     ],
     rows,
     notes: [
-      "Of three copies, 2 + 1 shards are 0.50; of five, 3 + 2 are 0.33. Files hold besides: keys, the digests of 4,096 buckets, the",
-      "versions of rows that the last two checkpoints differ in, and room in pages; packed is what they take after a VACUUM.",
+      "In theory, 2 + 1 shards take 0.50 of three copies, and 3 + 2 take 0.33 of five. Files also hold keys, 4,096 bucket digests,",
+      "the row versions in which the last two checkpoints differ, and free space in pages. Packed is the size after a VACUUM.",
     ],
   }
 }
 
 type Disks = Pick<StoreSize, "rowBytes" | "fileBytes" | "freeBytes"> & { readonly packedBytes: number }
 
-/** What the stores of all replicas take together, once all that was written is in a checkpoint on the disks. */
+/** Returns the total size of all replicas' stores, once every write is in a checkpoint on disk. */
 async function disksOf(mode: ReplicationMode, actors: number): Promise<Disks> {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-bench-"))
   const Profile = profileOf(mode)
@@ -103,7 +103,7 @@ async function disksOf(mode: ReplicationMode, actors: number): Promise<Disks> {
       )
     const client = stack.use(await connect({ servers: server.url, limits: { deadlineMs: DEADLINE_MS } }))
     await callAll({ calls: actors, open: OPEN }, (i) => client.actor(Profile, `key-${i}`).write(biography(i)))
-    // once everything is in a durable checkpoint, older versions go with the next
+    // Once everything is in a durable checkpoint, the next one deletes the older row versions.
     for (let i = 0; i < 2; i++) await checkpointed(hosts, () => client.actor(Profile, "key-0").visit())
     await stack.disposeAsync()
     const stores = names.map((replica) => join(folder, replica))
@@ -120,7 +120,7 @@ async function disksOf(mode: ReplicationMode, actors: number): Promise<Disks> {
   }
 }
 
-/** Makes calls until every host knows that a checkpoint of all that it has executed now is on the disks. */
+/** Makes calls until every host knows that everything executed so far is in a durable checkpoint. */
 async function checkpointed(hosts: ReadonlyArray<Host>, call: () => Promise<unknown>): Promise<void> {
   const reached = (what: "applied" | "durable"): number =>
     Math.min(...hosts.map(({ status }) => status[0]?.[what] ?? 0))

@@ -23,7 +23,7 @@ interface Variant {
 /** Executes a batch, and returns how many of its commands ran. */
 type Engine = (batch: ReadonlyArray<Buffer>) => number
 
-/** The processor time that rollback and validation add to one command at one replica. */
+/** Measures the CPU time that rollback and validation add to one command at one replica. */
 export async function measureCommands(scale: Scale): Promise<Table> {
   const [rounds, forMs] = scale === "quick" ? [1, 1] : [5, 500]
   const engines = [
@@ -51,8 +51,8 @@ export async function measureCommands(scale: Scale): Promise<Table> {
   return {
     title: "Rollback and validation",
     settings: {
-      measured: "processor time per command on one actor, in this process, without network or disk",
-      rounds: `${rounds} of ${forMs} ms, in turns`,
+      measured: "CPU time per command on one actor, in this process, without network or disk",
+      rounds: `${rounds} of ${forMs} ms, interleaved`,
     },
     columns: Object.keys(VARIANTS).map((title) => ({
       title,

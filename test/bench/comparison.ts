@@ -10,7 +10,7 @@ import { median, spread } from "./measure.ts"
 import type { Scale } from "./scale.ts"
 import { count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
 
-/** The framework beside plain code that does the same work on the same servers, in one run, in rounds that take turns. */
+/** Compares Lockstep with plain code that does the same work on the same servers, in interleaved rounds. */
 export async function measureComparison(scale: Scale): Promise<Table> {
   const rounds = scale === "quick" ? 2 : 7
   const forMs = scale === "quick" ? 100 : 1000
@@ -18,21 +18,21 @@ export async function measureComparison(scale: Scale): Promise<Table> {
   const cells: Array<Cell> = []
   for (const row of MATRIX) cells.push(...(await measureRow(row, { rounds, forMs, warmUpCalls })))
   return {
-    title: "Beside plain code",
+    title: "Compared with plain code",
     settings: {
       "plain code":
-        "publishes, three tails, two equal replies; nothing is checked, digested, chained or remembered",
-      lockstep: "three replica processes, voted, f = 1",
-      log: "a nats-server for each copy, all on this machine, their sync_interval always or the server's default of 2 minutes",
-      "before that": `${count(warmUpCalls)} calls of each, one at a time, after which V8 has compiled what they need`,
-      rounds: `${rounds} for each cell, in which both take turns, ${count(forMs)} ms each`,
-      "checked at the end": "every counter is what was acknowledged of its key",
+        "one publish, three consumers, two equal replies; no validation, digests, hash chain or deduplication",
+      lockstep: "three replica processes, state machine, f = 1",
+      log: "one nats-server per copy, all on this machine; sync_interval is always, or the server's default of 2 minutes",
+      "warm-up": `${count(warmUpCalls)} sequential calls each, so that V8 has compiled the hot paths`,
+      rounds: `${rounds} per cell, interleaved, ${count(forMs)} ms each`,
+      "checked at the end": "every counter equals its acknowledged calls",
     },
     columns: COLUMNS,
     rows: cells.map(rowOf),
     notes: [
-      "Medians of rounds (spread). × is lockstep by plain code, the median of the ratios of each round: a machine drifts within a run.",
-      "Callers wait for their answers; latencies are those of 64 of them at most. Where many calls are open, latency is throughput told otherwise.",
+      "Medians of rounds (spread). × is lockstep / plain code: the median of the per-round ratios, because a machine's speed drifts.",
+      "The load is closed-loop, and at most 64 callers are timed. With many open calls, latency only reflects throughput.",
       ...quotable(cells),
     ],
     charts: chartsOf(cells),
@@ -55,7 +55,7 @@ const COLUMNS: Table["columns"] = [
   { title: "×", figure: "p99Ratio", format: ratio },
 ]
 
-/** One load on one log: a burst of each round, of both. */
+/** One load on one log setup: a burst per round for each contender. */
 interface Cell {
   readonly log: string
   readonly load: Load
@@ -63,7 +63,7 @@ interface Cell {
   readonly lockstep: Array<Burst>
 }
 
-/** The servers are this row's own: what was written to another log is not in their way. */
+/** Starts new servers for each row, so that data from other rows does not affect it. */
 async function measureRow(
   { name, log: setup, loads }: MatrixRow,
   { rounds, forMs, warmUpCalls }: Readonly<Record<"rounds" | "forMs" | "warmUpCalls", number>>,
@@ -77,7 +77,7 @@ async function measureRow(
   const cells = loads.map((load): Cell => ({ log: name, load, plain: [], lockstep: [] }))
   for (const contender of TURNS)
     await callAll({ calls: warmUpCalls, open: 1 }, (i) => audits[contender].add(i % KEYS.length))
-  // the first round warms up, too, and counts for nothing
+  // Round 0 is another warm-up, and is discarded.
   for (let round = 0; round <= rounds; round++) {
     for (const cell of cells)
       for (const contender of round % 2 === 0 ? TURNS : TURNS.toReversed()) {
@@ -125,7 +125,7 @@ function rowOf(cell: Cell): Row {
   }
 }
 
-/** Lockstep by plain code, of each round. */
+/** Lockstep's figure divided by that of plain code, for each round. */
 function ratios({ plain, lockstep }: Cell, figure: keyof Burst): ReadonlyArray<number> {
   return lockstep.map((burst, round) => burst[figure] / (plain[round]?.[figure] ?? Number.NaN))
 }
@@ -165,7 +165,7 @@ function chartsOf(cells: ReadonlyArray<Cell>): ReadonlyArray<Chart> {
       groups: withOpen(1, "p50Ms"),
     },
     {
-      title: "Lockstep's throughput by that of plain code",
+      title: "Lockstep's throughput relative to plain code",
       unit: "times",
       better: "more",
       scale: "linear",
@@ -179,7 +179,10 @@ function barOf(name: string, bursts: ReadonlyArray<Burst>, figure: keyof Burst):
   return { name, value: median(values), spread: spread(values) }
 }
 
-/** What release notes say: latency alone, and throughput with all that may be open, on the first log. */
+/**
+ * The headline figures, on the first log setup: latency of one caller, and throughput at the highest
+ * concurrency.
+ */
 function quotable(cells: ReadonlyArray<Cell>): ReadonlyArray<string> {
   const [{ name: log }] = MATRIX
   const of = cells.filter((cell) => cell.log === log && cell.load.keys === KEYS.length)
@@ -187,7 +190,7 @@ function quotable(cells: ReadonlyArray<Cell>): ReadonlyArray<string> {
   if (alone === undefined || most === undefined) return []
   const times = (cell: Cell, figure: keyof Burst): string => `${ratio(median(ratios(cell, figure)))} ×`
   return [
-    `Of these, with ${log} and ${count(KEYS.length)} keys, latency with 1 open, and throughput with ${count(most.load.open)}:`,
+    `Summary for ${log} and ${count(KEYS.length)} keys (latency with 1 call open, throughput with ${count(most.load.open)}):`,
     `latency p50: ${times(alone, "p50Ms")} plain code; p99: ${times(alone, "p99Ms")}; throughput: ${times(most, "perSecond")}`,
   ]
 }

@@ -1,27 +1,27 @@
-/** A program that counts by key on three replicas. All contenders of a run use the same servers. */
+/** A system under test that keeps one counter per key. */
 export interface Contender extends AsyncDisposable {
   readonly name: string
-  /** A function that adds one to this key's counter, and resolves with what it is then. */
+  /** Returns a function that increments this key's counter, and resolves with the new value. */
   counter(key: string): () => Promise<number>
 }
 
-/** What an answer promises, and what it took to give it: like is compared with like. */
+/** The guarantees behind an acknowledgement, so that only similar setups are compared. */
 export interface Terms {
-  /** When what was answered is on a disk, by fsync. */
+  /** When an acknowledged write is fsynced. */
   readonly synced: "each write" | "every second" | "never"
-  /** How many copies have what was answered. */
+  /** The number of copies that hold an acknowledged write. */
   readonly copies: number
   /** How many times an add is executed. */
   readonly executed: number
-  /** Whether calls to one key take turns: then more callers wait longer, and nothing else. */
+  /** Whether calls to one key are serialized, so that more callers only wait longer. */
   readonly takesTurns?: true
-  /** Whether the client makes one add of those that are called for a key meanwhile. */
+  /** Whether the client combines concurrent adds to a key into one. */
   readonly combines?: true
-  /** Versions, connections, and what else there is to know. */
+  /** Versions, connections and other details. */
   readonly about: string
 }
 
-/** What people might use instead: servers of its own, and whatever it promises. */
+/** An alternative to Lockstep, with its own servers and guarantees. */
 export interface Peer extends Contender {
   readonly terms: Terms
 }

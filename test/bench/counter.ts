@@ -1,13 +1,13 @@
 import { type ActorClass, Command, primaryBackup, Query, Replicated, stateMachine } from "lockstep"
 import type { ReplicationMode } from "@lockstep/replication"
 
-/** The work that all programs do: one number per key. */
+/** The workload of all contenders: one number per key. */
 export interface Counter {
   add(amount: number): number
   read(): number
 }
 
-/** How counters are replicated on three replicas, by the names of the bench. */
+/** The modes for three replicas, by their names in the tables. */
 export const MODES = {
   "state machine": stateMachine({ faults: 1, faultModel: "byzantine" }),
   synchronous: primaryBackup({ replication: "synchronous" }),
@@ -17,7 +17,7 @@ export const MODES = {
 
 export type ModeName = keyof typeof MODES
 
-/** The class of counters that are replicated in this way. */
+/** Returns the counter class in this mode. */
 export function counterOf(mode: ReplicationMode): ActorClass<Counter> {
   @Replicated({ name: "bench/Counter", version: 1, mode })
   class ReplicatedCounter implements Counter {
@@ -39,7 +39,7 @@ export function counterOf(mode: ReplicationMode): ActorClass<Counter> {
 
 export const Voted = counterOf(MODES["state machine"])
 
-/** Tells a replica process which of them it is to host. */
+/** The environment variable that selects a replica process's mode. */
 export const MODE = "BENCH_MODE"
 
 const [, mode = MODES["state machine"]] =

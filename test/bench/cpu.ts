@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs"
 
-/** What the threads of a process have had of a processor since they started, milliseconds. Undefined where there is no /proc. */
+/** Returns the CPU time of all threads of a process in milliseconds, or undefined without /proc. */
 export function cpuMs(pid: number): number | undefined {
   const tasks = `/proc/${pid}/task`
   if (!existsSync(`${tasks}/${pid}/schedstat`)) return undefined
@@ -8,7 +8,7 @@ export function cpuMs(pid: number): number | undefined {
   return ns.reduce((sum, each) => sum + each, 0) / 1e6
 }
 
-/** Nothing of a thread that has ended meanwhile. */
+/** Returns 0 for a thread that has already exited. */
 function ranNs(file: string): number {
   try {
     return Number(readFileSync(file, "utf8").split(" ")[0])
@@ -17,7 +17,7 @@ function ranNs(file: string): number {
   }
 }
 
-/** What a process has written to files and sockets. Undefined where /proc does not say. */
+/** Returns the bytes that a process has written to files and sockets, or undefined without /proc. */
 export function writtenBytes(pid: number): number | undefined {
   const file = `/proc/${pid}/io`
   return existsSync(file) ? Number(/wchar: (\d+)/.exec(readFileSync(file, "utf8"))?.[1]) : undefined

@@ -2,19 +2,19 @@ import { existsSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs
 import { join } from "node:path"
 import { DatabaseSync } from "node:sqlite"
 
-/** What the store of a replica takes on its disk. */
+/** The disk use of a replica's store. */
 export interface StoreSize {
-  /** The database and its write-ahead log, as files. */
+  /** The size of the database file plus its write-ahead log. */
   readonly fileBytes: number
   readonly walBytes: number
-  /** Rows of all checkpoints that are kept, and the bytes in them. */
+  /** The number and size of the rows in all retained checkpoints. */
   readonly rows: number
   readonly rowBytes: number
-  /** Pages of the database that hold nothing: it does not shrink. */
+  /** The size of the free pages. The database file never shrinks. */
   readonly freeBytes: number
 }
 
-/** The size of the store in this folder. It may be in use. */
+/** Returns the size of the store in this directory. The store may be in use. */
 export function storeSize(directory: string): StoreSize {
   const files = readdirSync(directory).map((file) => join(directory, file))
   const size = (ending: string): number =>
@@ -38,7 +38,7 @@ function contentOf(file: string): Pick<StoreSize, "rows" | "rowBytes" | "freeByt
   }
 }
 
-/** What the store would take if its pages were full: SQLite leaves room in them, and gives none back. */
+/** Returns the store's size with full pages. SQLite leaves free space in pages, and never returns it. */
 export function packedBytes(directory: string): number {
   const file = readdirSync(directory).find((name) => name.endsWith(".sqlite"))
   if (file === undefined) return 0
@@ -53,7 +53,7 @@ export function packedBytes(directory: string): number {
   }
 }
 
-/** The memory of a process: now, and at most since it started. Undefined where there is no /proc. */
+/** Returns the current and peak memory of a process, or undefined without /proc. */
 export function processMemory(
   pid: number,
 ): { readonly rssBytes: number; readonly peakBytes: number } | undefined {

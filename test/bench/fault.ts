@@ -6,22 +6,22 @@ import type { BenchGroup } from "./group.ts"
 import { Witness } from "./liar.ts"
 import type { LogServers } from "./log-servers.ts"
 
-/** What goes wrong, on which log. */
+/** A fault to inject, and the number of log copies that it needs. */
 export interface Fault {
   readonly name: string
   readonly copies: 1 | 3
-  /** Resolves when all is as it was before. What is wrong is wrong for so long at least. */
+  /** Injects the fault for at least `forMs`. Resolves when the group has recovered. */
   readonly strike: (site: Site, forMs: number) => Promise<void>
 }
 
-/** A group of three replicas, and what its log is on. */
+/** A group of three replicas, its servers and a client. */
 export interface Site {
   readonly group: BenchGroup
   readonly log: LogServers
   readonly client: Client
 }
 
-/** The replica that it happens to. */
+/** The replica that gets the fault. */
 const STRUCK = "r0"
 
 export const FAULTS: ReadonlyArray<Fault> = [
@@ -55,8 +55,9 @@ export const FAULTS: ReadonlyArray<Fault> = [
       await witness.liesIn(group.replica(STRUCK).pid)
       await sleep(forMs)
       await witness.liesIn(0)
-      if (dissents() === before) throw new Error(`${STRUCK} was told to lie, and did not`)
-      // one that found itself outvoted has halted, or begins anew: it is replaced
+      if (dissents() === before)
+        throw new Error(`${STRUCK} was set to return wrong results, but no dissent was counted.`)
+      // An outvoted replica has halted or is rejoining, so replace it.
       await group.restart(STRUCK, { store: "emptied" })
     },
   },

@@ -13,13 +13,13 @@ import { count, milliseconds, plusMinus, ratio, type Row, type Table } from "./t
 const PER_SECOND = 500
 const KEYS = Array.from({ length: 100 }, (_, i) => `key-${i}`)
 const CHECKPOINT_EVERY_BATCHES = 1000
-/** As a client has it by default. */
+/** The client's default. */
 const DEADLINE_MS = 10_000
 
-/** What callers notice while something is wrong, if they call at a steady rate, whatever becomes of their calls. */
+/** Measures what callers see during a fault, under an open-loop load at a constant rate. */
 export async function measureFaults(scale: Scale): Promise<Table> {
   const rounds = scale === "quick" ? 1 : 5
-  const times = scale === "quick" ? { aroundMs: 1000, wrongMs: 1500 } : { aroundMs: 3000, wrongMs: 3000 }
+  const times = scale === "quick" ? { aroundMs: 1000, faultMs: 1500 } : { aroundMs: 3000, faultMs: 3000 }
   const rows: Array<Row> = []
   for (const copies of [1, 3] as const) {
     const faults = FAULTS.filter((fault) => fault.copies === copies)
@@ -27,27 +27,26 @@ export async function measureFaults(scale: Scale): Promise<Table> {
   }
   process.stderr.write("\n")
   return {
-    title: "While something is wrong",
+    title: "During a fault",
     settings: {
-      calls: `${count(PER_SECOND)} a second from one client over ${count(KEYS.length)} keys, deadline ${count(DEADLINE_MS)} ms, whatever became of those before`,
-      group: "f = 1: three replica processes with a folder each",
-      log: "one nats-server with one copy; where its leader is killed, three with a copy each; sync always",
-      rounds: `${rounds}, of ${count(times.aroundMs)} ms before; ${count(times.wrongMs)} ms wrong; mended until all is as before; ${count(times.aroundMs)} ms after`,
-      "checked at the end":
-        "every counter is what was acknowledged of its key, and no more than what failed beside",
+      calls: `${count(PER_SECOND)} per second, open-loop, from one client over ${count(KEYS.length)} keys, deadline ${count(DEADLINE_MS)} ms`,
+      group: "f = 1: three replica processes, each with a data directory",
+      log: "one nats-server with one copy, or three servers with three copies if the leader is killed; sync always",
+      rounds: `${rounds}, each: ${count(times.aroundMs)} ms before, ${count(times.faultMs)} ms of fault, recovery, ${count(times.aroundMs)} ms after`,
+      "checked at the end": "every counter equals its acknowledged calls, plus at most its failed calls",
     },
     columns: COLUMNS,
     rows,
     notes: [
-      // while the log is gone nobody is answered
+      // Leaves out the leader kill: no call completes while the log is down.
       ...FAULTS.filter(({ copies }) => copies === 1).flatMap(({ name }) => movedBy(name, rows)),
-      "Medians of rounds (spread). Latency counts from when a call was due, so that a stall is in all calls that were due in it;",
-      "one that failed counts with the time until it did. A gap is the longest time without an answer. Calls and failed are of all rounds.",
-      "A replica that lied is replaced by one with an empty folder, which executes the log from its first entry.",
+      "Medians of rounds (spread). Latency counts from a call's due time, so a stall affects every call that was due during it.",
+      "A failed call counts with its time to failure. A gap is the longest time without a result. Calls and failed are totals.",
+      "A replica that lied is replaced by one with an empty data directory, which replays the log from its first entry.",
     ],
     charts: [
-      chartOf("p99 while something is wrong", rows, { value: "p99Ms", spread: "p99Spread" }),
-      chartOf("Longest time without an answer", rows, { value: "gapMs", spread: "gapSpread" }),
+      chartOf("p99 during a fault", rows, { value: "p99Ms", spread: "p99Spread" }),
+      chartOf("Longest time without a result", rows, { value: "gapMs", spread: "gapSpread" }),
     ],
   }
 }
@@ -73,27 +72,27 @@ const COLUMNS: Table["columns"] = [
   { title: "p99", figure: "p99Ms", format: milliseconds },
   { title: "", figure: "p99Spread", format: plusMinus },
   { title: "longest gap", figure: "gapMs", format: milliseconds },
-  { title: "longest of all", figure: "gapMaxMs", format: milliseconds },
+  { title: "worst round", figure: "gapMaxMs", format: milliseconds },
   { title: "calls", figure: "calls", format: count },
   { title: "failed", figure: "failed", format: count },
 ]
 
-/** By how much it moves what is usual. */
+/** Describes how much the fault changes the median latency. */
 function movedBy(fault: string, rows: ReadonlyArray<Row>): ReadonlyArray<string> {
   const p50 = (phase: keyof Round) =>
     rows.find(({ name }) => name === rowName(fault, phase))?.figures["p50Ms"]
-  const [before, wrong] = [p50("before"), p50("wrong")]
-  return before === undefined || wrong === undefined
+  const [before, during] = [p50("before"), p50("fault")]
+  return before === undefined || during === undefined
     ? []
-    : [`${fault}: p50 ${ratio(wrong / before)} × before`]
+    : [`${fault}: p50 ${ratio(during / before)} × before`]
 }
 
 interface Times {
   readonly aroundMs: number
-  readonly wrongMs: number
+  readonly faultMs: number
 }
 
-/** The same group for all these faults, one after the other, in rounds. */
+/** Injects the faults into one group, one after another, for several rounds. */
 async function measureOn(
   copies: 1 | 3,
   faults: ReadonlyArray<Fault>,
@@ -124,7 +123,7 @@ async function measureOn(
   return found.flatMap((of) => PHASES.map((phase) => rowOf(of.fault.name, of.rounds, phase)))
 }
 
-const PHASES = ["before", "wrong", "mended", "after"] as const
+const PHASES = ["before", "fault", "recovery", "after"] as const
 
 type Round = Readonly<Record<(typeof PHASES)[number], Noticed>>
 
@@ -133,23 +132,23 @@ async function strike(fault: Fault, site: Site, audit: Audit, times: Times): Pro
   const calls = callSteadily({ perSecond: PER_SECOND, signal: over.signal }, (i) =>
     audit.add(i % KEYS.length),
   )
-  // what starts meanwhile is not measured: the first calls open a session
+  // Leaves the start unmeasured, because the first calls open a session.
   await sleep(times.aroundMs / 2)
   const beforeMs = performance.now()
   await sleep(times.aroundMs)
-  const wrongMs = performance.now()
-  await fault.strike(site, times.wrongMs)
-  const rightMs = performance.now()
-  const mendMs = Math.min(wrongMs + times.wrongMs, rightMs)
+  const faultAtMs = performance.now()
+  await fault.strike(site, times.faultMs)
+  const recoveredAtMs = performance.now()
+  const faultEndMs = Math.min(faultAtMs + times.faultMs, recoveredAtMs)
   await sleep(times.aroundMs)
   const endMs = performance.now()
   over.abort()
   const sent = await calls
   return {
-    before: noticed(sent, { fromMs: beforeMs, toMs: wrongMs }),
-    wrong: noticed(sent, { fromMs: wrongMs, toMs: mendMs }),
-    mended: noticed(sent, { fromMs: mendMs, toMs: rightMs }),
-    after: noticed(sent, { fromMs: rightMs, toMs: endMs }),
+    before: noticed(sent, { fromMs: beforeMs, toMs: faultAtMs }),
+    fault: noticed(sent, { fromMs: faultAtMs, toMs: faultEndMs }),
+    recovery: noticed(sent, { fromMs: faultEndMs, toMs: recoveredAtMs }),
+    after: noticed(sent, { fromMs: recoveredAtMs, toMs: endMs }),
   }
 }
 
@@ -161,7 +160,7 @@ function rowOf(fault: string, rounds: ReadonlyArray<Round>, phase: keyof Round):
   const of = (figure: keyof Noticed): ReadonlyArray<number> => rounds.map((round) => round[phase][figure])
   const sum = (values: ReadonlyArray<number>): number => values.reduce((total, value) => total + value, 0)
   const name = rowName(fault, phase)
-  // what is mended at once leaves no time to call
+  // An immediate recovery leaves no calls in its phase.
   if (sum(of("calls")) === 0) return { name, figures: { calls: 0 } }
   return {
     name,

@@ -1,8 +1,8 @@
 import { connect } from "@nats-io/transport-node"
 
 /**
- * One of the floor's three replicas: what somebody would write by hand who wants nothing but speed. It follows the stream,
- * keeps one number per key, and replies to the inbox that each message names. No check of any kind.
+ * One of the baseline's three replicas, written by hand for speed alone. It consumes the stream, keeps one
+ * number per key, and replies to the inbox named in each message. It validates nothing.
  */
 const [, , servers = "", stream = ""] = process.argv
 const nats = await connect({ servers })

@@ -7,16 +7,17 @@ import { killOnParentExit } from "lockstep/develop"
 import type { Contender } from "./contender.ts"
 
 const PROGRAM = new URL("floor-replica.ts", import.meta.url).pathname
-/** As many as Lockstep packs by default. */
+/** Lockstep's default batch size. */
 const BATCH_COMMANDS_MAX = CLIENT_LIMITS.batchCommandsMax
 
-/** The stream that it publishes to. */
+/** The stream that the baseline publishes to. */
 export const FLOOR_STREAM = "FLOOR"
 
 /**
- * The limit of the design, by hand: publish to a stream, three tails, two equal replies. Calls of one turn of the event loop are
- * packed into batches, and every caller gets its own answer; nothing is checked, digested, chained or remembered. Each of the
- * replicas has a server to itself where there are three; the caller is on the last one.
+ * Starts the baseline ("plain code"), the fastest that this design can be: one publish to a stream, three
+ * consumers, two equal replies. Calls from one event loop turn are batched, and each caller gets its own
+ * result. There is no validation, digest, hash chain or deduplication. With three servers, each replica uses
+ * its own, and the caller uses the last.
  */
 export async function startFloor(
   servers: string | ReadonlyArray<string>,
@@ -29,7 +30,7 @@ export async function startFloor(
   const replicas = await Promise.all([0, 1, 2].map((i) => startReplica(urls[i % urls.length] ?? "")))
   const floor = new Floor(nats)
   return {
-    name: "plain code: publish, three tails, two replies",
+    name: "plain code: one publish, three consumers, two replies",
     counter: (key) => () => floor.add(key),
     async [Symbol.asyncDispose]() {
       for (const replica of replicas) replica.kill("SIGKILL")

@@ -8,16 +8,16 @@ import { Voted } from "./counter.ts"
 const NAMES = ["r0", "r1", "r2"]
 
 export interface Framework extends Contender {
-  /** A function that adds to this key's counter, and resolves with what it is then. */
+  /** Returns a function that adds to this key's counter, and resolves with the new value. */
   adder(key: string): (amount: number) => Promise<number>
 }
 
-/** The stream that is its log. */
+/** The stream that holds the group's log. */
 export const FRAMEWORK_STREAM = streamName(GroupName("main"), Partition(0))
 
 /**
- * The same work through the framework: three replica processes, two equal votes, as in production. Each of the replicas has a
- * server to itself where there are three; the caller is on the last one.
+ * Starts the same workload on Lockstep, as in production: three replica processes, two equal votes. With
+ * three servers, each replica uses its own, and the caller uses the last.
  */
 export async function startFramework(
   servers: string | ReadonlyArray<string>,
@@ -49,7 +49,7 @@ export async function startFramework(
     return (amount) => counter.add(amount)
   }
   return {
-    name: "lockstep: voted, f = 1",
+    name: "lockstep: state machine, f = 1",
     adder,
     counter(key) {
       const add = adder(key)

@@ -1,23 +1,20 @@
 import { setTimeout as sleep } from "node:timers/promises"
 
-/** Callers at a time, each on a key of its own. */
+/** The number of concurrent callers, each with its own key. */
 const CALLERS = 4
-/** How long before a strike all must be well, and how long after one. */
+/** How long calls run before and after the fault. */
 const BEFORE_MS = 200
 const AFTER_MS = 1000
 
-/** What callers noticed of a strike. */
+/** The effect of a fault on callers. */
 export interface Gap {
-  /** The longest time without an answered call. */
+  /** The longest time without a successful call. */
   readonly longestMs: number
-  /** Calls that ended with an error: nobody knows whether they took effect. */
+  /** Calls that failed, with an unknown outcome. */
   readonly failed: number
 }
 
-/**
- * Callers call without a pause, each as soon as its last call is answered, while something is done to the group. Resolves when they
- * are answered again after that.
- */
+/** Injects a fault under a closed-loop load. Resolves when calls succeed again. */
 export async function gapOf(
   call: (caller: number) => Promise<unknown>,
   strike: () => Promise<unknown>,
@@ -41,7 +38,7 @@ export async function gapOf(
   longestMs = 0
   await strike()
   const untilMs = performance.now() + AFTER_MS
-  // a gap that has not ended yet is waited for
+  // Waits for a gap that is still open.
   while (performance.now() < untilMs || performance.now() - answeredAtMs > AFTER_MS / 2) await sleep(10)
   over.abort()
   await Promise.all(callers)

@@ -9,35 +9,35 @@ import { ProcessGroup, TYPESCRIPT } from "../groups/processes.ts"
 import type { Held } from "./held.ts"
 import type { LogServers } from "./log-servers.ts"
 
-/** A call may take as long as it takes: a slow machine is no error. */
+/** Effectively no deadline: a slow machine is not an error. */
 const DEADLINE_MS = 3_600_000
 
-/** What a group of the bench hosts. */
+/** Options for a benchmark group. */
 export interface BenchGroupOptions {
-  /** A file of this folder that exports `actors`. */
+  /** A file in this folder that exports `actors`. */
   readonly module: string
   readonly checkpointEveryBatches: number
-  /** For the module: how it is to replicate, for instance. */
+  /** Environment variables for the module, for example to select its mode. */
   readonly env?: Readonly<Record<string, string>>
-  /** How many there are. Default: three. */
+  /** Default: three. */
   readonly replicas?: number
   /** Default: one. */
   readonly partitions?: number
-  /** More settings of the replica program, each time that it starts. */
+  /** Additional settings for every start of a replica. */
   readonly settings?: Readonly<Record<string, number>>
-  /** One that others use too, and that they end. Default: one of its own. */
+  /** A shared server, which the caller stops. Default: the group starts its own. */
   readonly server?: Server
-  /** In place of one server: as many as there are copies of the log. Others end them. */
+  /** Instead of `server`: one server per log copy, which the caller stops. */
   readonly log?: LogServers
   /** Default: `"main"`. */
   readonly group?: string
   /** Default: 8 GiB. */
   readonly logBytesMax?: number
-  /** Of the client. Default: a call may take as long as it takes. */
+  /** The client's limits. Default: effectively no deadline. */
   readonly limits?: NonNullable<ConnectOptions["limits"]>
 }
 
-/** Replica processes, each with a folder of its own, as in production, and what is measured of them. */
+/** Replica processes with data directories, as in production, and helpers to measure them. */
 export class BenchGroup implements AsyncDisposable {
   readonly #processes: ProcessGroup
   readonly #options: BenchGroupOptions
@@ -86,12 +86,12 @@ export class BenchGroup implements AsyncDisposable {
     return this.#processes.names
   }
 
-  /** Makes this replica the primary, as an operator does. */
+  /** Makes this replica the primary, as an operator would. */
   async handOver(to: string): Promise<void> {
     await handOver({ servers: this.#processes.servers, group: this.#group, to })
   }
 
-  /** Resolves with the name of the primary when everybody is in sync with it. */
+  /** Resolves with the primary's name once all replicas are in sync. */
   async primary(): Promise<string> {
     let found = ""
     await this.#until((statuses) => {
@@ -114,7 +114,7 @@ export class BenchGroup implements AsyncDisposable {
     return this.#client
   }
 
-  /** Starts replicas again, with other settings. */
+  /** Restarts replicas with different settings. */
   async startReplicas(
     settings: Readonly<Record<string, number>> = {},
     names: ReadonlyArray<string> = this.names,
@@ -130,20 +130,20 @@ export class BenchGroup implements AsyncDisposable {
     return this.#processes.dataDir(name)
   }
 
-  /** What a replica's process holds after collections. */
+  /** Returns a replica's memory use after garbage collection. */
   async held(name: string): Promise<Held> {
     const { log, pid } = this.replica(name)
     const before = log.length
     process.kill(pid, "SIGUSR2")
     for (;;) {
       const line = log.slice(before).find(({ event }) => event === "held")
-      if (line !== undefined) return line as LogLine & Held // what held.ts writes
-      if (!this.replica(name).running) throw new Error(`replica ${name} ended`)
+      if (line !== undefined) return line as LogLine & Held // written by the SIGUSR2 handler
+      if (!this.replica(name).running) throw new Error(`Replica ${name} exited.`)
       await sleep(5)
     }
   }
 
-  /** Ends a replica, and starts it again. Resolves when it has executed all that was in the log. */
+  /** Kills and restarts a replica. Resolves when it has caught up with the log. */
   async restart(
     name: string,
     options: { readonly store: "kept" | "emptied"; readonly settings?: Readonly<Record<string, number>> },
@@ -155,7 +155,7 @@ export class BenchGroup implements AsyncDisposable {
     const attached = log.find(({ event }) => event === "attached")
     const caughtUp = log.findLast(({ event }) => event === "caught-up")
     if (attached === undefined || caughtUp === undefined)
-      throw new Error(`replica ${name} says that it is ready, and not how`)
+      throw new Error(`Replica ${name} is ready, but logged no "attached" or no "caught-up" event.`)
     const began = log.findLast(({ event }) => event === "installed" || event === "restored")
     return {
       beganAt: beginningOf(began?.event),
@@ -167,7 +167,7 @@ export class BenchGroup implements AsyncDisposable {
     }
   }
 
-  /** The log: its bytes as the server counts them, and its entries. Of all partitions, where there are several. */
+  /** Returns the bytes (as the server counts them) and entries in the logs of all partitions. */
   async log(): Promise<{ readonly bytes: number; readonly entries: number }> {
     const logs = await this.#logs()
     return {
@@ -176,7 +176,7 @@ export class BenchGroup implements AsyncDisposable {
     }
   }
 
-  /** Resolves when every replica has executed all that is in the logs just now. */
+  /** Resolves when every replica has applied all entries that the logs hold now. */
   async settled(): Promise<void> {
     const logs = await this.#logs()
     await this.#until((statuses) =>
@@ -184,7 +184,9 @@ export class BenchGroup implements AsyncDisposable {
     )
   }
 
-  /** Makes calls, one at a time, until every replica knows that a checkpoint of all that is in the logs now is on the disks. */
+  /**
+   * Makes sequential calls until every replica knows that all current entries are in a durable checkpoint.
+   */
   async checkpointed(call: () => Promise<unknown>): Promise<void> {
     const logs = await this.#logs()
     await this.#until(async (statuses) => {
@@ -199,7 +201,7 @@ export class BenchGroup implements AsyncDisposable {
     await this.#processes[Symbol.asyncDispose]()
   }
 
-  /** By partition. */
+  /** Returns the stream state of each partition. */
   async #logs(): Promise<ReadonlyArray<StreamState>> {
     const connection = await openConnection({ servers: this.#processes.servers, name: "lockstep-bench" })
     try {
@@ -227,7 +229,10 @@ export class BenchGroup implements AsyncDisposable {
   }
 }
 
-/** One that keeps a large checkpoint answers nobody for seconds, and may end the connection of who has waited. */
+/**
+ * Retries, because a replica that writes a large checkpoint is unresponsive for seconds, and may drop a
+ * waiting connection.
+ */
 async function statusOf(replica: ReplicaProcess): Promise<ReadonlyArray<PartitionStatus>> {
   for (;;) {
     try {
@@ -246,14 +251,14 @@ function beginningOf(event: string | undefined): Start["beganAt"] {
   return event === "restored" ? "own checkpoint" : "first entry"
 }
 
-/** How a replica started: by its own log, milliseconds after its process. */
+/** How a replica started, according to its log output. Times are milliseconds since the process started. */
 export interface Start {
   readonly beganAt: "first entry" | "own checkpoint" | "peer's checkpoint"
   /** The position of that checkpoint. */
   readonly beganAfter: number
   readonly attachedMs: number
   readonly caughtUpMs: number
-  /** Where in the log it was then, and the commands that it executed to get there. */
+  /** The log position at which it caught up, and the commands that it executed to get there. */
   readonly entries: number
   readonly commands: number
 }

@@ -1,17 +1,17 @@
 import { setTimeout as sleep } from "node:timers/promises"
 
-/** Loaded by replica processes beside their program: at SIGUSR2 they collect garbage, and write into their log what they hold. */
+/** Preloaded into replica processes: on SIGUSR2 they collect garbage and log their memory use. */
 process.on("SIGUSR2", () => void tell())
 
-/** What a process holds after collections. */
+/** A process's memory use after garbage collection. */
 export interface Held {
   readonly rssBytes: number
-  /** Of JavaScript's objects, and of the buffers beside them. */
+  /** The JavaScript heap plus external buffers. */
   readonly heapBytes: number
 }
 
 async function tell(): Promise<void> {
-  // what a first collection lets go of is given back to the system by and by
+  // Memory freed by the first collection is returned to the system only gradually.
   for (let i = 0; i < 3; i++) {
     globalThis.gc?.()
     await sleep(50)

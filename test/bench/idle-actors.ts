@@ -22,7 +22,9 @@ const ACTOR_BYTES_MAX = 16 * 1024 * 1024
 const DEADLINE_MS = 3_600_000
 const PROGRAM = new URL("idle-host.ts", import.meta.url).pathname
 
-/** What a partition with a million actors takes when most of them are idle: all in memory, and most of them on the disk. */
+/**
+ * Measures the memory of a partition with a million mostly idle actors, with and without eviction to disk.
+ */
 export async function measureIdleActors(scale: Scale): Promise<Table> {
   const actors = scale === "quick" ? 50_000 : 1_000_000
   const calls = scale === "quick" ? 100 : 1000
@@ -39,13 +41,13 @@ export async function measureIdleActors(scale: Scale): Promise<Table> {
       title: "Idle actors",
       settings: {
         actors:
-          "of about 300 bytes, in one partition of a group of one replica (f = 0), in a process of its own",
+          "about 300 bytes each, in one partition of a single-replica group (f = 0), in its own process",
         folder: `with ${bytes(ACTOR_BYTES_MAX)} of actors in memory (actorBytesMax); a checkpoint every ${CHECKPOINT_EVERY_BATCHES} batches, ${count(OPEN)} calls open`,
-        calls: `${calls} first calls to actors that have left memory, in turn with as many to ones that have not`,
+        calls: `${calls} first calls to evicted actors, alternating with as many to resident actors`,
       },
       columns: [
         { title: "in memory", figure: "resident", format: count },
-        { title: "RSS of one", figure: "warmRssBytes", format: bytes },
+        { title: "RSS, one actor", figure: "warmRssBytes", format: bytes },
         { title: "RSS", figure: "rssBytes", format: bytes },
         { title: "per actor", figure: "perActorBytes", format: bytes },
         { title: "peak RSS", figure: "peakRssBytes", format: bytes },
@@ -55,9 +57,9 @@ export async function measureIdleActors(scale: Scale): Promise<Table> {
       ],
       rows,
       notes: [
-        `each further actor takes ${bytes(more)} in memory, and ${bytes(moreOnDisk)} of memory where it is on the disk`,
-        `RSS after collections; per actor: the difference to the RSS with one actor, after ${count(WARM_UP_CALLS)} commands to it. With a folder,`,
-        "64 bytes of each actor stay in memory for the digest of the state, besides what changed since the last checkpoint.",
+        `Each additional actor takes ${bytes(more)} of memory if resident, and ${bytes(moreOnDisk)} if evicted.`,
+        `RSS is after garbage collection. Per actor: the growth over the RSS with one actor that got ${count(WARM_UP_CALLS)} commands. With a folder,`,
+        "64 bytes per actor stay in memory for the state digest, plus the changes since the last checkpoint.",
       ],
     }
   } finally {
@@ -65,7 +67,7 @@ export async function measureIdleActors(scale: Scale): Promise<Table> {
   }
 }
 
-/** What one more actor takes of memory, by the difference of two sizes. */
+/** Returns the memory per additional actor, from the difference between two sizes. */
 function further(few: Row | undefined, many: Row | undefined): number {
   const difference = (figure: string): number =>
     (many?.figures[figure] ?? Number.NaN) - (few?.figures[figure] ?? Number.NaN)
@@ -88,13 +90,13 @@ async function row(
   await using replica = await IdleHost.start(server.url, dataDir)
   await using client = await connect({ servers: server.url, limits: { deadlineMs: DEADLINE_MS } })
   const visit = (i: number): Promise<unknown> => client.actor(Solo, `key-${i}`).visit()
-  // a process takes memory with its first commands, whatever they are for
+  // Warms up: a process allocates memory for its first commands, regardless of the actor count.
   await callAll({ calls: WARM_UP_CALLS, open: OPEN }, () => visit(0))
   const warm = await replica.held({ collected: true })
   await callAll({ calls: actors, open: OPEN }, (i) => client.actor(Solo, `key-${i}`).write(biography(i)))
   if (dataDir !== undefined) await shelved(replica, () => visit(actors - 1))
   const full = await replica.held({ collected: true })
-  // the last ones have been used last, and are in memory; the first ones have left it, where that may be
+  // The last actors were used most recently and are resident. The first ones are evicted, if eviction is on.
   const took = await latencies(2 * calls, (i) => visit(i % 2 === 0 ? i / 2 : actors - (i + 1) / 2))
   const ofEach = (which: 0 | 1): number => median(took.filter((_, i) => i % 2 === which))
   const memory = processMemory(replica.pid)
@@ -116,7 +118,7 @@ async function row(
   }
 }
 
-/** Makes calls, one at a time, until all that was in the log is in a checkpoint on the disk. */
+/** Makes sequential calls until the whole log is in a checkpoint on disk. */
 async function shelved(replica: IdleHost, call: () => Promise<unknown>): Promise<void> {
   const { applied } = await replica.held({ collected: false })
   while ((await replica.held({ collected: false })).durable < applied) {
@@ -125,7 +127,7 @@ async function shelved(replica: IdleHost, call: () => Promise<unknown>): Promise
   }
 }
 
-/** The program in idle-host.ts. */
+/** A child process that runs idle-host.ts. */
 class IdleHost implements AsyncDisposable {
   readonly #child: ChildProcess
 
@@ -150,7 +152,7 @@ class IdleHost implements AsyncDisposable {
 
   async held(options: { readonly collected: boolean }): Promise<Held> {
     this.#child.send(options)
-    return (await this.#answer()) as Held // the program's own answer
+    return (await this.#answer()) as Held // sent by idle-host.ts
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -160,11 +162,11 @@ class IdleHost implements AsyncDisposable {
     await exited
   }
 
-  /** The next message of the program. Rejects when it ends without one. */
+  /** Returns the child's next message. Rejects if the child exits first. */
   async #answer(): Promise<unknown> {
     const ended = new AbortController()
     const exited = once(this.#child, "exit", { signal: ended.signal }).then(() => {
-      throw new Error("the replica's process ended")
+      throw new Error("The replica process exited.")
     })
     try {
       const [answer] = await Promise.race([once(this.#child, "message"), exited])

@@ -3,8 +3,9 @@ import { host } from "lockstep"
 import { actors } from "./solo.ts"
 
 /**
- * One replica in a process of its own, with a folder or without: the replica program does not say how many actors are in memory.
- * Started with --expose-gc; answers each message with what its process holds.
+ * One replica in its own process, with or without a data directory. The standard replica program does not
+ * report resident actors, so this one does. Needs --expose-gc, and replies to each message with its memory
+ * use.
  */
 const [, , servers = "", dataDir = "", actorBytesMax = ""] = process.argv
 const replica = await host({
@@ -20,7 +21,7 @@ const replica = await host({
   },
 })
 
-/** What the process holds. */
+/** The replica's progress and memory use. */
 export interface Held {
   readonly applied: number
   readonly durable: number
@@ -32,7 +33,7 @@ export interface Held {
 }
 
 async function held(options: { readonly collected: boolean }): Promise<Held> {
-  // what a first collection lets go of is given back to the system by and by
+  // Memory freed by the first collection is returned to the system only gradually.
   for (let i = 0; options.collected && i < 3; i++) {
     globalThis.gc?.()
     await sleep(50)

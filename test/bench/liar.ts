@@ -1,6 +1,6 @@
 import { Command, Replicated, stateMachine } from "lockstep"
 
-/** A counter of which one replica's process can be told to lie. Its state stays right: it answers wrongly. */
+/** A counter that can be made to return wrong results in one replica process. Its state stays correct. */
 @Replicated({
   name: "bench/Witness",
   version: 1,
@@ -15,7 +15,9 @@ export class Witness {
     return liar === OWN_PID ? this.value + 1 : this.value
   }
 
-  /** From now on the process with this id lies, and no other. One that executes this again later has another id. */
+  /**
+   * Makes only the process with this id lie. A replica that replays this command later has a different id.
+   */
   @Command()
   liesIn(pid: number): number {
     liar = pid

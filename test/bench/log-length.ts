@@ -13,30 +13,33 @@ import { bytes, count, milliseconds, plusMinus, type Row, type Table } from "./t
 
 const KEYS = Array.from({ length: 1000 }, (_, i) => `key-${i}`)
 const REPLICA = "r0"
-/** So that the log does not end at a checkpoint. */
+/** Extra entries, so that the log does not end at a checkpoint. */
 const TAIL_ENTRIES = 500
-/** That the replica may be behind while the log is written: what it attests is about where it would be in the log of a real group. */
+/**
+ * The replica's maximum lag while the log is written, which keeps its attestations about where a real group
+ * would have them.
+ */
 const BEHIND_ENTRIES = 5000
 const KEEPING_MS = 500
 const LOG_BYTES_MAX = 32 * 1024 ** 3
-/** What takes longer is done once. */
+/** A measurement that takes longer than this runs only once. */
 const AGAIN_MS_MAX = 10_000
-/** Of a full run. What would take longer than what is left of it is left out, and said. */
+/** The time budget of a full run. Measurements that would exceed it are skipped and listed. */
 const BUDGET_MS = 480_000
 
-/** A log that grows: it is read at each of these lengths. */
+/** A growing log, which is replayed at each of these lengths. */
 interface Growth extends Kind {
   readonly lengths: ReadonlyArray<number>
 }
 
 interface Kind {
   readonly commandsEach: number
-  /** As often as by default, or as rarely as may be. */
+  /** The default checkpoint interval, or the longest possible one. */
   readonly checkpoints: "usual" | "rare"
 }
 
 const EVERY_BATCHES: Readonly<Record<Kind["checkpoints"], number>> = { usual: 1000, rare: 1_000_000_000 }
-/** However many batches they were in. */
+/** A checkpoint is due after this many commands, regardless of the number of batches. */
 const RARELY_COMMANDS = 250_000
 
 const GROWTHS: Readonly<Record<Scale, ReadonlyArray<Growth>>> = {
@@ -53,7 +56,10 @@ const GROWTHS: Readonly<Record<Scale, ReadonlyArray<Growth>>> = {
   ],
 }
 
-/** How long a replica takes to execute a long log, with one command in each entry and with many, and with a checkpoint near its end. */
+/**
+ * Measures the replay time of a long log: with one or many commands per entry, and with a checkpoint near its
+ * end.
+ */
 export async function measureLogLength(scale: Scale): Promise<Table> {
   const rounds = scale === "quick" ? 1 : 3
   const untilMs = performance.now() + BUDGET_MS
@@ -66,21 +72,21 @@ export async function measureLogLength(scale: Scale): Promise<Table> {
       if (performance.now() + expectedMs < untilMs) rows.push(await log.measure(length, rounds))
       else
         leftOut.push(
-          `${nameOf(kind, length)}: left out, because it would have taken about ${count(expectedMs / 1000)} s`,
+          `${nameOf(kind, length)}: skipped, because it would take about ${count(expectedMs / 1000)} s`,
         )
     }
     await log.check()
     process.stderr.write("\n")
   }
   return {
-    title: "Entries × commands in each",
+    title: "Entries × commands per entry",
     settings: {
-      log: "written as a client would, but without waiting for answers; one nats-server, sync_interval by default",
+      log: "written as a client would, but without waiting for replies; one nats-server, default sync_interval",
       commands: `over ${count(KEYS.length)} actors in turn`,
-      checkpoints: `every ${count(EVERY_BATCHES.usual)} batches, or where they are rare after ${count(RARELY_COMMANDS)} commands; taken on the way, too`,
+      checkpoints: `every ${count(EVERY_BATCHES.usual)} batches, or every ${count(RARELY_COMMANDS)} commands if rare; also taken during the replay`,
       replica:
-        "one process with a folder, of a group of one (f = 0): each replica of a larger group does the same",
-      rounds: `${rounds}, one where it takes more than ${count(AGAIN_MS_MAX / 1000)} s; nothing is begun that would end more than ${count(BUDGET_MS / 1000)} s after the start`,
+        "one process with a data directory, in a single-replica group (f = 0); replicas of larger groups do the same work",
+      rounds: `${rounds}, or one if it takes more than ${count(AGAIN_MS_MAX / 1000)} s; measurements that would exceed ${count(BUDGET_MS / 1000)} s in total are skipped`,
       "checked at the end": "every actor has executed all of its commands, once",
     },
     columns: [
@@ -97,9 +103,9 @@ export async function measureLogLength(scale: Scale): Promise<Table> {
     ],
     rows,
     notes: [
-      "Medians (spread), until all that was in the log at the start is executed: from the first entry since the attachment to the log; from",
-      "a checkpoint what the start takes longer than with an empty log.",
-      "Aimed at: 300,000 commands/s of a replica that executes a log from its first entry.",
+      "Medians (spread) of the time to catch up with the log. From the first entry: measured from attaching to the log.",
+      "From a checkpoint: the startup time minus that with an empty log.",
+      "Target: 300,000 commands/s for a replica that replays a log from its first entry.",
       ...leftOut,
     ],
     charts: chartsOf(rows),
@@ -116,7 +122,7 @@ class LongLog implements AsyncDisposable {
   readonly #log: LogServers
   readonly #group: BenchGroup
   readonly #scribe: Scribe
-  /** What a start takes that has nothing to read. */
+  /** The startup time with an empty log. */
   readonly #startMs: number
   #length = 0
   #msPerEntry = 0
@@ -156,7 +162,7 @@ class LongLog implements AsyncDisposable {
     return new LongLog(kind, { log, group, scribe, startMs })
   }
 
-  /** How long `measure` would take, by the last time. */
+  /** Estimates the duration of `measure` from its last run. */
   expectedMs(length: number): number {
     return length * this.#msPerEntry
   }
@@ -171,7 +177,7 @@ class LongLog implements AsyncDisposable {
       whole.push(await this.#recovery("first entry"))
       if (this.#hasCheckpoint) kept.push(await this.#recovery("own checkpoint"))
       process.stderr.write(".")
-      // a longer log may be read once only
+      // Estimates from the first round, because a longer log may be read only once.
       if (round === 0) this.#msPerEntry = (performance.now() - startMs) / length
     }
     const { bytes: logBytes } = await this.#group.log()
@@ -186,7 +192,7 @@ class LongLog implements AsyncDisposable {
     }
   }
 
-  /** Every actor has executed all of its commands, or the bench fails. */
+  /** Throws unless every actor has executed all of its commands. */
   async check(): Promise<void> {
     const client = await this.#group.connect()
     const visits = KEYS.map((key) => client.actor(Solo, key)).map((actor) => () => actor.visit())
@@ -205,8 +211,8 @@ class LongLog implements AsyncDisposable {
   }
 
   /**
-   * Where checkpoints are many, the replica is there meanwhile, and not far behind: what it attests is in the log then, about where it would be
-   * in the log of a real group, and lets who reads it later forget old checkpoints.
+   * With frequent checkpoints, the replica runs and keeps up during the write. Its attestations then land
+   * about where a real group would have them, which lets a later replay discard old checkpoints.
    */
   async #write(entries: number): Promise<void> {
     const { commandsEach, checkpoints } = this.#kind
@@ -224,9 +230,10 @@ class LongLog implements AsyncDisposable {
   async #recovery(from: "first entry" | "own checkpoint"): Promise<Recovery> {
     const isWhole = from === "first entry"
     const start = await this.#group.restart(REPLICA, { store: isWhole ? "emptied" : "kept" })
-    // the last checkpoint is on its way to the disk
+    // The last checkpoint is still being written.
     if (isWhole) await sleep(KEEPING_MS)
-    if (start.beganAt !== from) throw new Error(`the replica began at: ${start.beganAt}, and not at: ${from}`)
+    if (start.beganAt !== from)
+      throw new Error(`Expected the replica to start from "${from}", but it started from "${start.beganAt}".`)
     return {
       ...start,
       recoveryMs: start.caughtUpMs - (isWhole ? start.attachedMs : this.#startMs),
@@ -274,7 +281,7 @@ function chartsOf(rows: ReadonlyArray<Row>): ReadonlyArray<Chart> {
   ]
   return [
     {
-      title: "Commands that one replica executes of a log, entries × commands in each",
+      title: "Replay throughput of one replica, by entries × commands per entry",
       unit: "calls per second",
       better: "more",
       scale: "linear",

@@ -4,10 +4,10 @@ import { jetstreamManager } from "@nats-io/jetstream"
 import { connect } from "@nats-io/transport-node"
 import { startServer } from "lockstep/develop"
 
-/** How a log is kept. */
+/** How the log is stored. */
 export interface LogSetup {
   readonly copies: 1 | 3
-  /** When entries reach the disk: before they are acknowledged, or as a nats-server does it where nobody says anything. */
+  /** When entries reach the disk: before the acknowledgement, or at nats-server's default interval. */
   readonly sync: "always" | "default"
 }
 
@@ -31,7 +31,7 @@ export class LogServers implements AsyncDisposable {
     return this.#servers.map(({ url }) => url)
   }
 
-  /** Makes the first server the stream's leader, so that everybody who is compared is as far from it. */
+  /** Makes the first server the stream's leader, so that all contenders are equally far from it. */
   async leadFromFirst(stream: string): Promise<void> {
     if (this.copies === 1) return
     const nats = await connect({ servers: this.#servers[0]?.url ?? "" })
@@ -46,7 +46,7 @@ export class LogServers implements AsyncDisposable {
     }
   }
 
-  /** The server that orders what is written to the stream just now. */
+  /** Returns the stream's current leader. */
   async leader(stream: string): Promise<Server> {
     for (;;) {
       const leader = this.#servers[await this.#leaderIndex(stream)]
@@ -59,7 +59,7 @@ export class LogServers implements AsyncDisposable {
     await Promise.all(this.#servers.map((server) => server.stop()))
   }
 
-  /** -1 while there is none. */
+  /** Returns -1 while there is no leader. */
   async #leaderIndex(stream: string): Promise<number> {
     if (this.copies === 1) return 0
     const nats = await connect({ servers: [...this.urls] })
@@ -73,5 +73,5 @@ export class LogServers implements AsyncDisposable {
   }
 }
 
-/** The server's own, which it has where its configuration says nothing. */
+/** nats-server's default. */
 const DEFAULT_SYNC_INTERVAL = "2m"

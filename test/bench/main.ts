@@ -48,17 +48,18 @@ const SUBJECTS: Readonly<Record<string, (scale: Scale) => Promise<Table>>> = {
 }
 
 const USAGE = `
-Measures what the framework costs on this machine, and prints one table for each subject. Nothing fails on a slow machine: quote ratios.
+Benchmarks Lockstep on this machine, and prints one table per subject. A slow machine causes no failure.
+Compare ratios between machines, not absolute figures.
 
   npm run bench -- [--quick] [--json] [--svg FILE] [SUBJECT ...]
 
-  --quick      small sizes: everything runs, and there is nothing to quote
-  --json       all figures as numbers
-  --svg FILE   a picture of them, too
+  --quick      use small sizes: a smoke test with rough figures
+  --json       print all figures as JSON
+  --svg FILE   also write charts to FILE
 
-  Subjects, all of them by default: ${Object.keys(SUBJECTS).join(", ")}
+  Subjects (default: all): ${Object.keys(SUBJECTS).join(", ")}
 
-All of them take three quarters of an hour on two cores. docs/operating/performance.md says what each measures.
+A full run takes about 45 minutes on two cores. See docs/operating/performance.md.
 `
 
 async function run(): Promise<void> {
@@ -74,11 +75,11 @@ async function run(): Promise<void> {
   const scale: Scale = values.quick ? "quick" : "full"
   const unknown = names.find((name) => !(name in SUBJECTS))
   if (unknown !== undefined)
-    misuse(`there is no subject ${unknown}: there are ${Object.keys(SUBJECTS).join(", ")}`)
+    misuse(`Unknown subject ${unknown}. Choose from: ${Object.keys(SUBJECTS).join(", ")}.`)
   const settings: Results["settings"] = {
     scale,
     machine: machine(),
-    log: "one nats-server, one copy, file storage, sync_interval always, where a subject says nothing else",
+    log: "one nats-server, one copy, file storage, sync_interval always, unless a subject says otherwise",
   }
   const tables: Record<string, Outcome> = {}
   if (!json) print(Object.entries(settings).map(([name, value]) => `  ${name.padEnd(24)}${value}`))
@@ -93,7 +94,7 @@ async function run(): Promise<void> {
   if (svg !== undefined) writeFileSync(svg, drawResults([{ settings, tables }]))
 }
 
-/** What needs something that is not on this machine says what. */
+/** Runs a subject, or skips it with the reason if nats-server is missing. */
 async function measured(measure: (scale: Scale) => Promise<Table>, scale: Scale): Promise<Outcome> {
   try {
     return await measure(scale)

@@ -1,12 +1,12 @@
 import type { LogSetup } from "./log-servers.ts"
 
-/** What is called at a time: so many calls, over so many keys. */
+/** The number of concurrent calls, and of keys that they use. */
 export interface Load {
   readonly open: number
   readonly keys: number
 }
 
-/** A log, and the loads that contenders are compared under while they use it. */
+/** A log setup, and the loads under which contenders are compared on it. */
 export interface MatrixRow {
   readonly name: string
   readonly log: LogSetup
@@ -18,8 +18,8 @@ const KEYS_MAX = 1000
 const overKeys = OPEN.map((open): Load => ({ open, keys: KEYS_MAX }))
 
 /**
- * Which cells of the matrix are measured. One key is there for the first log only: contention for an actor is the replicas' own
- * affair, whatever keeps the log.
+ * The cells that are measured. Only the first log setup has single-key loads, because contention for an actor
+ * does not depend on the log.
  */
 export const MATRIX: readonly [MatrixRow, ...ReadonlyArray<MatrixRow>] = [
   {

@@ -1,6 +1,6 @@
 import { Command, crdt, multiMaster, PNCounter, Query, Replicated } from "lockstep"
 
-/** A number that every replica adds to by itself. */
+/** A counter that every replica increments independently. */
 @Replicated({
   name: "bench/MergingCounter",
   version: 1,

@@ -17,7 +17,7 @@ const COUNTERS = KEYS.slice(0, 1000)
 const CALLERS = 1000
 const WARM_UP_CALLS = 50_000
 
-/** Replicas that all take writes: how fast they are beside Redis, and what it weighs that they merge, beside Yjs and Loro. */
+/** Measures multi-master: write speed against Redis, and CRDT size against Yjs and Loro. */
 export async function measureMerging(scale: Scale): Promise<Table> {
   const rounds = scale === "quick" ? 3 : 7
   const forMs = scale === "quick" ? 300 : 1500
@@ -38,16 +38,16 @@ export async function measureMerging(scale: Scale): Promise<Table> {
     weighed("Loro", () => new LoroMap()),
   ]
   return {
-    title: "Writes that merge",
+    title: "Multi-master writes",
     settings: {
       rounds,
-      writes: `to ${count(COUNTERS.length)} counters on three replicas, ${count(forMs)} ms for each figure of a round: p50 of one caller, writes/s of ${count(CALLERS)}`,
-      bytes: `of a map of ${count(KEYS.length)} keys that three replicas write in turn: sent for a tenth of the keys, kept of a key that was overwritten ten times, and left of one that was removed`,
+      writes: `to ${count(COUNTERS.length)} counters on three replicas, ${count(forMs)} ms per figure and round: p50 with one caller, writes/s with ${count(CALLERS)}`,
+      bytes: `for a map of ${count(KEYS.length)} keys that three replicas write in turn; sent: for a tenth of the keys; kept: after ten overwrites; left: after removal`,
     },
     columns: COLUMNS,
     rows: [...writes, ...weights],
     notes: [
-      "Medians of rounds (spread). At the end each counter was what had been acknowledged, and all replicas of a map read what had been written.",
+      "Medians of rounds (spread). At the end, every counter equalled its acknowledged calls, and all replicas of each map read the last write.",
       ...skipped,
       ...comparisons(writes, ["p50Ms", "perSecond"]),
       ...comparisons(weights, ["changedBytes", "keyBytes"]),
@@ -65,7 +65,7 @@ const COLUMNS: Table["columns"] = [
   { title: "left/key", figure: "removedBytes", format: bytes },
 ]
 
-/** Starts what is on this machine, and says what is not. Lockstep comes first. */
+/** Starts the installed contenders, Lockstep first, and lists the missing ones. */
 async function startAll(
   stack: AsyncDisposableStack,
 ): Promise<{ readonly subjects: ReadonlyArray<Subject>; readonly skipped: ReadonlyArray<string> }> {
@@ -89,7 +89,7 @@ async function startLockstep(): Promise<Contender> {
   const group = await BenchGroup.start({ module: "merging-counter.ts", checkpointEveryBatches: 1000 })
   const client = await group.connect()
   return {
-    name: "lockstep: an answer waits for one disk",
+    name: "lockstep: a write waits for one disk",
     counter(key) {
       const counter = client.actor(MergingCounter, key)
       return () => counter.add(1)
@@ -98,10 +98,10 @@ async function startLockstep(): Promise<Contender> {
   }
 }
 
-/** Counters somewhere, and what was acknowledged of each. */
+/** One contender's counters and measurements. */
 class Subject {
   readonly #name: string
-  /** One of each round. */
+  /** One value per round. */
   readonly #p50Ms: Array<number> = []
   readonly #perSecond: Array<number> = []
   readonly #audit: Audit
@@ -111,7 +111,9 @@ class Subject {
     this.#audit = new Audit(COUNTERS.map((key) => contender.counter(key)))
   }
 
-  /** By calls, and not by time: on a busy machine a moment is too short for the compiler. */
+  /**
+   * Warms up by call count, not by time: on a busy machine a fixed time is too short for the JIT compiler.
+   */
   async warmUp(): Promise<void> {
     await callAll({ calls: WARM_UP_CALLS, open: CALLERS }, (i) => this.#write(i))
   }

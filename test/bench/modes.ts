@@ -14,7 +14,10 @@ const CHECKPOINT_EVERY_BATCHES = 1000
 const LOG_BYTES_MAX = 1024 ** 3
 const MAX_STALENESS_MS = 1000
 
-/** The same counter in each mode, on one server, in rounds that take turns; and what callers notice when a replica is killed. */
+/**
+ * Measures the same counter in each mode, on one server, in interleaved rounds, and the effect of killing a
+ * replica.
+ */
 export async function measureModes(scale: Scale): Promise<Table> {
   const rounds = scale === "quick" ? 2 : 7
   const strikes = scale === "quick" ? 1 : 5
@@ -37,7 +40,7 @@ export async function measureModes(scale: Scale): Promise<Table> {
     stack.use(group)
     subjects.push(new Subject(name, group))
   }
-  // the first round warms up, and counts for nothing
+  // Round 0 is a warm-up, and is discarded.
   for (let round = 0; round <= rounds; round++)
     for (const subject of subjects) {
       await subject.measure(work, round === 0 ? noFigures() : subject.figures)
@@ -53,23 +56,23 @@ export async function measureModes(scale: Scale): Promise<Table> {
   return {
     title: "One counter in each mode",
     settings: {
-      replicas: "three processes for each mode, with a folder each; one nats-server for all",
+      replicas: "three processes per mode, each with a data directory; one shared nats-server",
       rounds,
       calls: `${count(work.sequentialCalls)} writes, reads and stale reads, one at a time, then ${count(work.commands)} writes with ${count(IN_FLIGHT)} open, over ${count(KEYS.length)} keys`,
       "stale reads": `may miss the last ${count(MAX_STALENESS_MS)} ms`,
-      gaps: `medians of ${strikes}, with the default timing: a lease of 1 s, and 500 ms before a backup is out`,
+      gaps: `medians of ${strikes}, with the default timing: a 1 s lease, and 500 ms until a backup is out of sync`,
     },
     columns: COLUMNS,
     rows,
     notes: [
-      "Medians of rounds (spread). A gap is the longest time without an answered write, with four callers.",
+      "Medians of rounds (spread). A gap is the longest time without an acknowledged write, with four callers.",
       ...rows.flatMap((row) => comparisonOf(row, rows[0])),
       ...subjects.flatMap((subject) => subject.failures()),
     ],
   }
 }
 
-const MODE_NAMES = Object.keys(MODES) as ReadonlyArray<ModeName> // Object.keys forgets their type
+const MODE_NAMES = Object.keys(MODES) as ReadonlyArray<ModeName> // Object.keys loses the key type
 
 const COLUMNS: Table["columns"] = [
   { title: "write p50", figure: "writeP50Ms", format: milliseconds },
@@ -93,7 +96,7 @@ interface Work {
 
 type Figures = Record<keyof ReturnType<typeof noFigures>, Array<number>>
 
-/** One of each round. */
+/** One value per round. */
 function noFigures() {
   const none = (): Array<number> => []
   return {
@@ -107,7 +110,7 @@ function noFigures() {
   }
 }
 
-/** A group that counts in one mode. */
+/** A group of counters in one mode. */
 class Subject {
   readonly figures: Figures = noFigures()
   readonly #name: ModeName
@@ -123,7 +126,7 @@ class Subject {
     this.#group = group
   }
 
-  /** Where all execute, none of them is a primary, and every read has a place in the log. */
+  /** The state machine mode has no primary, and every read goes through the log. */
   get #hasPrimary(): boolean {
     return MODES[this.#name].traits.executes === "primary"
   }
@@ -151,7 +154,7 @@ class Subject {
     figures.perSecond.push(work.commands / (tookMs / 1000))
   }
 
-  /** Kills the primary, kills another one, and has the primary hand over; what was killed is started again. */
+  /** Kills the primary, kills a backup, and hands over. Restarts each killed replica. */
   async strike(): Promise<void> {
     const group = this.#group
     if (!this.#hasPrimary) return void this.#gaps.other.push(await this.#killed(group.names[0]))
@@ -182,13 +185,13 @@ class Subject {
     }
   }
 
-  /** Says which calls failed, if any did. */
+  /** Describes the failed calls, if any. */
   failures(): ReadonlyArray<string> {
     const failed = (of: ReadonlyArray<Gap>): number => of.reduce((sum, gap) => sum + gap.failed, 0)
     const { primary, other, handOver } = this.#gaps
     if (failed(primary) + failed(other) + failed(handOver) === 0) return []
     return [
-      `${this.#name}: calls that failed, of all in the gaps: primary killed ${failed(primary)}, other killed ${failed(other)}, handed over ${failed(handOver)}`,
+      `${this.#name}: failed calls in all gaps: primary killed ${failed(primary)}, other killed ${failed(other)}, handed over ${failed(handOver)}`,
     ]
   }
 
@@ -219,7 +222,7 @@ async function percentiles(
   return [percentile(sorted, 0.5), percentile(sorted, 0.99)]
 }
 
-/** In ratios, which carry over to other machines. */
+/** Compares a row with the first one. Ratios carry over to other machines. */
 function comparisonOf({ name, figures }: Row, first: Row | undefined): ReadonlyArray<string> {
   if (first === undefined || first.name === name) return []
   const times = (figure: string): string =>

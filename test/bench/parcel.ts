@@ -1,13 +1,13 @@
 import { type ActorClass, Command, Replicated, stateMachine } from "lockstep"
 import type { ReplicationMode } from "@lockstep/replication"
 
-/** An actor that is sent bytes, and keeps only how often: what is measured is the way there. */
+/** An actor that only counts the payloads it receives, so that the benchmark measures their transport. */
 export interface Parcel {
-  /** Returns how many there were with this one. */
+  /** Returns the new count. */
   send(content: string): number
 }
 
-/** What can be masked by voting, by the names of the bench. */
+/** The fault tolerance settings, by their names in the table. */
 export const VARIANTS = {
   "f = 1, any fault": stateMachine({ faults: 1, faultModel: "byzantine" }),
   "f = 2, any fault": stateMachine({ faults: 2, faultModel: "byzantine" }),
@@ -17,7 +17,7 @@ export const VARIANTS = {
 
 export type VariantName = keyof typeof VARIANTS
 
-/** The class of parcels that are replicated in this way. */
+/** Returns the actor class in this mode. */
 export function parcelOf(mode: ReplicationMode): ActorClass<Parcel> {
   @Replicated({ name: "bench/Parcel", version: 1, mode })
   class ReplicatedParcel implements Parcel {
@@ -32,7 +32,7 @@ export function parcelOf(mode: ReplicationMode): ActorClass<Parcel> {
   return ReplicatedParcel
 }
 
-/** Tells a replica process which of them it is to host. */
+/** The environment variable that selects a replica process's variant. */
 export const VARIANT = "BENCH_VARIANT"
 
 const [, mode = VARIANTS["f = 1, any fault"]] =

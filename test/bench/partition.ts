@@ -16,17 +16,17 @@ import {
 import type { CheckpointChanges, ReplicaProtocol, ReplicationMode } from "@lockstep/replication"
 import { CheckpointStore } from "../../framework/runtime/src/storage/store.ts"
 
-/** What one checkpoint took, milliseconds. */
+/** The duration of one checkpoint. */
 export interface CheckpointTime {
-  /** From the entry that makes it due to the changes that are to be kept: rows, digests, root. */
+  /** From the triggering entry until the changes are computed: rows, digests and root. */
   readonly takenMs: number
-  /** Until they are on the disk (fsync included), and what only older checkpoints needed is gone. */
+  /** Until the changes are on disk (including fsync), and data of older checkpoints is deleted. */
   readonly keptMs: number
 }
 
 /**
- * One replica of one partition in this process, without servers: the protocol, and the store in which a host keeps its checkpoints.
- * A checkpoint is due after every second batch, so that the entry which makes it due need not be one that changes much.
+ * One replica of one partition in this process, without servers: the protocol and the host's checkpoint
+ * store. A checkpoint is due after every second batch, so that a small batch can trigger it.
  */
 export class LonePartition implements Disposable {
   readonly #directory = mkdtempSync(join(tmpdir(), "lockstep-bench-"))
@@ -55,7 +55,10 @@ export class LonePartition implements Disposable {
     this.#entry(encodeSessionOpening({ client: CLIENT, number: 0 }))
   }
 
-  /** Executes these calls, each on an actor of its own, and a call on one more actor. Yields what the checkpoint after that took. */
+  /**
+   * Executes these calls, each on its own actor, then one more call that triggers a checkpoint. Returns the
+   * checkpoint's duration.
+   */
   change(
     member: string,
     calls: Iterable<readonly [key: string, ...args: ReadonlyArray<string>]>,
@@ -70,7 +73,7 @@ export class LonePartition implements Disposable {
     const changes = this.#entry(last)
     if (changes === undefined) throw new Error("no checkpoint was taken")
     const taken = performance.now()
-    // the one before is what f+1 replicas hold by then
+    // By now, f+1 replicas would hold the previous checkpoint.
     this.#store.write(changes, this.#checkpoint)
     const kept = performance.now()
     this.#checkpoint = changes.seq
@@ -93,7 +96,7 @@ export class LonePartition implements Disposable {
     return this.#batch.seal({ client: CLIENT, session: SESSION, number, settledBelow: number })
   }
 
-  /** The log's next entry. Yields the checkpoint that it leads to. */
+  /** Feeds the next log entry to the replica. Returns the checkpoint that it triggers, if any. */
   #entry(payload: Uint8Array): CheckpointChanges | undefined {
     const seq = ++this.#seq
     const entry = { seq, timeNs: BigInt(seq) * 1_000_000n, source: `client.${CLIENT}`, payload }
@@ -110,6 +113,6 @@ export class LonePartition implements Disposable {
 
 const REPLICA = ReplicaId("r0")
 const CLIENT = ClientId("bench")
-/** The seq of its opening. */
+/** The seq of the entry that opens the session. */
 const SESSION = SessionId(1)
 const LAST = ["the last one", "changed"] as const

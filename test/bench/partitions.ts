@@ -13,7 +13,7 @@ import { bytes, count, milliseconds, plusMinus, ratio, type Row, type Table } fr
 
 const OPEN = [1, 1000, 4096] as const
 const KEYS = 1000
-/** Of a log's room, which the server keeps aside for each. */
+/** The size limit per log. The server reserves this much for each one. */
 const LOG_BYTES_MAX = 256 * 1024 ** 2
 
 const COLUMNS: Table["columns"] = [
@@ -31,7 +31,10 @@ const COLUMNS: Table["columns"] = [
   { title: "idle server", figure: "idleServerShare", format: ofOneCore },
 ]
 
-/** What it costs to spread the same actors over several logs, on the same three replicas: and to do nothing with them. */
+/**
+ * Measures the cost of spreading the same actors over several logs on the same three replicas, under load and
+ * idle.
+ */
 export async function measurePartitions(scale: Scale): Promise<Table> {
   const sizes = scale === "quick" ? [1, 4] : [1, 4, 16, 64]
   const rounds = scale === "quick" ? 1 : 5
@@ -54,7 +57,7 @@ export async function measurePartitions(scale: Scale): Promise<Table> {
   }
   for (const division of divisions) await division.weigh()
   await Promise.all(divisions.map((division) => division.rest(idleMs)))
-  // the first round warms up, and counts for nothing
+  // Round 0 is a warm-up, and is discarded.
   for (let round = 0; round <= rounds; round++) {
     for (const division of round % 2 === 0 ? divisions : divisions.toReversed())
       await division.measure(forMs, round === 0 ? "forgotten" : "counted")
@@ -66,17 +69,17 @@ export async function measurePartitions(scale: Scale): Promise<Table> {
   return {
     title: "Partitions",
     settings: {
-      replicas: "three processes for each number of partitions, with a folder and a nats-server of its own",
+      replicas: "three processes per partition count, each with a data directory; one nats-server per group",
       actors: `${count(KEYS)} counters, spread over the partitions by their keys, called by one client`,
-      rounds: `${rounds}, in which all take turns: ${count(forMs)} ms each with ${OPEN.map(count).join(", ")} calls open`,
-      idle: `what its processes have of a processor while nobody calls, in ${count(idleMs)} ms`,
-      "checked at the end": "every counter is what was acknowledged of it",
+      rounds: `${rounds}, interleaved: ${count(forMs)} ms each with ${OPEN.map(count).join(", ")} calls open`,
+      idle: `CPU use without calls, over ${count(idleMs)} ms`,
+      "checked at the end": "every counter equals its acknowledged calls",
     },
     columns: COLUMNS,
     rows,
     notes: [
-      "Medians of rounds (spread). Memory and idleness are of one replica process: the median of three, before the rounds, after",
-      `${count(KEYS)} calls and collections. Calls per entry are those with ${count(OPEN.at(-1) ?? 0)} open: a client packs what is called in one turn, for each partition apart.`,
+      "Medians of rounds (spread). Memory and idle CPU are per replica process: the median of three, before the rounds, after",
+      `${count(KEYS)} calls and garbage collection. Calls per entry is with ${count(OPEN.at(-1) ?? 0)} open: a client batches the calls of one turn per partition.`,
       ...divisions.slice(1).flatMap((division) => comparison(division, divisions[0])),
       ...further(rows),
     ],
@@ -84,7 +87,7 @@ export async function measurePartitions(scale: Scale): Promise<Table> {
   }
 }
 
-/** A group with so many partitions. */
+/** A group with a given number of partitions. */
 class Division {
   readonly size: number
   readonly bursts: Readonly<Record<(typeof OPEN)[number], Array<Burst>>> = { 1: [], 1000: [], 4096: [] }
@@ -110,14 +113,14 @@ class Division {
     return new Division(size, group, server, audit)
   }
 
-  /** What a replica holds that has executed something in each partition. */
+  /** Measures each replica's memory after it has executed commands in every partition. */
   async weigh(): Promise<void> {
     await callAll({ calls: KEYS, open: KEYS }, (i) => this.#audit.add(i))
     await this.#group.settled()
     this.#held = await Promise.all(this.#group.names.map((name) => this.#group.held(name)))
   }
 
-  /** Does nothing for a while, and looks what that took. */
+  /** Measures CPU use while the group is idle. */
   async rest(forMs: number): Promise<void> {
     const pids = [...this.#group.names.map((name) => this.#group.replica(name).pid), this.#server.pid]
     const before = pids.map((pid) => cpuMs(pid))
@@ -177,12 +180,12 @@ class Division {
 
 const nameOf = ({ size }: Division): string => `${count(size)} ${size === 1 ? "partition" : "partitions"}`
 
-/** `2.3 %` of one core. */
+/** Formats a share of one core: `2.3 %`. */
 function ofOneCore(share: number): string {
   return `${(100 * share).toFixed(1)} %`
 }
 
-/** The ratios of each round, which carry over to other machines. */
+/** Compares with one partition, round by round. Ratios carry over to other machines. */
 function comparison(division: Division, first: Division | undefined): ReadonlyArray<string> {
   const times = (open: (typeof OPEN)[number], figure: keyof Burst): string => {
     const alone = first?.bursts[open] ?? []
@@ -190,11 +193,13 @@ function comparison(division: Division, first: Division | undefined): ReadonlyAr
     return `${ratio(median(ratios))} ×`
   }
   return [
-    `${nameOf(division)} by one: latency p50 ${times(1, "p50Ms")}; throughput with 1,000 open ${times(1000, "perSecond")}, with 4,096 open ${times(4096, "perSecond")}`,
+    `${nameOf(division)} / 1 partition: latency p50 ${times(1, "p50Ms")}; throughput with 1,000 open ${times(1000, "perSecond")}, with 4,096 open ${times(4096, "perSecond")}`,
   ]
 }
 
-/** What one more partition takes, by the difference of the fewest and the most. */
+/**
+ * Describes the cost per additional partition, from the difference between the smallest and largest group.
+ */
 function further(rows: ReadonlyArray<Row>): ReadonlyArray<string> {
   const [few, many] = [rows[0]?.figures, rows.at(-1)?.figures]
   const each = (figure: string): number | undefined => {
@@ -206,8 +211,8 @@ function further(rows: ReadonlyArray<Row>): ReadonlyArray<string> {
   const idle =
     replica === undefined || server === undefined
       ? ""
-      : `, and while it is idle ${(1000 * replica).toFixed(2)} ms a second of a processor, and ${(1000 * server).toFixed(2)} ms of the server's`
-  return [`Each further partition takes ${bytes(heap)} of a replica's heap${idle}.`]
+      : `, and while idle ${(1000 * replica).toFixed(2)} ms of replica CPU and ${(1000 * server).toFixed(2)} ms of server CPU per second`
+  return [`Each additional partition takes ${bytes(heap)} of a replica's heap${idle}.`]
 }
 
 function chartsOf(divisions: ReadonlyArray<Division>): ReadonlyArray<Chart> {

@@ -21,13 +21,16 @@ import { count, milliseconds, plusMinus, ratio, type Row, type Table } from "./t
 
 const KEYS = Array.from({ length: 1000 }, (_, i) => `key-${i}`)
 
-/** One durable counter per key in Lockstep, in plain code, and in what people would use instead, in rounds that take turns. */
+/**
+ * Measures one durable counter per key in Lockstep, in plain code and in alternative systems, in interleaved
+ * rounds.
+ */
 export async function measurePeers(scale: Scale): Promise<Table> {
   const rounds = scale === "quick" ? 2 : 6
   const forMs = scale === "quick" ? 150 : 1200
   await using stack = new AsyncDisposableStack()
   const { subjects, skipped } = await startAll(stack)
-  // the first round warms up, and counts for nothing
+  // Round 0 is a warm-up, and is discarded.
   for (let round = 0; round <= rounds; round++)
     for (const subject of subjects) {
       await subject.measure(forMs, round === 0 ? noFigures() : subject.figures)
@@ -40,17 +43,17 @@ export async function measurePeers(scale: Scale): Promise<Table> {
     title: "One counter per key",
     settings: {
       rounds,
-      calls: `${count(forMs)} ms for each figure of a round, from one client process; over ${count(KEYS.length)} keys, or one`,
-      "p50, p99": "of one caller, which calls one key after the other",
-      copies: "that have an answered add on a disk, or in a log; executed: how many times an add is",
+      calls: `${count(forMs)} ms per figure and round, from one client process, over ${count(KEYS.length)} keys or one`,
+      "p50, p99": "with one caller that cycles through the keys",
+      copies: "that hold an acknowledged add on disk or in a log; executed: how many times an add runs",
     },
     columns: COLUMNS,
     rows,
     notes: [
-      "Medians of rounds (spread). At the end each counter was what had been acknowledged.",
+      "Medians of rounds (spread). At the end, every counter equalled its acknowledged calls.",
       ...subjects.map(({ peer: { name, terms } }) => `${name}: ${terms.about}`),
       ...skipped,
-      "Lockstep divided by the other: below 1 its latency, above 1 its throughput is the better one.",
+      "Lockstep divided by the other system. Lockstep is better if latency is below 1, or throughput above 1.",
       ...subjects.flatMap((subject) => comparisonOf(subject, subjects)),
     ],
     charts: [
@@ -105,12 +108,12 @@ const COLUMNS: Table["columns"] = [
   { title: "executed", figure: "executed", format: count },
 ]
 
-/** By rank: a table has numbers only. */
+/** Indexed by rank, because table cells are numbers. */
 const SYNCED: ReadonlyArray<Terms["synced"]> = ["never", "every second", "each write"]
 
 const LOCKSTEP = "lockstep: "
 
-/** Starts whatever is on this machine, and says what is not. Lockstep and plain code come first. */
+/** Starts the installed contenders, Lockstep and plain code first, and lists the missing ones. */
 async function startAll(
   stack: AsyncDisposableStack,
 ): Promise<{ readonly subjects: ReadonlyArray<Subject>; readonly skipped: ReadonlyArray<string> }> {
@@ -134,7 +137,7 @@ async function startAll(
           ...named(`${LOCKSTEP}the same, and the client combines adds`, three, {
             ...onThree,
             combines: true,
-            about: `${onThree.about}, and one add for all calls that came for a key meanwhile`,
+            about: `${onThree.about}, and one add for all concurrent calls to a key`,
           }),
           counter: (key) => combined(three.adder(`combined/${key}`)),
         },
@@ -176,7 +179,7 @@ function named(name: string, contender: Contender, terms: Terms): Peer {
 
 type Figures = ReturnType<typeof noFigures>
 
-/** One of each round. */
+/** One value per round. */
 function noFigures() {
   const none = (): Array<number> => []
   return {
@@ -190,7 +193,7 @@ function noFigures() {
   }
 }
 
-/** A peer, and what it has acknowledged of each key. */
+/** One contender's counters and measurements. */
 class Subject {
   readonly peer: Peer
   readonly figures: Figures = noFigures()
@@ -233,7 +236,10 @@ class Subject {
   }
 }
 
-/** Beside the rows of Lockstep that promise as much; where none does, beside its first one, and it says so. */
+/**
+ * Compares a peer with the Lockstep rows that give the same guarantees, or with the first Lockstep row if
+ * none does.
+ */
 function comparisonOf({ peer, figures }: Subject, subjects: ReadonlyArray<Subject>): ReadonlyArray<string> {
   if (peer.name.startsWith(LOCKSTEP)) return []
   const ours = subjects.filter((subject) => subject.peer.name.startsWith(LOCKSTEP))
@@ -248,12 +254,12 @@ function comparisonOf({ peer, figures }: Subject, subjects: ReadonlyArray<Subjec
       ratio(median(lockstep.figures[figure]) / median(figures[figure]))
     const settings =
       like.length === 0
-        ? "unlike settings: it promises less"
-        : `like settings: ${lockstep.peer.name.slice(LOCKSTEP.length)}`
+        ? "weaker guarantees than Lockstep"
+        : `same guarantees as: ${lockstep.peer.name.slice(LOCKSTEP.length)}`
     const onOneKey =
       figures.oneKeyMany.length > 0
         ? `, 1,000 ${times("oneKeyMany")} ×`
-        : ", 1,000 not measured: they take turns"
+        : ", 1,000 not measured: calls to a key are serialized"
     return `/ ${peer.name} (${settings}): p50 ${times("p50Ms")} ×, 64 callers on one key ${times("oneKey")} ×${onOneKey}, 64 callers ${times("some")} ×, 1,000 callers ${times("many")} ×`
   })
 }

@@ -3,8 +3,9 @@ import { type Bar, type BarGroup, type Chart, LOCKSTEP, PLAIN } from "./chart.ts
 import { plusMinus } from "./table.ts"
 
 /**
- * The charts below each other, as one SVG that stands alone: no script, no font, no style sheet. Every bar has its name and its value
- * beside it in words, so that nothing is said by colour alone; and all of it is in the description, for those who do not see it.
+ * Draws the charts below each other as one self-contained SVG, without scripts, fonts or external styles.
+ * Every bar is labelled with its name and value, so nothing depends on colour alone. The description repeats
+ * all data for screen readers.
  */
 export function draw(
   { title, subtitle }: { readonly title: string; readonly subtitle: string },
@@ -101,7 +102,7 @@ function drawBar(
   ].join("")
 }
 
-/** Who is in many charts has a colour; others are told apart within their group, where it has a name for what they are of. */
+/** Lockstep and plain code have fixed colours. Other bars get distinct colours only within a named group. */
 function colourOf({ name }: Bar, index: number, group: BarGroup): string {
   const isOurs = (bar: Bar): boolean => bar.name.startsWith(LOCKSTEP)
   if (name === PLAIN) return "c0"
@@ -114,7 +115,7 @@ function said({ value, spread = 0 }: Bar, unit: Chart["unit"]): string {
   return spread > 0 ? `${written(value, unit)} ${plusMinus(spread)}` : written(value, unit)
 }
 
-/** A chart for somebody who does not see it. */
+/** Describes a chart for screen readers. */
 function inWords({ title, groups, unit, better }: Chart): string {
   const told = groups.map(
     ({ name, bars }) =>
@@ -133,16 +134,19 @@ function escape(content: string): string {
 
 const WIDTH = 880
 const PADDING = 24
-/** Where bars begin, where their names are short. */
+/** The x position at which bars start if their names are short. */
 const LEFT_MIN = 130
-/** Where the longest bar ends: values are written behind it. */
+/** The x position at which the longest bar ends. Values are written after it. */
 const RIGHT = 700
 const BAR = 16
-/** How wide a letter of a bar's name is, about. */
+/** The approximate width of a letter in a bar's name. */
 const LETTER = 7.4
 const KEY = "Bars are medians of rounds; half of the rounds lie between the ends of the thin lines."
 
-/** On white and on black; can be told apart without red or green (after Okabe and Ito), each at 3 : 1 with the paper at least. */
+/**
+ * Pairs for light and dark backgrounds. Safe for red-green colour blindness (after Okabe and Ito), with a
+ * contrast of at least 3:1.
+ */
 const COLOURS = [
   ["#6b7280", "#9aa3b2"],
   ["#0072b2", "#56b4e9"],

@@ -8,7 +8,7 @@ export interface Profile {
   visit(): number
 }
 
-/** The class of profiles that are replicated in this way. */
+/** Returns the profile class in this mode. */
 export function profileOf(mode: ReplicationMode): ActorClass<Profile> {
   @Replicated({ name: "bench/Profile", version: 1, mode })
   class ReplicatedProfile implements Profile {
@@ -30,7 +30,7 @@ export function profileOf(mode: ReplicationMode): ActorClass<Profile> {
   return ReplicatedProfile
 }
 
-/** What a profile is about: different for each, and about 300 bytes of state with it. */
+/** Returns a unique text that gives a profile about 300 bytes of state. */
 export function biography(index: number): string {
   return `${index} `.repeat(300).slice(0, ABOUT_LENGTH)
 }

@@ -1,6 +1,9 @@
 import { Command, lastWriteWins, leaderless, primaryBackup, Query, Replicated } from "lockstep"
 
-/** Tells replicas `n,r,w`; without it they are a primary and two synchronous backups. */
+/**
+ * The environment variable with `n,r,w`. If it is unset, the replicas are a primary and two synchronous
+ * backups.
+ */
 export const QUORUMS_VARIABLE = "LOCKSTEP_BENCH_QUORUMS"
 
 export interface Register {
@@ -8,7 +11,7 @@ export interface Register {
   read(): number
 }
 
-/** One class, replicated in the way that this text says. */
+/** Returns the register class for `"n,r,w"`, or in synchronous primary-backup mode for `""`. */
 export function registerOf(quorums: string): new () => Register {
   const [n = 0, r = 0, w = 0] = quorums.split(",").map(Number)
   const mode =

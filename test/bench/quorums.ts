@@ -16,14 +16,17 @@ const BLIND = "(3,2,2), r: 1"
 const WRITTEN_BACK = "(3,2,2), linearizable"
 const FIVE = "(3,2,2) on five"
 
-/** A group, and how it is called, by the names of the rows. */
+/** A group, and its call options by row name. */
 interface Entrant {
   readonly quorums: string
   readonly replicas: number
   readonly ways: Readonly<Record<string, ActorOptions>>
 }
 
-/** The groups of one heat take turns. All at once would be 22 processes, each of which cools down while it waits. */
+/**
+ * Only the groups of one heat run together, interleaved. All at once would be 22 processes, each going cold
+ * while it waits.
+ */
 const HEATS: ReadonlyArray<ReadonlyArray<Entrant>> = [
   [
     { quorums: "", replicas: 3, ways: { [PRIMARY]: {} } },
@@ -48,7 +51,7 @@ const COLUMNS: Table["columns"] = [
   { title: "reads/s", figure: "reads", format: count },
 ]
 
-/** Read and write quorums (n,r,w), beside a synchronous primary. */
+/** Compares leaderless quorums (n,r,w) with a synchronous primary. */
 export async function measureQuorums(scale: Scale): Promise<Table> {
   const [rounds, forMs, calls] = scale === "quick" ? [1, 200, 8000] : [3, 500, 80_000]
   const rows: Array<Row> = []
@@ -57,15 +60,12 @@ export async function measureQuorums(scale: Scale): Promise<Table> {
     title: "Quorums (n,r,w)",
     settings: {
       rounds,
-      calls: `to ${count(KEYS.length)} registers: p50 of one caller, calls a second of one caller for each`,
-      "CPU/write": "of the busiest replica: with a core for each replica, that bounds writes a second",
+      calls: `to ${count(KEYS.length)} registers: p50 with one caller, calls per second with one caller per register`,
+      "CPU/write": "on the busiest replica; this bounds writes per second if each replica has its own core",
     },
     columns: COLUMNS,
     rows,
-    notes: [
-      "Medians of rounds (spread). Each read returned what had been written last.",
-      ...comparisons(rows),
-    ],
+    notes: ["Medians of rounds (spread). Every read returned the last write.", ...comparisons(rows)],
   }
 }
 
@@ -92,7 +92,7 @@ async function run(
       )
   }
   const measured = subjects.map(() => Array<Figures>())
-  for (const subject of subjects) await subject.measure(2 * forMs, 3 * calls) // for the compiler
+  for (const subject of subjects) await subject.measure(2 * forMs, 3 * calls) // JIT warm-up
   for (let round = 0; round < rounds; round++)
     for (const [i, subject] of subjects.entries()) measured[i]?.push(await subject.measure(forMs, calls))
   return subjects.map(({ name }, i) => rowOf(name, measured[i] ?? []))
@@ -100,7 +100,7 @@ async function run(
 
 type Figures = Readonly<Record<"writeMs" | "writes" | "busiestUs" | "readMs" | "reads", number>>
 
-/** Registers of one group, called in one way. */
+/** The registers of one group, with one set of call options. */
 class Subject {
   readonly name: string
   readonly #group: BenchGroup
@@ -118,7 +118,7 @@ class Subject {
     const { p50Ms: writeMs } = await callFor({ forMs, open: 1 }, (i) => this.#write(i % KEYS.length))
     const before = this.#cpuMs()
     const writes = await this.#perSecond(calls, (key) => this.#write(key))
-    await sleep(200) // owners that nobody waits for do their work, too
+    await sleep(200) // includes the work of owners outside the write quorum
     const busiestMs = Math.max(...this.#cpuMs().map((ms, i) => ms - (before[i] ?? 0)))
     const { p50Ms: readMs } = await callFor({ forMs, open: 1 }, (i) => this.#read(i % KEYS.length))
     const reads = await this.#perSecond(calls / 2, (key) => this.#read(key))

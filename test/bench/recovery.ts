@@ -9,19 +9,19 @@ import { bytes, count, milliseconds, type Row, type Table } from "./table.ts"
 const OPEN = 256
 const BUSY_KEYS = 1000
 const CHECKPOINT_EVERY_BATCHES = 100
-/** A replica that lost everything. The two others answer meanwhile. */
+/** The replica that recovers. The other two keep serving. */
 const LOST = "r2"
 
 const COLUMNS: Table["columns"] = [
-  { title: "from its start", figure: "totalMs", format: milliseconds },
-  { title: "of it recovery", figure: "recoveryMs", format: milliseconds },
+  { title: "since start", figure: "totalMs", format: milliseconds },
+  { title: "of which recovery", figure: "recoveryMs", format: milliseconds },
   { title: "entries/s", figure: "entriesPerSecond", format: count },
   { title: "commands/s", figure: "commandsPerSecond", format: count },
   { title: "rows/s", figure: "rowsPerSecond", format: count },
   { title: "bytes/s", figure: "bytesPerSecond", format: bytes },
 ]
 
-/** How long a replica takes to be up to date again: from the log, from its own checkpoint, and from that of a peer. */
+/** Measures the time for a replica to catch up: from the log, from its own checkpoint, and from a peer's. */
 export async function measureRecovery(scale: Scale): Promise<Table> {
   const commands = scale === "quick" ? 50_000 : 1_000_000
   const actors = scale === "quick" ? 5000 : 100_000
@@ -61,25 +61,25 @@ export async function measureRecovery(scale: Scale): Promise<Table> {
         entries: start.entries,
         commands: start.commands,
       })),
-      row("own checkpoint", "begins at its own checkpoint", restored, (start) => ({
+      row("own checkpoint", "restores its own checkpoint", restored, (start) => ({
         recoveryMs: start.caughtUpMs - median(empty.map(({ caughtUpMs }) => caughtUpMs)),
         rows,
         bytes: rowBytes,
       })),
-      row("peer's checkpoint", "fetches a checkpoint of a peer", fetched, (start) => ({
+      row("peer's checkpoint", "fetches a peer's checkpoint", fetched, (start) => ({
         recoveryMs: start.caughtUpMs - start.attachedMs,
         rows,
         bytes: rowBytes,
       })),
     ],
     notes: [
-      "Medians, until all that was in the log at the start is executed. Recovery counts from the attachment to the log; that from",
-      "its own checkpoint is what the start takes longer than with an empty log. Fetching begins with a wait of up to 0.5 s.",
+      "Medians of the time to catch up with the log. Recovery is measured from attaching to the log; with the replica's own checkpoint",
+      "it is the startup time minus that with an empty log. Fetching starts with a wait of up to 0.5 s.",
     ],
   }
 }
 
-/** What was done in the milliseconds of a recovery. */
+/** The duration of a recovery, and the work done in it. */
 interface Recovery {
   readonly recoveryMs?: number
   readonly entries?: number
@@ -95,7 +95,10 @@ function row(
   recoveryOf: (start: Start) => Recovery,
 ): Row {
   const other = starts.find((start) => start.beganAt !== beganAt)
-  if (other !== undefined) throw new Error(`the replica began at: ${other.beganAt}, and not at: ${beganAt}`)
+  if (other !== undefined)
+    throw new Error(
+      `Expected the replica to start from "${beganAt}", but it started from "${other.beganAt}".`,
+    )
   const recoveries = starts.map(recoveryOf)
   const middle = (value: (recovery: Recovery) => number | undefined): number | undefined => {
     const values = recoveries.flatMap((recovery) => value(recovery) ?? [])

@@ -1,7 +1,7 @@
 import { draw } from "./picture.ts"
 import type { Table } from "./table.ts"
 
-/** What a run of the bench found, as `--json` prints it. */
+/** The results of a benchmark run, as `--json` prints them. */
 export interface Results {
   readonly settings: { readonly scale: string; readonly machine: string; readonly log: string }
   /** By subject. */
@@ -10,7 +10,7 @@ export interface Results {
 
 export type Outcome = Table | { readonly skipped: string }
 
-/** One picture of all runs: subjects in their order. */
+/** Draws the charts of all runs, in subject order, as one SVG. */
 export function drawResults(runs: ReadonlyArray<Results>): string {
   const [first] = runs
   if (first === undefined) throw new Error("there are no results to draw")
@@ -18,6 +18,6 @@ export function drawResults(runs: ReadonlyArray<Results>): string {
     Object.values(tables).flatMap((table) => ("skipped" in table ? [] : (table.charts ?? []))),
   )
   const { machine, scale } = first.settings
-  const subtitle = `${machine}${scale === "full" ? "" : `; a ${scale} run, nothing to quote`}`
+  const subtitle = `${machine}${scale === "full" ? "" : `; a ${scale} run, with rough figures only`}`
   return draw({ title: "What Lockstep costs", subtitle }, charts)
 }

@@ -1,2 +1,5 @@
-/** How much a run of the bench does: `"quick"` says within a minute that everything runs, and roughly how it stands. */
+/**
+ * The size of a benchmark run. `"quick"` checks within a minute that everything runs, and gives rough
+ * figures.
+ */
 export type Scale = "quick" | "full"

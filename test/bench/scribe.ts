@@ -15,10 +15,10 @@ import {
   openConnection,
 } from "@lockstep/nats"
 
-/** Entries that are not acknowledged yet, at most. */
+/** The maximum number of unacknowledged entries. */
 const WINDOW = 1024
 
-/** The commands of a log that is written by hand: one method, of one class, on these actors in turn. */
+/** The commands to write: one method of one class, on these keys in turn. */
 export interface Script {
   readonly type: string
   readonly member: string
@@ -26,8 +26,8 @@ export interface Script {
 }
 
 /**
- * Writes a log as one client would, without waiting for what replicas say: so a long log takes the time that its server needs.
- * Every command of it has an effect: it is the only one of its number.
+ * Writes a log as one client would, but without waiting for replicas, so only the server limits its speed.
+ * Every command has a unique number, so none is dropped as a duplicate.
  */
 export class Scribe implements AsyncDisposable {
   readonly #connection: Connection
@@ -36,7 +36,7 @@ export class Scribe implements AsyncDisposable {
   readonly #batch = new BatchWriter()
   readonly #args = encodeShared([])
   #session: SessionId | undefined
-  /** Commands that were written, the next one's number. */
+  /** The number of commands written, which is also the next command's number. */
   #written = 0
   #unacknowledged = 0
   #failure: Error | undefined
@@ -60,13 +60,13 @@ export class Scribe implements AsyncDisposable {
     return scribe
   }
 
-  /** How many commands of this key are in the log. */
+  /** Returns the number of commands in the log for this key. */
   writtenOf(key: number): number {
     const { length: keys } = this.#script.keys
     return Math.floor((this.#written + keys - 1 - key) / keys)
   }
 
-  /** Resolves when all of them are in the log. */
+  /** Resolves when all entries are in the log. */
   async write(entries: number, commandsEach: number): Promise<void> {
     for (let i = 0; i < entries; i++) {
       if (this.#unacknowledged >= WINDOW) await this.#until(WINDOW / 2)
@@ -104,7 +104,7 @@ export class Scribe implements AsyncDisposable {
     this.#woken.resolve()
   }
 
-  /** Resolves when so few entries are not acknowledged. */
+  /** Resolves when at most this many entries are unacknowledged. */
   async #until(unacknowledged: number): Promise<void> {
     while (this.#unacknowledged > unacknowledged) {
       this.#woken = Promise.withResolvers()

@@ -9,7 +9,10 @@ import { bytes, count, type Row, type Table } from "./table.ts"
 const OPEN = 256
 const KEYS = 1000
 
-/** The log, the stores and the memory of three replica processes after a million commands over a thousand actors. */
+/**
+ * Measures the log, stores and memory of three replica processes after a million commands over a thousand
+ * actors.
+ */
 export async function measureSizes(scale: Scale): Promise<Table> {
   const commands = scale === "quick" ? 50_000 : 1_000_000
   const checkpointEveryBatches = scale === "quick" ? 100 : 1000
@@ -18,16 +21,16 @@ export async function measureSizes(scale: Scale): Promise<Table> {
   const client = await group.connect()
   const counters = Array.from({ length: KEYS }, (_, i) => client.actor(Voted, `key-${i}`))
   const call = async (i: number): Promise<unknown> => counters[i % KEYS]?.add(1)
-  const before = await row(group, "nothing yet")
+  const before = await row(group, "empty")
   await callAll({ calls: commands, open: OPEN }, call)
   await group.settled()
   const after = await row(group, `${count(commands)} commands, not truncated`)
-  // the log is truncated when a checkpoint becomes durable
+  // The log is truncated when a checkpoint becomes durable.
   await group.startReplicas({ truncateMarginEntries: marginEntries })
   await group.checkpointed(() => call(0))
   await group.checkpointed(() => call(0))
   await group.settled()
-  const truncated = await row(group, `truncated, but for ${count(marginEntries)} entries behind a checkpoint`)
+  const truncated = await row(group, `truncated to ${count(marginEntries)} entries before a checkpoint`)
   const { logBytes = 0, logEntries = 1 } = after.figures
   return {
     title: "Sizes, after many commands",
@@ -39,15 +42,15 @@ export async function measureSizes(scale: Scale): Promise<Table> {
       { title: "entries", figure: "logEntries", format: count },
       { title: "log", figure: "logBytes", format: bytes },
       { title: "store", figure: "storeBytes", format: bytes },
-      { title: "of it WAL", figure: "walBytes", format: bytes },
-      { title: "rows in it", figure: "rowBytes", format: bytes },
+      { title: "of which WAL", figure: "walBytes", format: bytes },
+      { title: "row bytes", figure: "rowBytes", format: bytes },
       { title: "RSS", figure: "rssBytes", format: bytes },
       { title: "peak RSS", figure: "peakRssBytes", format: bytes },
     ],
     rows: [before, after, truncated],
     notes: [
       `${(logBytes / commands).toFixed(1)} bytes of log per command, ${(commands / logEntries).toFixed(0)} commands per entry`,
-      "store and memory are of one replica process: the median of three; the last row's processes were started again",
+      "Store and memory are per replica process: the median of three. The processes were restarted for the last row.",
     ],
   }
 }

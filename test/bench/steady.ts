@@ -1,18 +1,18 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { percentile } from "./measure.ts"
 
-/** One call of a steady stream of calls. */
+/** One call of a constant-rate load. */
 export interface Sent {
-  /** When it was meant to be made, whether or not this process got to it then. */
+  /** When the call was scheduled, even if this process made it later. */
   readonly dueMs: number
-  /** When it was answered, or failed. */
+  /** When the call succeeded or failed. */
   readonly endedMs: number
   readonly failed: boolean
 }
 
 /**
- * Makes calls at a steady rate, whatever becomes of them, until the signal. Yields each of them when all have ended. A call that
- * could not be made in time waited all the same: it counts from when it was due.
+ * Makes calls at a constant rate (open loop) until the signal aborts. Returns them once all have ended.
+ * Latency counts from the due time, so a late call includes its delay.
  */
 export async function callSteadily(
   options: { readonly perSecond: number; readonly signal: AbortSignal },
@@ -37,24 +37,26 @@ export async function callSteadily(
   return sent
 }
 
-/** A part of the time in which calls were made. */
+/** A time interval within the load. */
 export interface Phase {
   readonly fromMs: number
   readonly toMs: number
 }
 
-/** What callers noticed in a phase. */
+/** The measurements of one phase. */
 export interface Noticed {
   readonly calls: number
-  /** From when a call was due to its end, however it ended. */
+  /** From a call's due time to its end, including failed calls. */
   readonly p50Ms: number
   readonly p99Ms: number
-  /** The longest time without an answer. */
+  /** The longest time without a successful call. */
   readonly gapMs: number
   readonly failed: number
 }
 
-/** What was noticed in this phase of the calls that were due in it. A gap belongs to the phase in which its middle lies. */
+/**
+ * Summarizes the calls that were due in this phase. A gap belongs to the phase that contains its midpoint.
+ */
 export function noticed(sent: ReadonlyArray<Sent>, { fromMs, toMs }: Phase): Noticed {
   const isWithin = (timeMs: number): boolean => timeMs >= fromMs && timeMs < toMs
   const due = sent.filter(({ dueMs }) => isWithin(dueMs))

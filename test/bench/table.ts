@@ -1,32 +1,32 @@
 import type { Chart } from "./chart.ts"
 
-/** What one subject of the bench found: one table, and all that is in it as numbers. */
+/** The results of one benchmark subject, with all figures as numbers. */
 export interface Table {
   readonly title: string
-  /** How it was measured: sizes, counts, and what is done in this process where that is more exact. */
+  /** The setup: sizes, counts, and which parts run in this process for accuracy. */
   readonly settings: Readonly<Record<string, string | number>>
   readonly columns: ReadonlyArray<Column>
   readonly rows: ReadonlyArray<Row>
-  /** What the figures say in a sentence, and what was not measured, and why. */
+  /** Summaries of the figures, and the reasons for skipped measurements. */
   readonly notes?: ReadonlyArray<string>
-  /** What of it is worth a picture. */
+  /** The figures to draw. */
   readonly charts?: ReadonlyArray<Chart>
 }
 
 export interface Column {
   readonly title: string
-  /** Of a figure in `rows`: its unit is at its end. */
+  /** The figure's key in `rows`. It ends with the unit. */
   readonly figure: string
   readonly format: (value: number) => string
 }
 
-/** Figures that are not there were not measured. */
+/** A missing figure was not measured. */
 export interface Row {
   readonly name: string
   readonly figures: Readonly<Record<string, number | undefined>>
 }
 
-/** The table as text, in the columns of a terminal. */
+/** Formats the table for a terminal. */
 export function render({ title, settings, columns, rows, notes = [] }: Table): string {
   const nameWidth = Math.max(title.length, ...rows.map(({ name }) => name.length)) + 2
   const cells = rows.map(({ figures }) =>
@@ -57,10 +57,10 @@ export const count = (value: number): string => Math.round(value).toLocaleString
 export const ratio = (value: number): string => value.toFixed(2)
 export const milliseconds = (value: number): string => `${value.toFixed(value < 100 ? 2 : 0)} ms`
 export const microseconds = (value: number): string => `${value.toFixed(1)} µs`
-/** `±8 %`. */
+/** Formats a fraction: `±8 %`. */
 export const plusMinus = (share: number): string => `±${Math.round(100 * share)} %`
 
-/** `1.5 MB`: thousands, not 1024s. */
+/** Formats a size in decimal units: `1.5 MB`. */
 export function bytes(value: number): string {
   for (const [unit, size] of UNITS) if (Math.abs(value) >= size) return `${(value / size).toFixed(1)} ${unit}`
   return `${value.toFixed(0)} B`

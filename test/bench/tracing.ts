@@ -20,16 +20,19 @@ import { median, percentile, spread } from "./measure.ts"
 import type { Scale } from "./scale.ts"
 import { count, microseconds, milliseconds, plusMinus, type Row, type Table } from "./table.ts"
 
-/** Callers of the rounds that tell of throughput: some, and as many as there is work for. */
+/** The numbers of callers for throughput: a moderate load, and saturation. */
 const FEW = 64
 const MANY = 4096
 const OPEN = [FEW, MANY] as const
 const KEYS = Array.from({ length: 1000 }, (_, i) => `key-${i}`)
 const SHARE = 0.01
-/** Calls that a request makes, one after the other. */
+/** The number of sequential calls per request. */
 const CALLS_OF_REQUEST = 10
 
-/** Voted calls with and without OpenTelemetry in the caller and the replicas, in one run, in rounds that take turns. */
+/**
+ * Measures state machine calls with and without OpenTelemetry in the caller and replicas, in interleaved
+ * rounds.
+ */
 export async function measureTracing(scale: Scale): Promise<Table> {
   const rounds = scale === "quick" ? 3 : 15
   const work =
@@ -56,7 +59,7 @@ export async function measureTracing(scale: Scale): Promise<Table> {
   const subjects = variants(plain, traced).map((variant) => new Subject(variant, server))
   for (let round = 0; round <= rounds; round++)
     for (const subject of subjects) {
-      // the first one warms up, and counts for nothing
+      // Round 0 is a warm-up, and is discarded.
       await subject.measure(work, sink.url, round > 0 ? "counted" : "forgotten")
       process.stderr.write(".")
     }
@@ -70,7 +73,7 @@ export async function measureTracing(scale: Scale): Promise<Table> {
     settings: {
       rounds,
       calls: `${count(work.calls)} one at a time, ${count(work[FEW])} by ${count(FEW)} callers, ${count(work[MANY])} by ${count(MANY)}, over ${count(KEYS.length)} keys`,
-      requests: `each makes ${count(CALLS_OF_REQUEST)} calls, one after the other, in the midst of a span of its own`,
+      requests: `each makes ${count(CALLS_OF_REQUEST)} sequential calls inside its own span`,
     },
     columns: [
       { title: "p50", figure: "p50Ms", format: milliseconds },
@@ -86,21 +89,21 @@ export async function measureTracing(scale: Scale): Promise<Table> {
     ],
     rows: subjects.map((subject) => subject.row()),
     notes: [
-      "Medians of rounds (spread). CPU is of a call: of its caller, of one replica, and of all processes but the receiver, which has one of its own and throws away what it gets",
+      "Medians of rounds (spread). CPU is per call: in the caller, in one replica, and in all processes except the OTLP receiver, which discards its input.",
       ...subjects.flatMap(ratios),
     ],
   }
 }
 
-/** One way to be traced. */
+/** One tracing configuration. */
 interface Variant {
   readonly name: string
   readonly group: BenchGroup
-  /** Which of the callers' requests are sampled; where there is none, callers are in the midst of nothing. */
+  /** Samples the callers' requests. If unset, calls have no parent span. */
   readonly requests?: Sampler
-  /** Which of the calls that are in no request are sampled; where there is none, calls are not traced. */
+  /** Samples calls outside a request. If unset, calls are not traced. */
   readonly calls?: Sampler
-  /** The one that it is compared with: the same program, whose calls are not traced. */
+  /** The name of the baseline variant: the same program with untraced calls. */
   readonly by?: string
 }
 
@@ -133,7 +136,7 @@ interface Work extends Readonly<Record<typeof FEW | typeof MANY, number>> {
   readonly calls: number
 }
 
-/** What one round found with so many open. CPU is microseconds of a call; undefined where there is no /proc. */
+/** One round's figures at one concurrency. CPU is in microseconds per call, and undefined without /proc. */
 interface Found {
   readonly perSecond: number
   readonly callerUs: number | undefined
@@ -141,7 +144,7 @@ interface Found {
   readonly allUs: number | undefined
 }
 
-/** One way to be traced, and what was found of it. */
+/** One tracing configuration and its measurements. */
 class Subject {
   readonly variant: Variant
   readonly #server: Server
@@ -159,7 +162,7 @@ class Subject {
     await using sdk = register(this.variant, sinkUrl)
     const requests = { calls: CALLS_OF_REQUEST, within: sdk.within }
     const call = async (i: number): Promise<unknown> => counters[i % counters.length]?.add(1)
-    // replicas that were idle meanwhile have given memory back: the one group is as long in getting it as the other
+    // Idle replicas have released memory. This warm-up lets both groups get it back before they are timed.
     await callAll({ calls: work[MANY], open: MANY, requests }, call)
     const sorted = (await latencies(work.calls, call)).toSorted((a, b) => a - b)
     if (round === "counted") this.#p50Ms.push(percentile(sorted, 0.5))
@@ -194,7 +197,7 @@ class Subject {
     return { name: this.variant.name, figures }
   }
 
-  /** Of rounds that ran side by side. */
+  /** Compares with another variant, round by round. */
   by(other: Subject, open: typeof FEW | typeof MANY): string {
     const ratio = (name: "perSecond" | "allUs"): string => {
       const ratios = this.#found[open].flatMap((found, round) => {
@@ -205,10 +208,10 @@ class Subject {
         ? "–"
         : `${median(ratios).toFixed(3)} (±${(spread(ratios) * 100).toFixed(1)} %)`
     }
-    return `${this.variant.name}, by ${other.variant.name}, ${count(open)} open: throughput ${ratio("perSecond")}, CPU of all ${ratio("allUs")}`
+    return `${this.variant.name} / ${other.variant.name}, ${count(open)} open: throughput ${ratio("perSecond")}, total CPU ${ratio("allUs")}`
   }
 
-  /** Of all its processes until now: the caller, one replica, and all of them with the server. */
+  /** The CPU time so far of the caller, of an average replica, and of all processes including the server. */
   #cpuMs(): Readonly<Record<"caller" | "replica" | "all", number | undefined>> {
     const { group } = this.variant
     const caller = cpuMs(process.pid)
@@ -236,7 +239,7 @@ function mean(values: ReadonlyArray<number | undefined>): number | undefined {
   return total === undefined ? undefined : total / values.length
 }
 
-/** An SDK for this process, until it is disposed of; none where nothing is traced. */
+/** Registers an SDK in this process until it is disposed. Registers none if the variant traces nothing. */
 function register({ requests, calls }: Variant, url: string): Sdk {
   if (requests === undefined && calls === undefined)
     return { within: (run) => run(), [Symbol.asyncDispose]: () => Promise.resolve() }
@@ -266,11 +269,11 @@ function register({ requests, calls }: Variant, url: string): Sdk {
 }
 
 interface Sdk extends AsyncDisposable {
-  /** Runs a request in the midst of what this variant has requests in. */
+  /** Runs a request, inside a span if the variant traces requests. */
   readonly within: (run: () => Promise<void>) => Promise<void>
 }
 
-/** Takes what is exported. */
+/** Starts the process that discards exported telemetry. */
 async function startSink(): Promise<AsyncDisposable & { readonly url: string }> {
   const child = spawn(process.execPath, [...process.execArgv, new URL("sink.ts", import.meta.url).pathname], {
     stdio: ["ignore", "pipe", "inherit"],

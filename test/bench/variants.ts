@@ -8,7 +8,7 @@ import { parcelOf, VARIANT, type VariantName, VARIANTS } from "./parcel.ts"
 import type { Scale } from "./scale.ts"
 import { bytes, count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
 
-/** Arguments, and how many calls are under way with them: fewer than a client lets wait, which is 64 MiB. */
+/** Argument sizes and their concurrency, which stays below the client's 64 MiB limit for waiting calls. */
 const SIZES = [
   { name: "16 B", argumentBytes: 16, open: 4096 },
   { name: "1 KiB", argumentBytes: 1024, open: 4096 },
@@ -17,7 +17,10 @@ const SIZES = [
 const KEYS = Array.from({ length: 1000 }, (_, i) => `key-${i}`)
 const CHECKPOINT_EVERY_BATCHES = 1000
 
-/** What it costs to mask more faults, or worse ones, and to say more in a call: on one server, in rounds that take turns. */
+/**
+ * Measures the cost of tolerating more or worse faults, and of larger arguments, on one server in interleaved
+ * rounds.
+ */
 export async function measureVariants(scale: Scale): Promise<Table> {
   const rounds = scale === "quick" ? 2 : 7
   const forMs = scale === "quick" ? 100 : 1000
@@ -36,7 +39,7 @@ export async function measureVariants(scale: Scale): Promise<Table> {
     stack.use(group)
     variants.push(await Variant.connect(name, group))
   }
-  // the first round warms up, and counts for nothing
+  // Round 0 is a warm-up, and is discarded.
   for (let round = 0; round <= rounds; round++)
     for (const variant of variants) {
       const bursts = await variant.measure(forMs)
@@ -46,21 +49,21 @@ export async function measureVariants(scale: Scale): Promise<Table> {
   process.stderr.write("\n")
   for (const variant of variants) await variant.check()
   return {
-    title: "What is masked, and what is said",
+    title: "Fault tolerance and argument size",
     settings: {
-      rounds: `${rounds}, in which all take turns, ${count(forMs)} ms for each figure`,
+      rounds: `${rounds}, interleaved, ${count(forMs)} ms per figure`,
       latency: "one call at a time",
       throughput: SIZES.map(({ name, open }) => `${count(open)} open of ${name}`).join(", "),
       keys: count(KEYS.length),
-      "checked at the end": "every counter is what was acknowledged of its key",
+      "checked at the end": "every counter equals its acknowledged calls",
     },
     columns: COLUMNS,
     rows: variants.map((variant) => variant.row(variants[0])),
     notes: [
-      "Medians of rounds (spread). × is by the first row, the median of the ratios of each round. MB/s are of arguments alone.",
+      "Medians of rounds (spread). × is relative to the first row: the median of the per-round ratios. MB/s counts only arguments.",
       "Any fault: 2f + 1 replicas, decided at f + 1 equal votes. Crashes: f + 1 replicas, decided at one vote.",
-      "All replicas of a group share two cores here, or however many there are: where each has its own, further ones cost less.",
-      "These groups are unsigned: docs/operating/security.md says what signatures cost.",
+      "All replicas share this machine's cores. With a core per replica, additional replicas cost less.",
+      "These groups are unsigned. See docs/operating/security.md for the cost of signatures.",
     ],
     charts: chartsOf(variants),
   }
@@ -92,7 +95,7 @@ function chartsOf(variants: ReadonlyArray<Variant>): ReadonlyArray<Chart> {
   return [...throughput, latency]
 }
 
-const VARIANT_NAMES = Object.keys(VARIANTS) as ReadonlyArray<VariantName> // Object.keys forgets their type
+const VARIANT_NAMES = Object.keys(VARIANTS) as ReadonlyArray<VariantName> // Object.keys loses the key type
 
 const COLUMNS: Table["columns"] = [
   { title: "replicas", figure: "replicas", format: count },
@@ -108,15 +111,15 @@ const COLUMNS: Table["columns"] = [
   ]),
 ]
 
-/** What one round found of a variant. */
+/** One round's figures for a variant. */
 interface Round {
   readonly small: Burst
   readonly large: Burst
-  /** As in SIZES. */
+  /** In the order of SIZES. */
   readonly throughput: ReadonlyArray<Burst>
 }
 
-/** A group that is sent parcels. */
+/** The group and measurements of one variant. */
 class Variant {
   readonly rounds: Array<Round> = []
   readonly #name: VariantName
@@ -147,7 +150,7 @@ class Variant {
   }
 
   async check(): Promise<void> {
-    this.#content = "x" // of all keys at once
+    this.#content = "x" // small, because the check calls all keys at once
     await this.#audit.check(this.#name)
   }
 

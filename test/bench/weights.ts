@@ -5,33 +5,33 @@ import { Command, crdt, LWWRegister, multiMaster, ORMap, Query, Replicated } fro
 import { LoroDoc } from "loro-crdt"
 import * as Yjs from "yjs"
 
-/** A replica of one map that merges. What it yields is what the others have to hear, in their order. */
+/** One replica of a CRDT map. Each change returns an update that the other replicas must apply in order. */
 export interface Merging {
-  /** Assigns this to all of these keys, at once. */
+  /** Sets all these keys to the value in one change. */
   write(keys: ReadonlyArray<string>, value: number): Uint8Array
   remove(keys: ReadonlyArray<string>): Uint8Array
   hear(update: Uint8Array): void
   read(key: string): unknown
-  /** All that it has to keep. */
+  /** Returns the encoded state that the replica must persist. */
   state(): Uint8Array
 }
 
-/** Bytes of a map that three replicas write. */
+/** The sizes for a map that three replicas write. */
 export interface Weights {
-  /** That travel when a tenth of the keys have changed. */
+  /** The size of the update when a tenth of the keys change. */
   readonly changedBytes: number
-  /** Of a key that was overwritten ten times. */
+  /** The state per key after ten overwrites. */
   readonly keyBytes: number
-  /** Left of a key that was removed. */
+  /** The state per key after its removal. */
   readonly removedBytes: number
 }
 
 const OVERWRITES = 10
 
-/** Throws where a replica reads something else than was written last. */
+/** Measures the sizes. Throws if a replica does not read the last write. */
 export function weigh(keys: ReadonlyArray<string>, replicas: ReadonlyArray<Merging>): Weights {
   let turn = 0
-  /** The replicas take turns to change the map, and the others hear of it. */
+  /** Makes a change at the next replica in turn, and delivers it to the others. */
   const change = (make: (replica: Merging) => Uint8Array): number => {
     const writer = replicas[turn++ % replicas.length]
     if (writer === undefined) throw new Error("there are no replicas")
@@ -77,7 +77,7 @@ class Registers {
 
 const definition = defineActor(Registers)
 
-/** What a replica of `multiMaster` does with an actor, but that it also tells the others who asked for it, and what that came to. */
+/** Handles an actor as a `multiMaster` replica does, except that updates omit the caller and the outcome. */
 export class OurMap implements Merging {
   readonly #document = CrdtDocument.empty()
   readonly #seen = new VersionVector()
@@ -99,7 +99,7 @@ export class OurMap implements Merging {
 
   hear(update: Uint8Array): void {
     const reader = new ByteReader(update)
-    const dot = { writer: reader.string() as WriterId, seq: reader.varint() } // written below
+    const dot = { writer: reader.string() as WriterId, seq: reader.varint() } // written by #run
     const stamp = { writer: dot.writer, ms: reader.varint(), count: reader.varint() }
     const after = VersionVector.decode(reader)
     this.#document.apply(reader.raw(reader.remaining), { dot, stamp, after })
@@ -116,7 +116,7 @@ export class OurMap implements Merging {
   }
 
   #wake(): Registers {
-    return crdtFields.activate(definition, this.#document.encode()) as Registers // of this class
+    return crdtFields.activate(definition, this.#document.encode()) as Registers // the definition is of this class
   }
 
   #run(command: (actor: Registers) => void): Uint8Array {
@@ -138,7 +138,7 @@ export class OurMap implements Merging {
   }
 }
 
-/** In its second encoding, which is the smaller one by far. */
+/** Uses Yjs's V2 encoding, which is much smaller than V1. */
 export class YjsMap implements Merging {
   readonly #doc = new Yjs.Doc()
   readonly #map = this.#doc.getMap("all")
@@ -191,7 +191,7 @@ export class LoroMap implements Merging {
     return this.#map.get(key)
   }
 
-  /** Without what only tells how it came to be so. */
+  /** A shallow snapshot, without the history. */
   state(): Uint8Array {
     return this.#doc.export({ mode: "shallow-snapshot", frontiers: this.#doc.frontiers() })
   }

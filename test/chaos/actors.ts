@@ -1,11 +1,11 @@
 import { List as TestedList, Register as TestedRegister } from "@lockstep/testing"
 import { ActorError, Command, Query, Replicated, stateMachine } from "lockstep"
 
-/** How a replica's build can be wrong. */
+/** The ways in which a replica's build can be faulty. */
 export const LIES = ["value", "state", "error"] as const
 export type Lie = (typeof LIES)[number]
 
-/** f of the group, which all its processes are told. The group has 2f+1 replicas. */
+/** The group's f, which all its processes read from the environment. The group has 2f+1 replicas. */
 export const faultsMax = Number(process.env["CHAOS_FAULTS_MAX"] ?? "1")
 const mode = stateMachine({ faults: faultsMax, faultModel: "byzantine" })
 
@@ -17,7 +17,7 @@ export class List extends TestedList {}
 @Replicated({ name: "chaos/Register", version: 1, mode })
 export class Register extends TestedRegister {}
 
-/** Wrong from its 20th item on. */
+/** Misbehaves from its 20th item on. */
 @Replicated({ name: "chaos/List", version: 1, mode })
 class LyingList extends List {
   @Command()
@@ -41,7 +41,7 @@ class LyingList extends List {
   }
 }
 
-/** Wrong about every other number. */
+/** Misbehaves on reads or on odd values, depending on `CHAOS_LIE`. */
 @Replicated({ name: "chaos/Register", version: 1, mode })
 class LyingRegister extends Register {
   @Query()
@@ -63,5 +63,5 @@ class LyingRegister extends Register {
   }
 }
 
-/** What a replica hosts: the correct build, unless CHAOS_LIE says otherwise. */
+/** The classes that a replica hosts: the correct build, unless `CHAOS_LIE` is set. */
 export const actors = (process.env["CHAOS_LIE"] ?? "") === "" ? [List, Register] : [LyingList, LyingRegister]

@@ -3,7 +3,7 @@ import type { Episode } from "./nemesis.ts"
 import { canFillDisks } from "./replica-store.ts"
 import { run } from "./run.ts"
 
-/** A disk of each kind, so that none is left to chance. */
+/** One disk fault of each kind, so that they do not depend on chance. */
 const DISKS: ReadonlyArray<Episode> = [
   [
     {
@@ -24,8 +24,8 @@ const DISKS: ReadonlyArray<Episode> = [
   ],
 ]
 
-describe("three servers and three replicas, in the production configuration", () => {
-  it("answer every call rightly and once while one disk, server or replica after another is struck", async () => {
+describe("three servers and three replicas in the production configuration", () => {
+  it("execute every call correctly and once during a series of disk, server and replica faults", async () => {
     const report = await run({
       minutes: 0.4,
       seed: 7,

@@ -14,8 +14,8 @@ import { as, SERVERS, startServers } from "./servers.ts"
 import { Site } from "./site.ts"
 import { Workload } from "./workload.ts"
 
-describe("a server that is cut off from the other servers only", () => {
-  it("is left by clients and replicas, who are served by the others before it is joined again", async () => {
+describe("a server that is partitioned only from the other servers", () => {
+  it("is abandoned by clients and replicas, which the other servers serve before the partition heals", async () => {
     await using site = await Site.start({
       lie: undefined,
       deadlinesMs: [60_000],
@@ -26,7 +26,7 @@ describe("a server that is cut off from the other servers only", () => {
     const cutOff = site.network.serverOf("client-0")
     expect(cutOff).toBeDefined()
     site.network.set(cutOff ?? 0, "servers", "both", { ...OPEN, silent: true })
-    // what had been sent to it is answered by others, after their election and our patience
+    // The other servers take over its requests, after their election and the client's timeout.
     const answered = await workload.progress(20, 60_000)
     expect([...answered.values()].filter((count) => count < 20)).toEqual([])
     expect(site.network.serverOf("client-0")).not.toBe(cutOff)
@@ -36,7 +36,7 @@ describe("a server that is cut off from the other servers only", () => {
     await site.replicasRecovered({ excused: "none" })
   })
 
-  it("is left by a replica whose consumer it hosts itself, which hears from it as ever, when the log goes on elsewhere", async () => {
+  it("is abandoned by a replica whose consumer it hosts, despite its heartbeats, once the log advances elsewhere", async () => {
     await using stack = new AsyncDisposableStack()
     const network = stack.use(await Network.open(SERVERS, ["r0", "client"], new Random(3)))
     const directory = await mkdtemp(join(tmpdir(), "lockstep-cut-off-"))
@@ -63,11 +63,12 @@ describe("a server that is cut off from the other servers only", () => {
       },
     )
     stack.defer(() => tail.close())
-    // JetStream draws a host for each consumer: made anew until it is the server that the replica is connected to
+    // JetStream places each consumer at random. Recreate it until it is on the server that the replica is
+    // connected to.
     const { consumers } = await jetstreamManager(controller.nats)
     const cutOff = network.serverOf("r0") ?? 0
     const isHosted = async (): Promise<boolean> => {
-      // one in reserve is not bound
+      // A spare consumer is not bound.
       const [consumer, ...more] = (await consumers.list("LOG_main_0").next()).filter((one) => one.push_bound)
       if (consumer !== undefined && more.length === 0 && consumer.cluster?.leader === `n${cutOff}`)
         return true
@@ -83,7 +84,7 @@ describe("a server that is cut off from the other servers only", () => {
     expect(await appended()).toBe(true)
     await expect.poll(() => seqs).toEqual([1])
     network.set(cutOff, "servers", "both", { ...OPEN, silent: true })
-    // until the others have noticed and elected
+    // Appends fail until the other servers have elected a leader.
     await expect.poll(appended, { interval: 200, timeout: 30_000 }).toBe(true)
     await expect.poll(() => seqs.length, { timeout: 30_000 }).toBeGreaterThan(1)
     expect(network.serverOf("r0")).not.toBe(cutOff)

@@ -1,7 +1,7 @@
 import { readFile, stat, truncate, writeFile } from "node:fs/promises"
 import type { Random } from "@lockstep/testing"
 
-/** Flips so many bits of a file, anywhere in it. */
+/** Flips `flips` random bits of a file. */
 export async function flipBits(file: string, random: Random, flips: number): Promise<void> {
   const bytes = await readFile(file)
   if (bytes.length === 0) return
@@ -12,7 +12,7 @@ export async function flipBits(file: string, random: Random, flips: number): Pro
   await writeFile(file, bytes)
 }
 
-/** Cuts off the end of a file, at any place of its second half. */
+/** Truncates a file at a random point in its second half. */
 export async function cutOff(file: string, random: Random): Promise<void> {
   const { size } = await stat(file)
   await truncate(file, random.integer(Math.floor(size / 2), Math.max(0, size - 1)))

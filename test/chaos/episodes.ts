@@ -5,16 +5,19 @@ import type { Workload } from "./workload.ts"
 
 export interface FaultFigures {
   readonly times: number
-  /** The longest time in which nobody at all was answered, from the fault until all had recovered, where it came alone. */
+  /**
+   * The longest time without any result, from the fault until recovery. Counts only faults that occurred
+   * alone.
+   */
   readonly longestGapMs: number
 }
 
-/** Episodes of faults, one after another, and what callers noticed of them. */
+/** Runs episodes of faults in sequence, and records their effect on callers. */
 export class Episodes {
   readonly faults = new Map<string, FaultFigures>()
-  /** Calls that were answered while something was faulty, by client. */
+  /** The number of calls that succeeded during faults, by client. */
   readonly answered = new Map<string, number>()
-  /** What did not recover. */
+  /** Descriptions of failed recoveries. */
   readonly broken: Array<string> = []
   count = 0
   readonly #site: Site
@@ -27,7 +30,7 @@ export class Episodes {
     this.#say = say
   }
 
-  /** Resolves when all have recovered, or will not. */
+  /** Runs an episode. Resolves when everything has recovered, or recovery has failed. */
   async add(episode: Episode): Promise<void> {
     const workload = this.#workload
     const before = {
@@ -43,7 +46,7 @@ export class Episodes {
     const nowMs = performance.now()
     const answers = workload.answeredAtMs.length - before.answers
     const longestGapMs = workload.longestGapMs(before.atMs, nowMs)
-    const lasted = `${seconds(nowMs - before.atMs)} until all had recovered`
+    const lasted = `recovered after ${seconds(nowMs - before.atMs)}`
     this.#say(`  ${lasted}, ${answers} calls answered, longest gap ${seconds(longestGapMs)}`)
     this.count++
     for (const [client, answered] of workload.byClient)
@@ -51,7 +54,7 @@ export class Episodes {
         client,
         (this.answered.get(client) ?? 0) + answered - (before.byClient.get(client) ?? 0),
       )
-    // a gap says something of a kind of fault only where nothing else happened at the time
+    // A gap can be attributed to a kind of fault only if that fault occurred alone.
     if (episode.length > 1) this.#note("two or more at once", longestGapMs)
     for (const fault of episode) this.#note(kindOf(fault), episode.length > 1 ? 0 : longestGapMs)
   }

@@ -5,7 +5,7 @@ import type { ReplicaProcess } from "@lockstep/replica-service/process"
 import { writeHistory } from "@lockstep/testing"
 import type { History } from "./verdict.ts"
 
-/** Keeps what is needed to find out why: the history, and what each replica logged. Yields the folder. */
+/** Saves the history and each replica's log output for debugging. Returns the directory. */
 export async function keepEvidence(
   operations: History,
   replicas: ReadonlyArray<ReplicaProcess>,

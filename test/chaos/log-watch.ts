@@ -3,24 +3,24 @@ import type { NatsConnection } from "@nats-io/transport-node"
 
 const EVERY_MS = 500
 
-/** Looks at the log's length all the time. A server that is struck may answer with what was, or not at all. */
+/** Polls the log's length. A faulty server may return stale data, or not reply. */
 export class LogWatch {
   readonly #referee: NatsConnection
   readonly #stream: string
   readonly #timer: NodeJS.Timeout
-  /** Entries that it held at most, and the last time. */
+  /** The peak and the latest number of entries. */
   entriesMax = 0
   entries = 0
   bytesMax = 0
-  /** The first entry that it still holds. */
+  /** The first entry that the log still holds. */
   firstSeq = 0
-  /** How often the first entry had become a later one. */
+  /** How often the first entry has advanced. */
   truncations = 0
 
   constructor(referee: NatsConnection, stream: string) {
     this.#referee = referee
     this.#stream = stream
-    // not to know is no failure: the next look is soon
+    // A failed poll is harmless: the next one follows soon.
     this.#timer = setInterval(() => void this.look().catch(() => undefined), EVERY_MS)
   }
 

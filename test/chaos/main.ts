@@ -5,22 +5,22 @@ import { counted, verdictOf } from "./primary-backup/table.ts"
 import type { Report } from "./run.ts"
 
 const USAGE = `
-Strikes real servers and real replicas with real faults, and judges at the end what callers saw.
+Injects faults into real servers and replicas under load, then checks the history that callers saw.
 
   npm run chaos -- [--minutes N] [--replicas 3|5] [--lie value|state|error]
   npm run chaos -- --mode primary-backup [--replication KIND] [--strikes N] [--servers 1|3]
   npm run chaos -- --mode multi-master|leaderless [--minutes N]
 
-  --minutes N          how long faults come: 2 by default
-  --replicas 3|5       3 (f = 1) by default, or 5 (f = 2)
-  --lie KIND           one replica lies all the time: value, state or error
-  --replication KIND   synchronous by default, semi-synchronous or asynchronous
-  --strikes N          how often the primary is killed or paused: 200 by default
-  --servers 1|3        how many nats-servers: 1 by default
-  --seed N             repeats the faults of a run, and not the run
-  --json               prints the report for a machine
+  --minutes N          how long to inject faults (default: 2)
+  --replicas 3|5       3 for f = 1 (default), or 5 for f = 2
+  --lie KIND           make one replica faulty throughout: value, state or error
+  --replication KIND   synchronous (default), semi-synchronous or asynchronous
+  --strikes N          number of kills and pauses of the primary (default: 200)
+  --servers 1|3        number of nats-servers (default: 1)
+  --seed N             repeat a run's faults (its timing will differ)
+  --json               print the report as JSON
 
-Ctrl-C ends the faults early. The exit code is 0 only if every check holds. docs/internals/chaos.md says what is done, and what is checked.
+Ctrl-C stops the faults early. The exit code is 0 only if every check holds. See docs/internals/chaos.md.
 `
 const { values: options } = commandLine(USAGE, {
   options: {
@@ -36,7 +36,7 @@ const { values: options } = commandLine(USAGE, {
   },
 })
 const seed = positive("seed", options.seed)
-// the first one ends the faults, and what happened is judged; the second one ends everything
+// The first signal stops the faults and runs the checks. The second one exits immediately.
 const stop = new AbortController()
 for (const signal of ["SIGINT", "SIGTERM"] as const)
   process.on(signal, () => (stop.signal.aborted ? process.exit(130) : stop.abort()))
@@ -48,28 +48,28 @@ const watch = {
 if (options.mode === "primary-backup") await strikePrimaries()
 else if (options.mode === "state-machine") await strikeEverything()
 else if (options.mode === "multi-master" || options.mode === "leaderless") await strikeSites(options.mode)
-else misuse(`--mode is state-machine, primary-backup, multi-master or leaderless, not ${options.mode}`)
+else misuse(`--mode must be state-machine, primary-backup, multi-master or leaderless, not ${options.mode}.`)
 
-/** Anything at all is struck, while replicas mask it. */
+/** State machine mode: injects every kind of fault, which the replicas must mask. */
 async function strikeEverything(): Promise<never> {
   refuse("replication", "strikes", "servers")
   const { minutes: given = "2", replicas = "3" } = options
   const minutes = positive("minutes", given)
-  if (replicas !== "3" && replicas !== "5") misuse(`--replicas is 3 or 5, not ${replicas}`)
-  // before the actors are loaded: their mode depends on it
+  if (replicas !== "3" && replicas !== "5") misuse(`--replicas must be 3 or 5, not ${replicas}.`)
+  // Set before the actors are loaded, because their mode depends on it.
   process.env["CHAOS_FAULTS_MAX"] = replicas === "3" ? "1" : "2"
   const { LIES } = await import("./actors.ts")
   const { run } = await import("./run.ts")
   const lie = LIES.find((name) => name === options.lie)
   if (options.lie !== undefined && lie === undefined)
-    misuse(`--lie is one of ${LIES.join(", ")}, not ${options.lie}`)
+    misuse(`--lie must be one of ${LIES.join(", ")}, not ${options.lie}.`)
   const command = announce(
     `--minutes ${minutes} --seed ${seed} --replicas ${replicas}${lie === undefined ? "" : ` --lie ${lie}`}`,
   )
   return end(await run({ ...watch, minutes, lie }), table, command)
 }
 
-/** The primary is struck, again and again. */
+/** Primary-backup mode: injects faults into the primary repeatedly. */
 async function strikePrimaries(): Promise<never> {
   refuse("minutes", "replicas", "lie")
   const { strikes: given = "200", replication: wanted = "synchronous", servers: copies = "1" } = options
@@ -78,16 +78,20 @@ async function strikePrimaries(): Promise<never> {
   const { run } = await import("./primary-backup/run.ts")
   const primaryTable = await import("./primary-backup/table.ts")
   const replication = REPLICATIONS.find((name) => name === wanted)
-  if (replication === undefined) misuse(`--replication is one of ${REPLICATIONS.join(", ")}, not ${wanted}`)
+  if (replication === undefined)
+    misuse(`--replication must be one of ${REPLICATIONS.join(", ")}, not ${wanted}.`)
   const servers = copies === "1" ? 1 : 3
-  if (copies !== String(servers)) misuse(`--servers is 1 or 3, not ${copies}`)
+  if (copies !== String(servers)) misuse(`--servers must be 1 or 3, not ${copies}.`)
   const command = announce(
     `--mode primary-backup --replication ${replication} --strikes ${strikes} --seed ${seed} --servers ${servers}`,
   )
   return end(await run({ ...watch, replication, strikes, servers }), primaryTable.table, command)
 }
 
-/** Replicas, disks, servers and the network between three sites are struck. */
+/**
+ * Multi-master and leaderless modes: injects faults into replicas, disks, servers and the network of three
+ * sites.
+ */
 async function strikeSites(mode: MergingMode): Promise<never> {
   refuse("replicas", "lie", "replication", "strikes", "servers")
   const minutes = positive("minutes", options.minutes ?? "2")
@@ -96,10 +100,10 @@ async function strikeSites(mode: MergingMode): Promise<never> {
   return end(await merging.run({ ...watch, mode, minutes }), merging.table, command)
 }
 
-/** Options of other modes: what is not looked at must not seem to have been. */
+/** Rejects options of other modes, which would otherwise be ignored silently. */
 function refuse(...others: ReadonlyArray<Exclude<keyof typeof options, "json" | "mode">>): void {
   const given = others.find((name) => options[name] !== undefined)
-  if (given !== undefined) misuse(`--${given} is no option of --mode ${options.mode}`)
+  if (given !== undefined) misuse(`--${given} does not apply to --mode ${options.mode}.`)
 }
 
 function announce(arguments_: string): string {
@@ -108,7 +112,10 @@ function announce(arguments_: string): string {
   return command
 }
 
-/** Left to itself, Node 24 was seen to spin for ever in its own clean-up after thirty minutes of processes coming and going. */
+/**
+ * Prints the report and exits explicitly. Node 24 has been seen to spin forever in its own cleanup after
+ * thirty minutes of spawning processes.
+ */
 function end<R extends { readonly passed: boolean; readonly evidence: string | undefined }>(
   report: R,
   asText: (report: R) => string,
@@ -117,7 +124,7 @@ function end<R extends { readonly passed: boolean; readonly evidence: string | u
   const last =
     report.evidence === undefined
       ? "  every check holds"
-      : `  history and logs: ${report.evidence}\n  again: ${command}   (commit ${commit()})`
+      : `  history and logs: ${report.evidence}\n  to repeat: ${command}   (commit ${commit()})`
   const output = options.json
     ? `${JSON.stringify({ ...report, command, commit: commit() }, undefined, 2)}\n`
     : `${asText(report)}\n${last}\n`
@@ -140,8 +147,8 @@ function table({ faults, operations, checks, events, restarts, log, ...rest }: R
     ...rest.skipped.map((reason) => `  skipped: ${reason}`),
     "",
     `  correct replicas: ${counted(events)}`,
-    `  started again as an operator does: ${counted(restarts)}`,
-    `  log: begins at ${log.firstSeq} after ${log.truncations} truncations seen, holds ${log.entries} entries, at most ${log.entriesMax} (${log.bytesMax} bytes)`,
+    `  operator restarts: ${counted(restarts)}`,
+    `  log: starts at ${log.firstSeq} after ${log.truncations} observed truncations, holds ${log.entries} entries, peak ${log.entriesMax} (${log.bytesMax} bytes)`,
     `  operations: ${ok} answered, ${failed} refused (not executed), ${indeterminate} indeterminate`,
     "",
     ...checks.flatMap(verdictOf),
@@ -160,5 +167,5 @@ function commit(): string {
 function positive(name: string, text: string): number {
   const number = Number(text)
   if (Number.isFinite(number) && number > 0) return number
-  return misuse(`--${name} is a number above zero, not ${text}`)
+  return misuse(`--${name} must be a positive number, not ${text}.`)
 }

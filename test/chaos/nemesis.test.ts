@@ -21,12 +21,12 @@ function drawn(seed: number, victims: Victims, count: number): ReadonlyArray<Epi
 }
 
 describe("the nemesis", () => {
-  it("draws the same episodes from the same seed", () => {
+  it("generates the same episodes from the same seed", () => {
     expect(drawn(1, VICTIMS, 50)).toEqual(drawn(1, VICTIMS, 50))
     expect(drawn(1, VICTIMS, 50)).not.toEqual(drawn(2, VICTIMS, 50))
   })
 
-  it("strikes no more than f replicas and one server at a time, each of them once", () => {
+  it("targets at most f replicas and one server per episode", () => {
     for (const episode of drawn(3, VICTIMS, 2000)) {
       const count = (tag: string): number => episode.filter(({ target }) => target._tag === tag).length
       expect(count("Replica")).toBeLessThanOrEqual(1)
@@ -35,14 +35,14 @@ describe("the nemesis", () => {
     }
   })
 
-  it("leaves the liar alone, and counts it as faulty", () => {
+  it("never targets the lying replica, and counts it as faulty", () => {
     const victims = { ...VICTIMS, liar: "r2" }
     expect(replicasMax(victims)).toBe(0)
     const targets = drawn(4, victims, 500).flatMap((episode) => episode.map(({ target }) => target._tag))
     expect(targets).not.toContain("Replica")
   })
 
-  it("damages a server's blocks only while nothing else is struck", () => {
+  it("corrupts a server's blocks only in an episode without other faults", () => {
     const damaging = drawn(5, VICTIMS, 2000).filter((episode) =>
       episode.some(({ harm }) => harm._tag === "Corrupted"),
     )
@@ -50,7 +50,7 @@ describe("the nemesis", () => {
     expect(damaging.filter(({ length }) => length > 1)).toEqual([])
   })
 
-  it("draws every kind of fault within some hundred episodes", () => {
+  it("generates every kind of fault within a few hundred episodes", () => {
     const kinds = new Set(drawn(6, VICTIMS, 500).flatMap((episode) => episode.map(kindOf)))
     expect([...kinds].toSorted()).toEqual([
       "client cut",
@@ -74,7 +74,7 @@ describe("the nemesis", () => {
     ])
   })
 
-  it("says what it does in words", () => {
+  it("describes a fault in words", () => {
     expect(
       inWords({
         target: { _tag: "Replica", index: 1 },

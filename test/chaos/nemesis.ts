@@ -5,38 +5,41 @@ import { canFillDisks } from "./replica-store.ts"
 import type { BlockDamage, BlockKind } from "./server-store.ts"
 import { SERVERS } from "./servers.ts"
 
-/** Who is struck. */
+/** The node that gets a fault. */
 export type Target =
   | { readonly _tag: "Server"; readonly index: number }
   | { readonly _tag: "Replica"; readonly index: number }
   | { readonly _tag: "Client"; readonly index: number }
 
-/** What happens to it, for as long as the fault lasts. */
+/** The effect of a fault on its target. */
 export type Harm =
-  /** SIGKILL, and started again at the end. */
+  /** SIGKILL, then a restart at the end. */
   | { readonly _tag: "Killed" }
-  /** SIGSTOP, and SIGCONT at the end. */
+  /** SIGSTOP, then SIGCONT at the end. */
   | { readonly _tag: "Paused" }
-  /** Its lines are cut, in one direction or in both. */
+  /** The target's links are cut, in one or both directions. */
   | { readonly _tag: "Cut"; readonly scope: Scope; readonly ways: "out" | "in" | "both" }
-  /** Its lines are slow and lose pieces. */
+  /** The target's links are slow and lose packets. */
   | {
       readonly _tag: "Slowed"
       readonly scope: Scope
       readonly delayMs: number
       readonly loss: number
     }
-  /** Its connections are torn, again and again. */
+  /** The target's connections are reset repeatedly. */
   | { readonly _tag: "Torn"; readonly scope: Scope; readonly everyMs: number }
-  /** A replica is killed, and started again on a copy of its store from an earlier time. */
+  /** A replica is killed, and restarted on an earlier copy of its store. */
   | { readonly _tag: "RolledBack"; readonly copy: "first" | "last" }
-  /** A replica is killed, and started again on its store with flipped bits. */
+  /** A replica is killed, and restarted with flipped bits in its store. */
   | { readonly _tag: "Damaged"; readonly flips: number; readonly seed: number }
-  /** A replica is killed, and started again without a store. */
+  /** A replica is killed, and restarted without a store. */
   | { readonly _tag: "Deleted" }
   /** A replica cannot write to its disk. */
   | { readonly _tag: "Full" }
-  /** A server is killed, and started again with damaged blocks. It lasts until the log is truncated behind what they held. */
+  /**
+   * A server is killed, and restarted with corrupt blocks. The fault lasts until the log is truncated past
+   * those blocks.
+   */
   | {
       readonly _tag: "Corrupted"
       readonly blocks: BlockKind
@@ -50,22 +53,24 @@ export interface Fault {
   readonly durationMs: number
 }
 
-/** Faults that last together: at most f replicas and one server are struck in one, the time until they recovered included. */
+/**
+ * Simultaneous faults. An episode affects at most f replicas and one server, including their recovery time.
+ */
 export type Episode = ReadonlyArray<Fault>
 
-/** Of whom the nemesis may choose. */
+/** The nodes that the nemesis can choose from. */
 export interface Victims {
   readonly clients: ReadonlyArray<unknown>
   readonly replicas: ReadonlyArray<{ readonly replica: string }>
   readonly liar: string | undefined
 }
 
-/** How many replicas may be struck at a time, beside the one that lies. */
+/** The number of replicas that may get a fault at once, besides the lying one. */
 export function replicasMax({ liar }: Pick<Victims, "liar">): number {
   return faultsMax - (liar === undefined ? 0 : 1)
 }
 
-/** Draws one episode; the same seed draws the same ones. */
+/** Generates one episode, deterministically for a seed. */
 export function drawEpisode(random: Random, victims: Victims): Episode {
   const struck = victims.replicas.flatMap(({ replica }, index) => (replica === victims.liar ? [] : [index]))
   const replicas = random.shuffle(struck).slice(0, random.integer(0, replicasMax(victims)))
@@ -75,21 +80,21 @@ export function drawEpisode(random: Random, victims: Victims): Episode {
   const faults = replicas.map((index) => draw(random, { _tag: "Replica", index }))
   if (!hasServer) return faults
   const server = draw(random, { _tag: "Server", index: random.integer(0, SERVERS - 1) })
-  // replicas that halt because of what a damaged server tells them are out as well: no others are struck then
+  // A corrupt server can make replicas halt, so no other replica gets a fault in the same episode.
   return server.harm._tag === "Corrupted" ? [server] : [...faults, server]
 }
 
-/** In words: "n1 killed for 3.2 s", "r2 cut from all (hears nobody) for 0.7 s". */
+/** Describes a fault: "n1 killed for 3.2 s", "r2 cut from all (inbound) for 0.7 s". */
 export function describe({ target, harm, durationMs }: Fault): string {
   return `${nameOf(target)} ${detail(harm)} for ${(durationMs / 1000).toFixed(1)} s`
 }
 
-/** By what faults are counted: "server killed". */
+/** Returns the category under which a fault is counted: "server killed". */
 export function kindOf({ target, harm }: Fault): string {
   return `${target._tag.toLowerCase()} ${KINDS[harm._tag]}`
 }
 
-/** The name by which the site knows it. */
+/** Returns the target's node name. */
 export function nameOf(target: Target): string {
   switch (target._tag) {
     case "Server":
@@ -104,7 +109,7 @@ export function nameOf(target: Target): string {
 function draw(random: Random, target: Target): Fault {
   const durationMs = Math.round(500 + Math.min(9500, random.exponential(3000)))
   const harm = drawHarm(random, target)
-  // long enough for a checkpoint to fail
+  // A full disk must last long enough for a checkpoint to fail.
   return { target, harm, durationMs: harm._tag === "Full" ? durationMs + 1500 : durationMs }
 }
 
@@ -128,17 +133,17 @@ function drawHarm(random: Random, target: Target): Harm {
     case "Damaged":
       return { _tag: kind, flips: random.integer(1, 40), seed: random.bits() }
     case "Full":
-      // the seed draws the same faults wherever it runs
+      // Substitutes a fault without using the generator, so a seed gives the same sequence on every machine.
       return canFillDisks ? { _tag: kind } : { _tag: "Deleted" }
     case "Corrupted": {
-      const blocks = random.pick(["log", "log", "agreement"] as const)
+      const blocks = random.pick(["log", "log", "Raft log"] as const)
       const damage = random.pick(["flipped", "flipped", "cut off"] as const)
       return { _tag: kind, blocks, damage, seed: random.bits() }
     }
   }
 }
 
-/** As often as they are named. */
+/** Repeated entries are proportionally more likely. */
 const HARMS: Readonly<Record<Target["_tag"], ReadonlyArray<Harm["_tag"]>>> = {
   Client: ["Cut", "Slowed", "Torn"],
   Server: ["Killed", "Killed", "Paused", "Paused", "Cut", "Cut", "Slowed", "Torn", "Corrupted"],
@@ -181,13 +186,13 @@ function detail(harm: Harm): string {
     case "Paused":
       return "paused"
     case "Cut": {
-      const ways = { both: "both ways", out: "is heard by nobody", in: "hears nobody" }[harm.ways]
+      const ways = { both: "both ways", out: "outbound", in: "inbound" }[harm.ways]
       return `cut from ${OTHERS[harm.scope]} (${ways})`
     }
     case "Slowed":
       return `slowed to ${OTHERS[harm.scope]} (${harm.delayMs} ms, ${(100 * harm.loss).toFixed(0)} % lost)`
     case "Torn":
-      return `torn from ${OTHERS[harm.scope]} every ${harm.everyMs} ms`
+      return `connections to ${OTHERS[harm.scope]} reset every ${harm.everyMs} ms`
     case "RolledBack":
       return `killed, its store rolled back to its ${harm.copy} copy`
     case "Damaged":
@@ -195,7 +200,7 @@ function detail(harm: Harm): string {
     case "Deleted":
       return "killed, its store deleted"
     case "Full":
-      return "without room on its disk"
+      return "with a full disk"
     case "Corrupted":
       return `killed, blocks of its ${harm.blocks} ${harm.damage}`
   }

@@ -2,10 +2,13 @@ import { findFreePorts } from "@lockstep/nats"
 import type { Random } from "@lockstep/testing"
 import { type Direction, OPEN, type Passage, TcpProxy } from "./proxy.ts"
 
-/** Whose lines: all of a node's, or of a server only those to other servers, or only those to everybody else. */
+/**
+ * Which links a fault affects: all of a node's, or only a server's links to other servers, or only those to
+ * replicas and clients.
+ */
 export type Scope = "all" | "servers" | "others"
 
-/** The lines of a node: what it sends, what it hears. */
+/** One link of a node. */
 interface Line {
   readonly proxy: TcpProxy
   /** The direction in which the node itself sends. */
@@ -13,11 +16,11 @@ interface Line {
 }
 
 /**
- * A line from every server, replica and client to every server. Nobody knows the servers' own addresses, so that nothing
- * goes past the lines.
+ * A proxied link from every server, replica and client to every server. No node knows the servers' real
+ * addresses, so no traffic bypasses the proxies.
  */
 export class Network implements AsyncDisposable {
-  /** Where the servers listen: for clients, and for each other. */
+  /** The servers' real ports, for clients and for routes. */
   readonly ports: ReadonlyArray<{ readonly client: number; readonly route: number }>
   readonly #parties = new Map<string, ReadonlyArray<TcpProxy>>()
   readonly #routes: ReadonlyArray<ReadonlyArray<TcpProxy | undefined>>
@@ -32,7 +35,7 @@ export class Network implements AsyncDisposable {
     this.#routes = routes
   }
 
-  /** For this many servers, and for replicas and clients of these names. */
+  /** Opens links for this many servers, and for the replicas and clients named in `parties`. */
   static async open(servers: number, parties: ReadonlyArray<string>, random: Random): Promise<Network> {
     const free = await findFreePorts(2 * servers)
     const ports = Array.from({ length: servers }, (_, i) => ({
@@ -55,31 +58,31 @@ export class Network implements AsyncDisposable {
     return new Network(ports, lines, routes)
   }
 
-  /** Where a replica or client of this name finds the servers. */
+  /** Returns the server URLs for this replica or client. */
   urls(party: string): ReadonlyArray<string> {
     const proxies = this.#parties.get(party)
-    if (proxies === undefined) throw new Error(`there are no lines for ${party}`)
+    if (proxies === undefined) throw new Error(`Unknown replica or client ${party}.`)
     return proxies.map(({ port }) => `nats://127.0.0.1:${port}`)
   }
 
-  /** To which server a replica or client of this name has a connection now. */
+  /** Returns the server that this replica or client is connected to. */
   serverOf(party: string): number | undefined {
     const server = this.#parties.get(party)?.findIndex(({ connections }) => connections > 0) ?? -1
     return server < 0 ? undefined : server
   }
 
-  /** Where this server finds each server; itself at its own address. */
+  /** Returns this server's route URLs. Its route to itself is not proxied. */
   routes(server: number): ReadonlyArray<string> {
     const proxies = this.#routes[server] ?? []
     return proxies.map((proxy, to) => `nats://127.0.0.1:${proxy?.port ?? this.ports[to]?.route}`)
   }
 
-  /** How many connections two servers have over our lines. */
+  /** Returns the number of proxied connections between two servers. */
   connectionsBetween(a: number, b: number): number {
     return (this.#routes[a]?.[b]?.connections ?? 0) + (this.#routes[b]?.[a]?.connections ?? 0)
   }
 
-  /** What the node sends, what it hears, or both, passes like this from now on. */
+  /** Applies `passage` to the node's outbound traffic, inbound traffic, or both. */
   set(node: string | number, scope: Scope, ways: "out" | "in" | "both", passage: Passage): void {
     for (const { proxy, out } of this.#linesOf(node, scope)) {
       const into = out === "forth" ? "back" : "forth"

@@ -5,7 +5,7 @@ import { Random } from "@lockstep/testing"
 import { describe, expect, it } from "vitest"
 import { OPEN, TcpProxy } from "./proxy.ts"
 
-/** A server that says back what it hears, behind a proxy. */
+/** Starts an echo server behind a proxy. */
 async function fixture() {
   const ends = new Set<Socket>()
   const server = createServer((socket) => {
@@ -15,7 +15,7 @@ async function fixture() {
   })
   server.listen(0, "127.0.0.1")
   await once(server, "listening")
-  const { port } = server.address() as AddressInfo // it listens on TCP
+  const { port } = server.address() as AddressInfo // a TCP server
   const proxy = await TcpProxy.listen(port, new Random(1))
   return {
     proxy,
@@ -39,8 +39,8 @@ async function dial(proxy: TcpProxy) {
   return { socket, closed, heard: () => heard }
 }
 
-describe("a TCP line", () => {
-  it("passes on everything in order, also where it is slow and loses pieces", async () => {
+describe("the TCP proxy", () => {
+  it("delivers all data in order, even with delay and packet loss", async () => {
     await using here = await fixture()
     for (const direction of ["forth", "back"] as const)
       here.proxy.set(direction, { silent: false, delayMs: 2, loss: 0.1 })
@@ -54,7 +54,7 @@ describe("a TCP line", () => {
     line.socket.destroy()
   })
 
-  it("holds what is said while it is cut, and delivers it when it is whole again", async () => {
+  it("holds data while the link is cut, and delivers it afterwards", async () => {
     await using here = await fixture()
     const line = await dial(here.proxy)
     line.socket.write("a")
@@ -68,7 +68,7 @@ describe("a TCP line", () => {
     line.socket.destroy()
   })
 
-  it("lets whoever connects while it is cut wait", async () => {
+  it("holds new connections while the link is cut", async () => {
     await using here = await fixture()
     here.proxy.set("forth", { ...OPEN, silent: true })
     const line = await dial(here.proxy)
@@ -80,7 +80,7 @@ describe("a TCP line", () => {
     line.socket.destroy()
   })
 
-  it("is torn with a reset", async () => {
+  it("resets its connections on request", async () => {
     await using here = await fixture()
     const line = await dial(here.proxy)
     line.socket.write("a")

@@ -1,17 +1,20 @@
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net"
 import type { Random } from "@lockstep/testing"
 
-/** What becomes of the bytes that pass in one direction. */
+/** The conditions for traffic in one direction. */
 export interface Passage {
-  /** Nothing passes. It waits, as on a cut line, until the line is whole again or the connection is given up. */
+  /** Holds all traffic, as on a cut link, until the link is restored or the connection is closed. */
   readonly silent: boolean
-  /** Milliseconds that everything takes longer. */
+  /** The added latency. */
   readonly delayMs: number
-  /** The share of pieces that is lost on the way: over TCP they, and all behind them, come a retransmission later. */
+  /**
+   * The fraction of chunks that are lost. As in TCP, a lost chunk and all later ones arrive after a
+   * retransmission delay.
+   */
   readonly loss: number
 }
 
-/** Towards the target of the proxy, or back to those who connected. */
+/** Towards the proxy's target, or back to its clients. */
 export type Direction = "forth" | "back"
 
 export const OPEN: Passage = { silent: false, delayMs: 0, loss: 0 }
@@ -19,14 +22,14 @@ export const OPEN: Passage = { silent: false, delayMs: 0, loss: 0 }
 const RETRANSMISSION_MS = 200
 const HELD_BYTES_MAX = 1024 ** 2
 
-/** A TCP line on loopback to one port, which can be cut, slowed and torn. */
+/** A TCP proxy to one loopback port. Its link can be cut, slowed and reset. */
 export class TcpProxy implements AsyncDisposable {
   readonly #server: Server
   readonly #targetPort: number
   readonly #random: Random
   readonly #passages: Record<Direction, Passage> = { forth: OPEN, back: OPEN }
   readonly #lines = new Set<Line>()
-  /** Who connected while the line was cut: the target does not hear of them before it is whole. */
+  /** Connections accepted while the link was cut. The target sees them only once the link is restored. */
   readonly #held = new Set<Socket>()
 
   private constructor(server: Server, targetPort: number, random: Random) {
@@ -46,14 +49,14 @@ export class TcpProxy implements AsyncDisposable {
   }
 
   get port(): number {
-    return (this.#server.address() as AddressInfo).port // it listens on TCP
+    return (this.#server.address() as AddressInfo).port // a TCP server
   }
 
   get connections(): number {
     return this.#lines.size
   }
 
-  /** Applies to connections that are open, and to those to come. */
+  /** Applies to open and future connections. */
   set(direction: Direction, passage: Passage): void {
     this.#passages[direction] = passage
     for (const line of this.#lines) line.flush()
@@ -62,7 +65,7 @@ export class TcpProxy implements AsyncDisposable {
     this.#held.clear()
   }
 
-  /** Tears every connection: both ends read a reset. */
+  /** Resets every connection, at both ends. */
   reset(): void {
     for (const line of this.#lines) line.reset()
     for (const near of this.#held) near.resetAndDestroy()
@@ -121,7 +124,7 @@ class Line {
   }
 }
 
-/** One direction of one connection. The end of a connection travels like its bytes: behind a cut nobody hears of it. */
+/** One direction of one connection. A close travels like data, so it does not cross a cut link. */
 class Course {
   readonly #from: Socket
   readonly #to: Socket
@@ -147,7 +150,7 @@ class Course {
     })
   }
 
-  /** Sends on what is due. */
+  /** Forwards the chunks that are due. */
   flush(): void {
     const passage = this.#passage()
     for (let next = this.#queue[0]; next !== undefined && !passage.silent; next = this.#queue[0]) {
@@ -181,5 +184,5 @@ class Course {
   }
 }
 
-/** A connection that fails also closes, and that is what counts. */
+/** A failed connection also emits "close", which is handled instead. */
 function ignore(): void {}

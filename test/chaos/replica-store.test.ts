@@ -19,9 +19,9 @@ function fixture() {
 }
 
 describe("a replica's store", () => {
-  it("comes back as it was at the first copy, or at the last one", async () => {
+  it("can be restored to its first or last copy", async () => {
     using here = fixture()
-    await here.store.putBack("first") // there is none: nothing is left
+    await here.store.putBack("first") // without a copy, this only deletes the store
     mkdirSync(here.directory)
     const write = (text: string): void => writeFileSync(here.file, text)
     for (let i = 0; i < 9; i++) {
@@ -36,7 +36,7 @@ describe("a replica's store", () => {
     expect(readFileSync(here.file, "utf8")).toBe("8")
   })
 
-  it("has as many bits flipped as it was told, and keeps its length", async () => {
+  it("gets the requested number of flipped bits, and keeps its length", async () => {
     using here = fixture()
     mkdirSync(here.directory)
     const before = Buffer.alloc(10_000)
@@ -48,7 +48,7 @@ describe("a replica's store", () => {
   })
 })
 
-/** Writes to a database again and again, and says each time whether it could. */
+/** A script that keeps writing to a database, and prints the outcome of each write. */
 const WRITER = `
 const { DatabaseSync } = require("node:sqlite")
 const database = new DatabaseSync(process.argv[1])
@@ -60,9 +60,9 @@ setInterval(() => {
 }, 20)`
 
 describe.runIf(
-  canFillDisks, // it takes prlimit, a tool of util-linux
-)("a disk without room", () => {
-  it("makes SQLite fail in a running process, which goes on when there is room again", async () => {
+  canFillDisks, // needs prlimit from util-linux
+)("a full disk", () => {
+  it("makes SQLite fail in a running process, which recovers when space is freed", async () => {
     using here = fixture()
     mkdirSync(here.directory)
     const child = spawn(process.execPath, ["-e", WRITER, here.file], { stdio: ["ignore", "pipe", "inherit"] })

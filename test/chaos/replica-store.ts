@@ -5,15 +5,15 @@ import { setTimeout as sleep } from "node:timers/promises"
 import type { Random } from "@lockstep/testing"
 import { flipBits } from "./damage.ts"
 
-/** How a store is copied while it is in use: at one moment, or file by file while it changes. */
+/** How a store in use is copied: at one instant, or file by file while it changes. */
 export type CopyKind = "whole" | "torn"
 
-/** Copies that are kept of each store: the first one, and so many later ones. */
+/** Each store keeps its first copy, and this many recent ones. */
 const LATER_COPIES_MAX = 3
-/** Between one file and the next of a torn copy. */
+/** The delay between the files of a torn copy. */
 const TEAR_MS = 150
 
-/** The folder in which a replica keeps its checkpoints, and copies of it from earlier times. */
+/** A replica's checkpoint directory, and earlier copies of it. */
 export class ReplicaStore {
   readonly #directory: string
   readonly #copiesDirectory: string
@@ -25,17 +25,16 @@ export class ReplicaStore {
     this.#copiesDirectory = `${directory}.copies`
   }
 
-  /** How many copies there are. */
   get copies(): number {
     return this.#copies.length
   }
 
-  /** Keeps a copy. For a whole one, the replica must stand still meanwhile. */
+  /** Takes a copy. For a whole copy, the replica must be paused. */
   async keepCopy(kind: CopyKind): Promise<void> {
     const copy = join(this.#copiesDirectory, `${this.#made++}-${kind}`)
     await mkdir(copy, { recursive: true })
     for (const file of await filesOf(this.#directory)) {
-      // SQLite's own files come and go
+      // SQLite's auxiliary files may disappear meanwhile.
       await copyFile(join(this.#directory, file), join(copy, file)).catch(() => undefined)
       if (kind === "torn") await sleep(TEAR_MS)
     }
@@ -45,7 +44,7 @@ export class ReplicaStore {
     if (dropped !== undefined) await rm(dropped, { recursive: true })
   }
 
-  /** Puts a copy in place of what is there. The replica must be down. Where there is none yet, nothing is left. */
+  /** Replaces the store with a copy, or only deletes it if there is none. The replica must be down. */
   async putBack(which: "first" | "last"): Promise<void> {
     await this.delete()
     const copy = which === "first" ? this.#copies[0] : this.#copies.at(-1)
@@ -64,15 +63,15 @@ export class ReplicaStore {
   }
 }
 
-/** Bytes that a file can have while the disk is "full": less than the smallest database. */
+/** The file size limit while the disk is "full": less than the smallest database. */
 const FULL_BYTES = 4096
 
-/** Whether a process's disk can be filled: it takes a tool of util-linux. */
+/** Whether a full disk can be simulated, which needs prlimit from util-linux. */
 export const canFillDisks = spawnSync("prlimit", ["--version"]).status === 0
 
 /**
- * From now on the kernel refuses the process every write beyond the first bytes of a file (EFBIG), and the SQLite in it says that
- * the disk failed. Needs no disk of its own, and no root.
+ * Simulates a full disk: the kernel rejects the process's writes beyond the first bytes of any file (EFBIG),
+ * and SQLite reports a disk error. Needs neither a dedicated disk nor root.
  */
 export function fillDisk(pid: number): void {
   limitFiles(pid, `${FULL_BYTES}:unlimited`)
@@ -86,10 +85,13 @@ function limitFiles(pid: number, limits: string): void {
   const { status, stderr } = spawnSync("prlimit", ["--pid", String(pid), `--fsize=${limits}`], {
     encoding: "utf8",
   })
-  if (status !== 0) throw new Error(`the size of files of process ${pid} could not be limited: ${stderr}`)
+  if (status !== 0) throw new Error(`Could not limit the file size of process ${pid}: ${stderr}`)
 }
 
-/** The database, and what SQLite keeps beside it: the newest file last, as a backup that knows nothing of SQLite may read them. */
+/**
+ * The database and its auxiliary files, the newest last, as a backup tool that is unaware of SQLite might
+ * read them.
+ */
 async function filesOf(directory: string): Promise<ReadonlyArray<string>> {
   const files = await readdir(directory).catch(() => [])
   return files.filter((file) => /\.sqlite(?:-wal|-shm)?$/.test(file)).toSorted()

@@ -27,25 +27,25 @@ export interface RunOptions {
   readonly minutes: number
   readonly seed: number
   readonly lie?: Lie | undefined
-  /** What comes first, before anything is drawn. */
+  /** Episodes to run before the random ones. */
   readonly first?: ReadonlyArray<Episode>
-  /** Ends the faults early; what happened until then is judged. */
+  /** Stops the faults early. The checks still run. */
   readonly signal?: AbortSignal
-  /** Told what happens, a line each. */
+  /** Receives progress lines. */
   readonly onProgress?: (line: string) => void
 }
 
-/** What a run did and what it found. */
+/** The actions and findings of a run. */
 export interface Report {
   readonly seed: number
   readonly replicas: number
   readonly lie: Lie | undefined
-  /** How long faults came, one after another. */
+  /** How long faults were injected. */
   readonly minutes: number
   readonly faults: Readonly<Record<string, FaultFigures>>
-  /** What happened to replicas' stores, and how often. */
+  /** Counts of the replicas' storage events. */
   readonly events: Readonly<Record<string, number>>
-  /** How often a replica was started again as an operator does it, by what had stopped it. */
+  /** The number of operator restarts, by the reason why the replica had stopped. */
   readonly restarts: Readonly<Record<string, number>>
   readonly log: {
     readonly entries: number
@@ -54,18 +54,18 @@ export interface Report {
     readonly firstSeq: number
     readonly truncations: number
   }
-  /** What could not be done here, and why. */
+  /** The faults that this machine cannot inject, with the reasons. */
   readonly skipped: ReadonlyArray<string>
   readonly operations: { readonly ok: number; readonly failed: number; readonly indeterminate: number }
   readonly checks: ReadonlyArray<Check>
   readonly passed: boolean
-  /** Where the history and the logs are, if a check failed. */
+  /** The directory with the history and logs, if a check failed. */
   readonly evidence: string | undefined
 }
 
 /** The clients' deadlines: one is so short that calls end undecided in most faults, and are retried. */
 const DEADLINES_MS = [1000, 5000, 20_000]
-/** How the group that masks faults is called. */
+/** The workload for the state machine group. */
 export const WORKLOAD = {
   actors: { List, Register },
   callersPerClient: 4,
@@ -75,12 +75,12 @@ export const WORKLOAD = {
   plausible: new Set(["Overloaded"]),
 }
 const CALM_MS = { min: 300, max: 2500 }
-/** How often a store is copied between two episodes, for a time when it is put back. */
+/** The probability of copying a store between two episodes, for a later rollback. */
 const COPY_CHANCE = 0.5
-/** Calls of each caller after the last fault, and how long it may take. */
+/** The calls that each caller must complete after the last fault, and their time limit. */
 const TAIL = { calls: 20, msMax: 60_000 }
 
-/** One run: faults, one after another, while callers call; then all that must hold is checked. */
+/** Injects a series of faults under load, then runs all checks. */
 export async function run(options: RunOptions): Promise<Report> {
   const { minutes, seed, lie, onProgress = () => undefined } = options
   const random = new Random(seed)
@@ -104,9 +104,7 @@ export async function run(options: RunOptions): Promise<Report> {
   say("the last fault is over; every caller must be served now")
   const tail = everyoneIsServed(await workload.progress(TAIL.calls, TAIL.msMax), TAIL.calls)
   await workload.stop()
-  await workload
-    .readAll()
-    .catch((cause: unknown) => episodes.broken.push(`the last reading: ${String(cause)}`))
+  await workload.readAll().catch((cause: unknown) => episodes.broken.push(`final read: ${String(cause)}`))
   await site.logWatch.look().catch(() => undefined)
   say(`checking ${workload.operations.length} operations`)
   const checks = await judge(site, workload, episodes, tail)
@@ -121,7 +119,7 @@ export async function run(options: RunOptions): Promise<Report> {
     events: site.events,
     restarts: Object.fromEntries(site.restarts),
     log: { entries, entriesMax, bytesMax, firstSeq, truncations },
-    skipped: canFillDisks ? [] : ["replica disk full: there is no prlimit here (util-linux)"],
+    skipped: canFillDisks ? [] : ["replica disk full: prlimit (util-linux) is not installed"],
     checks,
     passed,
     operations: {
@@ -133,7 +131,7 @@ export async function run(options: RunOptions): Promise<Report> {
   }
 }
 
-/** All that must hold after a run. */
+/** Runs all checks at the end of a run. */
 async function judge(
   site: Site,
   { operations, refused, unexplained, retried }: Workload,
@@ -155,7 +153,7 @@ async function judge(
   ]
 }
 
-/** Keeps what is needed to find out why. */
+/** Saves the history and the logs of replicas and servers for debugging. */
 async function evidence(site: Site, { operations }: Workload): Promise<string> {
   const directory = await keepEvidence(operations, site.replicas)
   for (const [i, { logFile }] of site.servers.entries())

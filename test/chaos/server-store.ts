@@ -3,11 +3,11 @@ import { join } from "node:path"
 import type { Random } from "@lockstep/testing"
 import { cutOff, flipBits } from "./damage.ts"
 
-/** What of a server's store is damaged: blocks of the log itself, or blocks of what its servers agreed on about it. */
-export type BlockKind = "log" | "agreement"
+/** Which blocks of a server's store are damaged: those of the stream, or those of its Raft log. */
+export type BlockKind = "log" | "Raft log"
 export type BlockDamage = "flipped" | "cut off"
 
-/** Where a server keeps its streams. */
+/** A server's JetStream storage directory. */
 export class ServerStore {
   readonly directory: string
 
@@ -15,7 +15,10 @@ export class ServerStore {
     this.directory = directory
   }
 
-  /** Damages the newest block of this kind, and all others at the same rate. The server must be down. Yields how many were damaged. */
+  /**
+   * Damages the newest block of this kind, and each other one with probability 0.5. The server must be down.
+   * Returns the number of damaged blocks.
+   */
   async damage(
     random: Random,
     what: { readonly blocks: BlockKind; readonly damage: BlockDamage },
@@ -40,7 +43,7 @@ export class ServerStore {
   }
 }
 
-/** Blocks are numbered in the order in which they were begun: 7.blk. */
+/** Blocks are numbered in creation order: 7.blk. */
 function numberOf(block: string): number {
   return Number(/(\d+)\.blk$/.exec(block)?.[1] ?? 0)
 }

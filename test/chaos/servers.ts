@@ -4,7 +4,7 @@ import { type Server, startServer } from "@lockstep/nats"
 import type { Network } from "./network.ts"
 import { ServerStore } from "./server-store.ts"
 
-/** One server, and where it keeps what it holds. */
+/** A server with its store and log file. */
 export interface StoredServer {
   readonly server: Server
   readonly store: ServerStore
@@ -13,7 +13,7 @@ export interface StoredServer {
 
 export const SERVERS = 3
 
-/** Starts the servers of the network, for replicas of these names. They live until the stack is disposed. */
+/** Starts the network's servers, with users for these replicas. They run until the stack is disposed. */
 export async function startServers(
   network: Network,
   replicas: ReadonlyArray<string>,
@@ -43,30 +43,34 @@ export async function startServers(
   )
 }
 
-/** The production configuration with a user for every replica, in which servers tell nobody where they are. */
+/** Returns the production configuration with a user for every replica, and without address advertising. */
 function configuration(production: string, replicas: ReadonlyArray<string>): string {
-  // What they gossip to each other is an address where nobody listens.
+  // The servers gossip an address that nothing listens on, so routes cannot bypass the proxies.
   const quiet = `cluster {\n  no_advertise: true\n  advertise: "127.0.0.1:1"\n`
   const user = /^ +\{ user: r2,(?:.*\n){3}/m.exec(production)?.[0]
   if (user === undefined || production.split("cluster {\n").length !== 2)
-    throw new Error("infra/nats/production.conf is not as this test knows it")
+    throw new Error(
+      "infra/nats/production.conf has no user r2, or not exactly one cluster block. Update this test.",
+    )
   if (!production.includes(MAY_READ))
-    throw new Error("infra/nats/production.conf does not let replicas read as this test knows it")
+    throw new Error(
+      "infra/nats/production.conf does not let replicas create consumers as expected. Update this test.",
+    )
   const more = replicas
     .slice(3)
     .map((name) => user.replaceAll("r2", name).replaceAll("R2", name.toUpperCase()))
-  // the controller's right, which the pages give to replicas that truncate
+  // Also grants the controller's purge permission, which the manual prescribes for replicas that truncate.
   return production
     .replace("cluster {\n", quiet)
     .replace(user, `${user}${more.join("")}`)
     .replaceAll(MAY_READ, `"$JS.API.STREAM.PURGE.*", ${MAY_READ}`)
 }
 
-/** A user of the servers, and the password. */
+/** Returns a user's credentials. */
 export function as(user: string): { readonly user: string; readonly password: string } {
   return { user, password: `secret-of-${user}` }
 }
 
 const PRODUCTION = new URL("../../infra/nats/production.conf", import.meta.url)
-/** What replicas may do there, and callers may not. */
+/** A permission that replicas have and callers lack. */
 const MAY_READ = '"$JS.API.CONSUMER.CREATE.*.*"'

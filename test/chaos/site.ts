@@ -15,43 +15,49 @@ import { as, SERVERS, startServers, type StoredServer } from "./servers.ts"
 import { Fatal, within } from "./waiting.ts"
 
 export interface SiteOptions {
-  /** How the build of the last replica is wrong. */
+  /** The fault in the last replica's build. */
   readonly lie: Lie | undefined
-  /** How long a call of each client may take, milliseconds: a client each. */
+  /** The call deadline of each client. One client is created per entry. */
   readonly deadlinesMs: ReadonlyArray<number>
   readonly random: Random
 }
 
-/** How long a replica may take until it is as good as before. */
+/** The time limit for a replica to recover. */
 const RECOVERY = { timeMsMax: 90_000 }
-/** And how long servers may: JetStream has catch-ups that end after more than a minute, while the others serve. */
+/**
+ * The time limit for servers to recover. A JetStream catch-up can take over a minute while the other servers
+ * keep serving.
+ */
 const SERVERS_RECOVERY_MS_MAX = 240_000
 const STREAM = "LOG_main_0"
 /**
- * Room for so much that the log must be truncated all the time. JetStream makes blocks of a quarter of it: small ones, so that what is
- * left of the log is in more than one.
+ * Small enough that the log must be truncated constantly. JetStream's blocks are a quarter of this size, so
+ * the remaining log spans several.
  */
 const log = { copies: 3, maxBytes: 2 * 1024 ** 2, maxEntryBytes: 128 * 1024 } as const
 const CHECKPOINT_EVERY_BATCHES = 200
-/** Some seconds of entries: a replica that was away for longer fetches a checkpoint. */
+/** A few seconds of entries. A replica that was down for longer fetches a checkpoint. */
 const TRUNCATE_MARGIN_ENTRIES = 2000
 
-/** Three servers in the production configuration, the replicas as processes, and clients; the network is ours. */
+/**
+ * Three servers in the production configuration, replica processes and clients, all connected through
+ * proxies.
+ */
 export class Site implements AsyncDisposable {
   readonly network: Network
   readonly servers: ReadonlyArray<StoredServer>
   readonly replicas: ReadonlyArray<ReplicaProcess>
   readonly clients: ReadonlyArray<Client>
-  /** The replica that lies, if one does. */
+  /** The replica with the faulty build, if any. */
   readonly liar: string | undefined
-  /** How long the log is, and was. */
+  /** Tracks the log's length. */
   readonly logWatch: LogWatch
-  /** How often correct replicas were started again as an operator does it, by what had stopped them. */
+  /** The number of operator restarts of correct replicas, by the reason why they had stopped. */
   readonly restarts = new Map<string, number>()
-  /** How often the liar was started again, which halts when it finds itself outvoted: it is to lie throughout. */
+  /** The number of restarts of the lying replica. It halts when outvoted, but must lie throughout the run. */
   liarRestarts = 0
   readonly #stores: ReadonlyMap<ReplicaProcess, ReplicaStore>
-  /** It sees the servers as they are: its connections do not go through the network. */
+  /** A direct connection to the servers, which bypasses the proxies and their faults. */
   readonly #referee: NatsConnection
   #stack = new AsyncDisposableStack()
 
@@ -95,7 +101,8 @@ export class Site implements AsyncDisposable {
             dataDir: join(directory, replica),
             ...as(replica),
             determinism: "guarded",
-            // purging is not what the liar's build is wrong about, and nobody would survive it
+            // The lying replica does not truncate: its fault is not about purging, and no group could survive
+            // a wrong purge.
             ...(replica === liar ? {} : { truncateMarginEntries: TRUNCATE_MARGIN_ENTRIES }),
           },
           {
@@ -146,14 +153,14 @@ export class Site implements AsyncDisposable {
     return store
   }
 
-  /** Keeps a copy of a running replica's store, for a time when it is put back. */
+  /** Copies a running replica's store, for a later rollback. */
   async keepCopy(replica: ReplicaProcess, kind: CopyKind): Promise<void> {
     if (kind === "whole") replica.pause()
     await this.storeOf(replica).keepCopy(kind)
     if (kind === "whole") replica.resume()
   }
 
-  /** How often correct replicas told an operator something, by event. */
+  /** Counts the storage events that correct replicas logged. */
   get events(): Readonly<Record<string, number>> {
     const counts: Record<string, number> = {}
     for (const { log: lines } of this.correct)
@@ -161,7 +168,7 @@ export class Site implements AsyncDisposable {
     return counts
   }
 
-  /** Starts it as a supervisor does: again, where it could not start because no server could be reached. */
+  /** Starts a replica as a supervisor would: repeatedly, if it exits because no server is reachable. */
   async restartReplica(replica: ReplicaProcess): Promise<void> {
     await within(
       `${replica.replica} is started`,
@@ -173,22 +180,22 @@ export class Site implements AsyncDisposable {
     )
   }
 
-  /** Resolves when every server holds the whole log again, and they agree on who leads. */
+  /** Resolves when every server holds the whole log again, and all agree on the leader. */
   async serversRecovered(): Promise<void> {
     let since: number | undefined
     const isWhole = async (): Promise<true | undefined> => {
       if (!(await this.#isWhole())) since = undefined
       else since ??= performance.now()
-      // the first answer after a pause may be that of a leader of the past
+      // The first reply after a pause may come from a stale leader.
       return since !== undefined && performance.now() - since > 500 ? true : undefined
     }
     await within("all servers hold the log", isWhole, { timeMsMax: SERVERS_RECOVERY_MS_MAX })
   }
 
-  /** Resolves when the log begins after this entry. */
+  /** Resolves when the log is truncated past this entry. */
   async truncatedBehind(seq: number): Promise<void> {
     await within(
-      `the log begins after ${seq}`,
+      `the log starts after ${seq}`,
       async () => {
         const { streams } = await jetstreamManager(this.#referee, { timeout: 2000 })
         return (await streams.info(STREAM)).state.first_seq > seq ? true : undefined
@@ -198,9 +205,9 @@ export class Site implements AsyncDisposable {
   }
 
   /**
-   * Resolves when every correct replica has executed what is in the log now. Rejects if one ended or stopped. One that stopped for
-   * an excused reason is started again, as an operator does it: because the log of a damaged server was not what it had executed
-   * (`"log"`), or because its disk refused what it had to write (`"failed"`).
+   * Resolves when every correct replica has applied the current log. Rejects if one exited or stopped. A
+   * replica that stopped for the excused reason is restarted, as an operator would do: `"log"` if a corrupt
+   * server's log differed from what it had executed, `"failed"` if its disk rejected a write.
    */
   async replicasRecovered({ excused }: { readonly excused: "none" | "log" | "failed" }): Promise<void> {
     const lastSeq = await this.lastSeq()
@@ -227,7 +234,7 @@ export class Site implements AsyncDisposable {
     await within(
       `${replica.replica} has executed ${lastSeq}`,
       async () => {
-        if (!replica.running) throw new Fatal(`${replica.replica} ended by itself`)
+        if (!replica.running) throw new Fatal(`${replica.replica} exited unexpectedly`)
         const stopped = stopOf(replica)
         if (stopped !== undefined) {
           if (!stopped.reason.startsWith(excused))
@@ -242,7 +249,10 @@ export class Site implements AsyncDisposable {
     )
   }
 
-  /** What all these replicas say once they have executed as much as each other. Rejects if they never agree. */
+  /**
+   * Resolves with the replicas' common status once they have applied the same entries. Rejects if they never
+   * agree.
+   */
   async agreement(replicas: ReadonlyArray<ReplicaProcess>): Promise<PartitionStatus> {
     const lastSeq = await this.lastSeq()
     return within(
@@ -258,10 +268,10 @@ export class Site implements AsyncDisposable {
     )
   }
 
-  /** The last position of the log. Of use only while no server is faulty: NATS does not promise more. */
+  /** Returns the log's last position. NATS guarantees it only while no server is faulty. */
   async lastSeq(): Promise<number> {
     return within(
-      "the log says its last position",
+      "the log reports its last position",
       async () => {
         const { streams } = await jetstreamManager(this.#referee, { timeout: 2000 })
         return (await streams.info(STREAM)).state.last_seq
@@ -285,7 +295,7 @@ export class Site implements AsyncDisposable {
     return this.#isMetaWhole()
   }
 
-  /** The group of servers that makes consumers and streams. */
+  /** Whether JetStream's meta group, which creates consumers and streams, is healthy. */
   async #isMetaWhole(): Promise<boolean> {
     const options = { strategy: "stall", maxWait: 1000, stall: 300 } as const
     const leaders: Array<string> = []
@@ -307,7 +317,7 @@ export class Site implements AsyncDisposable {
   }
 }
 
-/** It notices within seconds that a server is gone, and uses another one. */
+/** Connects with short pings, to detect a dead server within seconds and switch to another. */
 function connectReferee(
   direct: { readonly servers: Array<string> } & ReturnType<typeof as>,
 ): Promise<NatsConnection> {
@@ -322,7 +332,7 @@ function connectReferee(
   })
 }
 
-/** What happens to stores and states. */
+/** The log events about stores and state. */
 const TOLD: ReadonlySet<string> = new Set([
   "restored",
   "installed",
@@ -334,9 +344,9 @@ const TOLD: ReadonlySet<string> = new Set([
   "failed",
 ])
 
-/** Why it follows the log no more, if it does not, since it was started last. */
+/** Returns why the replica's current incarnation stopped following the log, if it did. */
 function stopOf({ log: lines, health }: ReplicaProcess) {
-  if (health === undefined) return undefined // it is starting
+  if (health === undefined) return undefined // still starting
   const last = lines.findLast(({ event }) => ["started", "halted", "failed"].includes(event))
   if (last === undefined || last.event === "started") return undefined
   return { reason: String(last["reason"] ?? last.event), detail: String(last["detail"] ?? last.error) }
@@ -352,7 +362,10 @@ interface SettingsAnswer {
   }
 }
 
-/** What `/status` says of the group's one partition; undefined where it does not answer at once. */
+/**
+ * Returns `/status` of the group's only partition, or undefined if the replica does not respond within a
+ * second.
+ */
 export async function statusOf(replica: ReplicaProcess): Promise<PartitionStatus | undefined> {
   try {
     const response = await fetch(`${replica.health}/status`, { signal: AbortSignal.timeout(1000) })
@@ -364,7 +377,7 @@ export async function statusOf(replica: ReplicaProcess): Promise<PartitionStatus
 }
 
 const MODULE = new URL("actors.ts", import.meta.url).pathname
-/** What lets a replica process read sources: a TypeScript module with decorators. */
+/** The environment that lets a replica process load TypeScript sources with decorators. */
 export const SOURCES = {
   NODE_OPTIONS: `--conditions=@lockstep/source --import ${new URL("../../infra/scripts/ts-hooks.mjs", import.meta.url).href}`,
 }

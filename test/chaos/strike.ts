@@ -5,13 +5,19 @@ import { OPEN } from "./proxy.ts"
 import { emptyDisk, fillDisk } from "./replica-store.ts"
 import type { Site } from "./site.ts"
 
-/** How long replicas read from a damaged server after each of them has attached again. */
+/** How long replicas read from a corrupt server after each one has reconnected. */
 const EXPOSURE_MS = 400
 
-/** How often one replica reads again what came since before the damage: its consumer is on the damaged server once in three times. */
+/**
+ * How often one replica rereads the entries since before the damage. Its consumer is on the corrupt server
+ * one time in three.
+ */
 const READINGS = 3
 
-/** Strikes, lasts, and heals all that it did. Resolves when everything is as good as before. */
+/**
+ * Injects an episode's faults, waits for their duration, and undoes them. Resolves when everything has
+ * recovered.
+ */
 export async function strike(site: Site, episode: Episode): Promise<void> {
   await Promise.all(episode.map((fault) => inflict(site, fault)))
   if (episode.some(({ target }) => target._tag === "Server")) await site.serversRecovered()
@@ -84,9 +90,9 @@ async function fill(site: Site, target: Target, durationMs: number): Promise<voi
 }
 
 /**
- * Damages a server's store, lets all replicas read from the servers again, and waits until the log has been truncated behind all that
- * can be damaged: then the server holds the whole log, before anything else can happen to another. (Damage of two servers is more
- * than three can hold.)
+ * Damages a server's store, makes all replicas read from the servers again, and waits until the log is
+ * truncated past all possibly damaged entries. The server then holds an intact log before another one gets a
+ * fault. (Three servers cannot survive damage to two.)
  */
 async function corrupt(
   site: Site,

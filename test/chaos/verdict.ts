@@ -11,17 +11,20 @@ import type { LogWatch } from "./log-watch.ts"
 import type { Act, Workload } from "./workload.ts"
 import type { Site } from "./site.ts"
 
-/** One rule, and what broke it. */
+/** A rule and its violations. */
 export interface Check {
   readonly rule: string
-  /** What was judged, in figures. */
+  /** The amount of data that was checked. */
   readonly judged: string
   readonly broken: ReadonlyArray<string>
 }
 
 export type History = ReadonlyArray<Operation<Act, MethodOutput>>
 
-/** Every operation of every key could have been done at one moment between its call and its return. */
+/**
+ * Checks that each operation on each key could have taken effect at one instant between its call and its
+ * return.
+ */
 export function linearizable(history: History): Check {
   const broken: Array<string> = []
   let steps = 0
@@ -31,7 +34,7 @@ export function linearizable(history: History): Check {
     const verdict = checkLinearizability<unknown, unknown, unknown>(operations, model)
     if (verdict._tag === "Linearizable") steps += verdict.steps
     else if (verdict._tag === "OutOfSteps")
-      broken.push(`${key} could not be judged in ${verdict.steps} steps`)
+      broken.push(`${key} could not be checked within ${verdict.steps} steps`)
     else broken.push(`${key} is not linearizable; stuck at ${JSON.stringify(verdict.stuck)}`)
   }
   const judged = `${history.length} operations of ${keys.size} keys in ${steps} steps`
@@ -39,8 +42,8 @@ export function linearizable(history: History): Check {
 }
 
 /**
- * Every entry that was answered is in its list, once, at its place (but for those that are known to be lost); none is there twice, none
- * that was promised not to be, and none that nobody recorded.
+ * Checks that every acknowledged entry, except those in `lost`, is in its list once, at its returned
+ * position. No entry may be duplicated, refused or never written.
  */
 export function exactlyOnce(
   history: History,
@@ -54,7 +57,7 @@ export function exactlyOnce(
     const id = Number(input[1])
     if (output === undefined || !("returned" in output) || lost.has(id)) continue
     if (lists.get(key)?.[Number(output.returned) - 1] !== id)
-      broken.push(`${id} was answered to be entry ${String(output.returned)} of ${key}, and is not`)
+      broken.push(`${id} was acknowledged as entry ${String(output.returned)} of ${key}, but is not there`)
   }
   const known = new Set(recorded.map(({ key, input }) => `${key} ${input[1]}`))
   const denied = new Set(refused.map(({ key, input }) => `${key} ${input[1]}`))
@@ -64,20 +67,23 @@ export function exactlyOnce(
     if (new Set(ids).size < ids.length) broken.push(`${key} holds an entry twice`)
     for (const id of ids) {
       if (denied.has(`${key} ${id}`)) broken.push(`${id} was refused, and is in ${key}`)
-      else if (!known.has(`${key} ${id}`)) broken.push(`${id} is in ${key}, and nobody recorded it`)
+      else if (!known.has(`${key} ${id}`)) broken.push(`${id} is in ${key}, but no caller appended it`)
     }
   }
   const judged = `${entries} entries in ${lists.size} lists, ${refused.length} refused calls`
-  return { rule: "every entry that was answered is there exactly once", judged, broken }
+  return { rule: "every acknowledged entry exists exactly once", judged, broken }
 }
 
-/** What each list held when it was read last. */
+/** Returns each list's content at the final read. */
 export function lastLists(history: History): ReadonlyMap<string, ReadonlyArray<number>> {
   const last = history.filter(({ key, client }) => client === "last-reader" && key.startsWith("list"))
   return new Map(last.map(({ key, output }) => [key, listOf(output)]))
 }
 
-/** All correct replicas have executed the whole log, with one chain. (That their states are equal, their checkpoints say: they halt.) */
+/**
+ * Checks that all correct replicas have applied the whole log, with the same chain. Checkpoints compare their
+ * states: a replica that differs halts.
+ */
 export async function equalReplicas(site: Site): Promise<Check> {
   const rule = "correct replicas are equal"
   try {
@@ -90,7 +96,7 @@ export async function equalReplicas(site: Site): Promise<Check> {
   }
 }
 
-/** Nobody was ever outvoted but the one that lies. */
+/** Checks that only the lying replica was ever outvoted. */
 export function onlyTheLiarDissents(site: Site): Check {
   const dissents = new Map<string, number>()
   for (const { counts } of site.clients)
@@ -100,12 +106,12 @@ export function onlyTheLiarDissents(site: Site): Check {
     .filter(([replica]) => replica !== site.liar)
     .map(([replica, count]) => `${replica} was outvoted ${count} times`)
   const lies = dissents.get(site.liar ?? "") ?? 0
-  if (site.liar !== undefined && lies === 0) broken.push(`${site.liar} lied, and was never found out`)
+  if (site.liar !== undefined && lies === 0) broken.push(`${site.liar} lied, but was never outvoted`)
   const matched = site.clients.reduce((sum, { counts }) => sum + counts.matched, 0)
   const again =
-    site.liar === undefined ? "" : `, by ${site.liar}, which was started again ${site.liarRestarts} times`
-  const judged = `${matched} votes that agreed, ${lies} lies${again}`
-  return { rule: "nobody is outvoted but the liar", judged, broken }
+    site.liar === undefined ? "" : ` by ${site.liar}, which was restarted ${site.liarRestarts} times`
+  const judged = `${matched} matching votes, ${lies} lies${again}`
+  return { rule: "only the lying replica is outvoted", judged, broken }
 }
 
 export function everyoneIsServed(answered: ReadonlyMap<string, number>, wanted: number): Check {
@@ -117,7 +123,7 @@ export function everyoneIsServed(answered: ReadonlyMap<string, number>, wanted: 
   }
 }
 
-/** A run in which hardly anything was answered proves nothing. */
+/** Checks that enough calls succeeded during faults. A run with hardly any proves nothing. */
 export function floor(run: { readonly during: number; readonly episodes: number }): Check {
   const wanted = run.episodes * 10
   return {
@@ -127,7 +133,7 @@ export function floor(run: { readonly during: number; readonly episodes: number 
   }
 }
 
-/** Each of the clients, whichever server it is connected to. */
+/** Checks that every client was served during faults, whichever server it is connected to. */
 export function everyClientIsServed(during: ReadonlyMap<string, number>, episodes: number): Check {
   const wanted = episodes * 3
   return {
@@ -139,36 +145,45 @@ export function everyClientIsServed(during: ReadonlyMap<string, number>, episode
   }
 }
 
-/** Entries of the log, at most: many times what is left after a truncation, and a small part of any run of minutes. */
+/**
+ * The limit on log entries: many times what a truncation leaves, but a small part of a run of several
+ * minutes.
+ */
 const LOG_ENTRIES_MAX = 12_000
 
-/** The log begins ever later, and does not grow with the run. */
+/** Checks that the log is truncated, and does not grow with the run. */
 export function truncated(run: {
   readonly logWatch: Pick<LogWatch, "entries" | "entriesMax" | "firstSeq" | "truncations">
 }): Check {
   const { entries, entriesMax, firstSeq, truncations } = run.logWatch
   const broken: Array<string> = []
-  if (entriesMax > LOG_ENTRIES_MAX) broken.push(`it held ${entriesMax} entries, more than ${LOG_ENTRIES_MAX}`)
-  if (truncations === 0) broken.push("it was never truncated")
-  const judged = `begins at ${firstSeq} after ${truncations} truncations, holds ${entries} entries, at most ${entriesMax}`
+  if (entriesMax > LOG_ENTRIES_MAX)
+    broken.push(`the log held ${entriesMax} entries, more than ${LOG_ENTRIES_MAX}`)
+  if (truncations === 0) broken.push("the log was never truncated")
+  const judged = `starts at ${firstSeq} after ${truncations} truncations, holds ${entries} entries, peak ${entriesMax}`
   return { rule: "the log is truncated, and stays short", judged, broken }
 }
 
-/** A correct replica stops only where it must not go on, and then it is started again; its state is never outvoted. */
+/**
+ * Checks that a correct replica stops only if it must, and is then restarted, and that its state is never
+ * outvoted.
+ */
 export function stoppedForAReason({ events, restarts }: Pick<Site, "events" | "restarts">): Check {
   const { halted = 0, failed = 0, diverged = 0 } = events
   const excused = [...restarts.values()].reduce((sum, times) => sum + times, 0)
   const broken: Array<string> = []
   if (halted + failed > excused)
-    broken.push(`they stopped ${halted + failed} times, of which a damaged disk explains ${excused}`)
-  if (diverged > 0) broken.push(`they found themselves outvoted ${diverged} times`)
+    broken.push(
+      `correct replicas stopped ${halted + failed} times, of which a damaged disk explains ${excused}`,
+    )
+  if (diverged > 0) broken.push(`correct replicas were outvoted ${diverged} times`)
   const judged = `${excused} stops because of damaged disks: ${JSON.stringify(Object.fromEntries(restarts))}`
   return { rule: "correct replicas stop only for a damaged disk", judged, broken }
 }
 
 export function explained(unexplained: ReadonlyArray<string>, retried: number): Check {
   return {
-    rule: "errors are ones that the faults explain",
+    rule: "every error is explained by the faults",
     judged: `${retried} retries of undecided calls`,
     broken: unexplained,
   }

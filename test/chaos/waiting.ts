@@ -1,12 +1,15 @@
 import { setTimeout as sleep } from "node:timers/promises"
 
-/** What waiting does not mend. */
+/** An error that waiting cannot fix. `within` rethrows it immediately. */
 export class Fatal extends Error {}
 
-/** How often it is looked again, where the caller does not say. */
+/** The default polling interval. */
 const EVERY_MS = 100
 
-/** Tries until there is a value. What a try throws counts only where it is all that there is to say at the end. */
+/**
+ * Polls `attempt` until it returns a value. Its errors are ignored, except that the timeout message includes
+ * the last one.
+ */
 export async function within<Value>(
   what: string,
   attempt: () => Promise<Value | undefined>,
@@ -25,5 +28,5 @@ export async function within<Value>(
     }
     await sleep(everyMs)
   }
-  throw new Error(`not so within ${timeMsMax / 1000} s: ${what}${reason}`)
+  throw new Error(`Timed out after ${timeMsMax / 1000} s waiting until ${what}${reason}`)
 }

@@ -8,27 +8,30 @@ import type {
 } from "@lockstep/testing"
 import { type ActorClass, type Client, LockstepError, NoQuorum, OutcomeUnknown } from "lockstep"
 
-/** Calls of one key, about: then another key takes its place, so that each can be judged by itself. */
+/**
+ * The approximate number of calls before a key is replaced, which keeps each key's history small enough to
+ * check.
+ */
 const CALLS_PER_KEY = 120
 const KEYS_AT_A_TIME = 4
-/** How long a command that ended undecided is asked for again, from its call on. */
+/** How long after its first attempt an undecided command is retried. */
 const RETRY_MS_MAX = 45_000
-/** A call that has not ended by then never will. */
+/** A call that takes longer than this counts as hung. */
 const HUNG_MS = 120_000
 
 export type Act = readonly [member: string, ...args: ReadonlyArray<number>]
 
-/** What is called, how, and what may come of it. */
+/** The actors to call, the mix of calls, and the errors to tolerate. */
 export interface WorkloadOptions {
   readonly actors: Actors
   readonly callersPerClient: number
-  /** Between two calls of a caller. */
+  /** The mean pause between a caller's calls. */
   readonly pauseMsMean: number
-  /** How many of the calls are of lists. */
+  /** The fraction of calls that go to lists. */
   readonly listShare: number
-  /** How many of the commands that ended undecided are asked for again. */
+  /** The probability that an undecided command is retried. */
   readonly retryChance: number
-  /** Errors that a caller can be told while no more is faulty than the group masks, by their tags. */
+  /** The tags of the errors that callers may get while the faults stay within the group's tolerance. */
   readonly plausible: ReadonlySet<string>
 }
 
@@ -37,17 +40,17 @@ interface Actors {
   readonly Register: ActorClass<TestedRegister>
 }
 
-/** What callers did, as they saw it. */
+/** Runs callers, and records their history. */
 export class Workload {
   /** Operations that returned, and those that are indeterminate. */
   readonly operations: Array<Operation<Act, MethodOutput>> = []
-  /** What was promised not to have taken effect. */
+  /** Calls whose error guarantees that they had no effect. */
   readonly refused: Array<{ readonly key: string; readonly input: Act; readonly error: string }> = []
-  /** When calls returned, ascending. */
+  /** The return times of calls, in ascending order. */
   readonly answeredAtMs: Array<number> = []
   /** Errors that f faulty replicas and one faulty server do not explain. */
   readonly unexplained: Array<string> = []
-  /** How often a call ended undecided, and how often it was asked for again then. */
+  /** The number of attempts that ended undecided, and of retries. */
   undecided = 0
   retried = 0
   readonly #options: WorkloadOptions
@@ -82,12 +85,12 @@ export class Workload {
     return this.operations.length - this.answeredAtMs.length
   }
 
-  /** How many calls each caller got answered. */
+  /** Returns the number of successful calls, by caller. */
   #answered(): ReadonlyMap<string, number> {
     return new Map(this.#callers.map(({ name, answered }) => [name, answered]))
   }
 
-  /** How many calls were answered, by client. */
+  /** The number of successful calls, by client. */
   get byClient(): ReadonlyMap<string, number> {
     const counts = new Map<string, number>()
     for (const { name, answered } of this.#callers) {
@@ -97,7 +100,7 @@ export class Workload {
     return counts
   }
 
-  /** Resolves when every caller got this many answers more, or when the time is over. */
+  /** Resolves when every caller has completed this many more calls, or on timeout. */
   async progress(answers: number, timeMsMax: number): Promise<ReadonlyMap<string, number>> {
     const before = this.#answered()
     const since = (): ReadonlyMap<string, number> =>
@@ -108,7 +111,7 @@ export class Workload {
     return since()
   }
 
-  /** The longest time in which nobody was answered, within these times, milliseconds. */
+  /** Returns the longest time without a successful call in this interval, in milliseconds. */
   longestGapMs(fromMs: number, toMs: number): number {
     const within = this.answeredAtMs.filter((at) => at > fromMs && at < toMs)
     return Math.max(...[...within, toMs].map((at, i) => at - (within[i - 1] ?? fromMs)))
@@ -119,7 +122,7 @@ export class Workload {
     await Promise.all(this.#callings)
   }
 
-  /** Reads every key once more, when all callers have stopped. Rejects if one cannot be read. */
+  /** Reads every key a final time, after all callers have stopped. Rejects if a read fails. */
   async readAll(): Promise<void> {
     const [first] = this.#callers
     if (first === undefined) throw new Error("there are no callers")
@@ -165,7 +168,7 @@ export class Workload {
     }
   }
 
-  /** Calls, and asks again for as long as nobody can say what became of the call. */
+  /** Makes a call, and retries it while its outcome is unknown. */
   async #end(
     client: Client,
     invoke: () => Promise<unknown>,
@@ -223,7 +226,7 @@ interface Drawn {
   readonly invoke: () => Promise<unknown>
 }
 
-/** The next call: every item and every value occurs once only. */
+/** Generates the next call. Every item and value is unique. */
 function draw(caller: Caller, { actors, listShare }: WorkloadOptions): Drawn {
   const { client, keys, random, ordinal } = caller
   const unique = ++caller.issued * 1000 + ordinal
@@ -258,7 +261,7 @@ function readOf({ List, Register }: Actors, client: Client, key: string): Drawn 
   return { key, input: ["read"], invoke }
 }
 
-/** A few keys at a time, and what callers know of them. */
+/** Rotates through a few keys at a time, and tracks the values that callers saw. */
 class Keys {
   readonly #random: Random
   readonly #all = new Set<string>()

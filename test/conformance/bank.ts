@@ -9,14 +9,14 @@ import { type Wallet, walletIn } from "./wallet.ts"
 export type Register = (title: string, test: () => Promise<void>) => void
 
 export interface BankOptions {
-  /** How long a test waits for something that must happen eventually. */
+  /** Timeout for conditions that must eventually hold. */
   readonly patienceMs?: number
-  /** How long `whilePeersLag` holds messages back, at most. */
+  /** The longest time for which `whilePeersLag` holds messages back. */
   readonly lagMs?: number
   readonly drainMs?: number
 }
 
-/** Replicas that host wallets in one mode, and a caller. */
+/** Test fixture: replicas that host wallets in one mode, and a client. */
 export class Bank {
   readonly mode: ReplicationMode
   readonly actor: ActorClass<Wallet>
@@ -53,7 +53,10 @@ export class Bank {
     return this.#stack.disposeAsync()
   }
 
-  /** One wallet through several callers. Each cannot reach one replica, so only a primary can serve them all. */
+  /**
+   * Returns one wallet through several clients. Each client is cut off from a different replica, so only a
+   * primary can serve them all.
+   */
   scattered(key: string, options?: ActorOptions): Promise<ReadonlyArray<ActorClient<Wallet>>> {
     return Promise.all(
       this.group.names.map(async (unreachable) => {
@@ -66,13 +69,13 @@ export class Bank {
               : output,
         })
         const wallet = this.#stack.use(await this.group.connect()).actor(walletIn(mode), key, options)
-        await wallet.balance() // finds its replica
+        await wallet.balance() // makes the client pick a replica
         return wallet
       }),
     )
   }
 
-  /** Holds back the messages between replicas, until the work is done or has waited for `lagMs`. */
+  /** Holds back messages between replicas until `work` finishes or `lagMs` passes. */
   async whilePeersLag<Result>(work: () => Promise<Result>): Promise<Result> {
     this.#lagsUntilMs = performance.now() + (this.#options.lagMs ?? 200)
     try {
@@ -91,7 +94,7 @@ export class Bank {
     return this.#open.client.actor(this.actor, key, options)
   }
 
-  /** Starts a replica again. Resolves when another one may be stopped, and nothing is lost. */
+  /** Restarts a replica. Resolves once another replica can be stopped without data loss. */
   async bringBack(replica: string): Promise<void> {
     await this.group.startAll([replica])
     if (this.mode.traits.executes === "primary") await this.group.inSync()
@@ -103,7 +106,9 @@ export class Bank {
   }
 }
 
-/** What a call came to, where it is to fail: a result is no error that a test expects. */
+/**
+ * Returns the error of a call that should fail. A result is wrapped, so that it matches no expected error.
+ */
 export async function errorOf(call: Promise<unknown>): Promise<unknown> {
   try {
     return { returned: await call }

@@ -7,7 +7,9 @@ import { FOUR_MODES } from "./modes.ts"
 const plain = () => ({ cents: 0, limits: { daily: 5 } })
 const converging = () => ({ cents: new PNCounter(), lines: new ORMap(() => new PNCounter()) })
 const refusal = (field: string): RegExp =>
-  new RegExp(`Account.*\`${field}.*(give the class version 2|keep the field)`)
+  new RegExp(
+    `Account.*\`${field}.*(raise the class to version 2|keep the (old )?field|leave the existing field unchanged)`,
+  )
 
 describe.each(FOUR_MODES)("a changed class under %s", (name, mode) => {
   const merges = mode.state !== undefined
@@ -20,13 +22,13 @@ describe.each(FOUR_MODES)("a changed class under %s", (name, mode) => {
     merges ? ["limits", () => ({ cents: 0, limits: { daily: 6 } })] : ["limits", () => ({ cents: 0 })],
   ]
 
-  it("is refused at restart if it would misread actors, and keeps their data if changed properly", async () => {
+  it("is rejected at restart if it would misread actors, and keeps their data after a valid change", async () => {
     await using group = await HostGroup.start([Old])
     await using client = await group.connect()
     const ada = client.actor(Old, "ada")
     await ada.add("cents", 100)
     await group.stop("r0")
-    // a state machine's new disk learns the fields from the log, after it has started
+    // A state machine replica with a new disk only learns the fields from the log, after it has started.
     const disks = name === "stateMachine" ? ["r0"] : ["r0", "new-disk"]
     for (const disk of disks)
       for (const [field, fields] of changes)
@@ -48,7 +50,7 @@ describe.each([
 ])("a changed class under %s with crdt()", (_, mode) => {
   const Old = accountIn(mode, converging)
 
-  it("is refused if a field is retyped or renamed, also on the data of earlier releases", async () => {
+  it("is rejected if a field is retyped or renamed, even on data from earlier releases", async () => {
     await using group = await HostGroup.start([Old])
     await using client = await group.connect()
     const ada = client.actor(Old, "ada")

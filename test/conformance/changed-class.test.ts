@@ -8,12 +8,12 @@ import { accountIn } from "./changed-class.ts"
 const primary = primaryBackup({ replication: "synchronous" })
 const merging = multiMaster({ conflicts: lastWriteWins() })
 
-describe("the history of a class", () => {
+describe("the shape history of a class", () => {
   const versioned = (fields: object, version = 1) =>
     accountIn(primary, () => structuredClone({ ...fields }), { version })
   const merged = (fields: object) => accountIn(merging, () => ({ ...fields }))
 
-  it("allows reordered fields and other initial values where rows hold every field", () => {
+  it("allows reordered fields and new initial values if rows store every field", () => {
     expect(after([versioned({ a: 0, b: null })], versioned({ b: { c: 1 }, a: 7 }))).not.toThrow()
   })
 
@@ -23,14 +23,16 @@ describe("the history of a class", () => {
     expect(after([first, second], first)).not.toThrow()
   })
 
-  it("allows a merging field to be replaced in two steps, and remembers the removed one", () => {
+  it("allows a merged field to be replaced in two steps, and remembers the removed field", () => {
     const history = [merged({ a: 0 }), merged({ a: 0, b: 0 })]
     expect(after(history, merged({ b: 0 }))).not.toThrow()
-    expect(after([...history, merged({ b: 0 })], merged({ a: 1, b: 0 }))).toThrow("`a` has another default")
+    expect(after([...history, merged({ b: 0 })], merged({ a: 1, b: 0 }))).toThrow(
+      "`a` has a different default value",
+    )
   })
 })
 
-describe("a primary's row whose class is not on record", () => {
+describe("a primary-backup row without a recorded class shape", () => {
   @Replicated({ name: "Account", version: 1, mode: primary })
   class WithFee {
     cents = 0
@@ -55,7 +57,7 @@ describe("a primary's row whose class is not on record", () => {
     expect(outcome).toMatchObject({ value: 102 })
   })
 
-  it("is refused and kept if a field was renamed", () => {
+  it("is rejected and left unchanged if a field was renamed", () => {
     expect(run(WithFee, { member: "total", row: rowWith("euros") })).toMatchObject({
       outcome: { detail: expect.stringMatching(/Account.*`euros` is gone.*version 2/) },
       row: undefined,

@@ -7,7 +7,7 @@ import { caughtUp, type HostGroup } from "../groups/hosts.ts"
 
 type Fields = Record<string, unknown>
 
-/** A build of one class, with the given fields. */
+/** Returns a build of the `Account` class with the given fields. */
 export function accountIn(
   mode: ReplicationMode,
   fields: () => Fields,
@@ -40,7 +40,7 @@ function leafOf(actor: object, field: string): unknown {
   return value instanceof ORMap ? value.at("key") : value
 }
 
-/** A rolling restart. */
+/** Deploys the build by a rolling restart. */
 export async function deploy(group: HostGroup, build: ReturnType<typeof accountIn>): Promise<void> {
   for (const replica of group.names) {
     await group.stop(replica)
@@ -49,7 +49,7 @@ export async function deploy(group: HostGroup, build: ReturnType<typeof accountI
   }
 }
 
-/** Stops the group, and leaves its folders as releases without a shape history wrote them. */
+/** Stops the group and deletes its shape history, to mimic data from releases that kept none. */
 export async function forgetShapes(group: HostGroup): Promise<void> {
   await group.stopAll()
   for (const replica of group.names)

@@ -6,7 +6,7 @@ import { errorOf } from "./bank.ts"
 import { FOUR_MODES } from "./modes.ts"
 import { olderTillIn, tillIn } from "./till.ts"
 
-describe.each(FOUR_MODES)("a signed group of %s", (_name, mode) => {
+describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
   const [Till, Older] = [tillIn(mode), olderTillIn(mode)]
   const [Atomic, Shared] = [
     tillIn(mode, { onError: "rollback" }),
@@ -51,7 +51,7 @@ describe.each(FOUR_MODES)("a signed group of %s", (_name, mode) => {
   }, 120_000)
   afterAll(() => stack.disposeAsync(), 120_000)
 
-  it("creates no actor for a query, a refused call or a command that is rolled back", async () => {
+  it("creates no actor for a query, a rejected call or a rolled-back command", async () => {
     await shop.actor(Till, "read").state()
     await errorOf(shop.actor(Older, "invalid").pay({ cents: -1 }))
     await errorOf(shop.actor(Atomic, "undone").debit(1, "refuse"))
@@ -76,7 +76,7 @@ describe.each(FOUR_MODES)("a signed group of %s", (_name, mode) => {
   })
 
   it.each(failures)(
-    "says that changes were kept when a command without rollback fails by %s",
+    "reports that changes were kept when a command without rollback fails by %s",
     async (how) => {
       const error = await errorOf(shop.actor(Till, how).debit(10, how))
       expect(error).toMatchObject({ tookEffect: "yes", message: expect.stringContaining("were kept") })
@@ -102,7 +102,7 @@ describe.each(FOUR_MODES)("a signed group of %s", (_name, mode) => {
     expect(await older.pay({ cents: 10 })).toBe(89)
   })
 
-  it("runs transforms and asynchronous checks once, at the caller, and says so at the start", async () => {
+  it("runs transforms and asynchronous checks once, at the caller, and warns about them at startup", async () => {
     const till = shop.actor(Till, "transformed")
     expect(await till.pay({ cents: 9, tip: 0.5 })).toBe(40)
     expect(await till.refund(2)).toBe(42)
@@ -118,7 +118,7 @@ describe.each(FOUR_MODES)("a signed group of %s", (_name, mode) => {
     expect([await till.price(100, { code: "half" }), await till.quote(100)]).toEqual([50, 100])
   })
 
-  it("tells a command its caller's name, which no argument can replace", async () => {
+  it("gives a command its caller's name, which no argument can override", async () => {
     expect([await shop.actor(Till, "who").whoAmI(), await office.actor(Till, "who").whoAmI()]).toEqual([
       "shop",
       "office",
@@ -126,7 +126,7 @@ describe.each(FOUR_MODES)("a signed group of %s", (_name, mode) => {
     await expect(shop.actor(Older, "who").whoAmI({ callerName: "office" })).rejects.toThrow("0 are taken")
   })
 
-  it("refuses callers that a method does not allow", async () => {
+  it("rejects callers that a method does not allow", async () => {
     expect(await errorOf(shop.actor(Older, "safe").empty())).toMatchObject({
       _tag: "Forbidden",
       tookEffect: "no",
@@ -137,7 +137,7 @@ describe.each(FOUR_MODES)("a signed group of %s", (_name, mode) => {
     expect(await office.actor(Till, "safe").state()).toEqual([0, []])
   })
 
-  it("refuses another caller's idempotency key, unless keys are shared", async ({ skip }) => {
+  it("rejects another caller's idempotency key unless keys are shared", async ({ skip }) => {
     skip(lacksKeys, "the modes that merge refuse all idempotency keys")
     const options = { idempotencyKey: "order-1" }
     for (const Class of [Till, Shared, Till])

@@ -31,8 +31,8 @@ export const GUARANTEES: Readonly<Record<Guarantee, (bank: Bank, it: Register) =
 }
 
 /**
- * Tests each guarantee that the mode gives, on one group. What one mode promises beyond them is tested where it stands. To run one of them:
- * `vitest run test/conformance -t "replicas may lie > linearizability"`.
+ * Tests every guarantee that the mode gives, on one group. Mode-specific behaviour is tested with the mode.
+ * To run one guarantee: `vitest run test/conformance -t "replicas may lie > linearizability"`.
  */
 export function keepsGuarantees(mode: ReplicationMode): void {
   const bank = new Bank(mode)
@@ -42,7 +42,7 @@ export function keepsGuarantees(mode: ReplicationMode): void {
   for (const [name, test] of Object.entries(GUARANTEES)) {
     const reason = given.get(name)
     const why = reason === true ? "" : `: not given, because ${reason}`
-    // the title says why the mode does not give it
+    // The title states why the mode lacks the guarantee.
     describe.skipIf(reason !== true)(`${name}${why}`, () => {
       test(bank, it)
     })

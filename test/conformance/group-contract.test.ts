@@ -17,8 +17,8 @@ afterAll(() => server.stop())
 
 const BYZANTINE = stateMachine({ faults: 1, faultModel: "byzantine" })
 const CRASH = stateMachine({ faults: 1, faultModel: "crash" })
-/** For calls that are expected to get no answer. */
-const IMPATIENT = { limits: { deadlineMs: 400 } }
+/** For calls that are expected to time out. */
+const SHORT_DEADLINE = { limits: { deadlineMs: 400 } }
 
 function start(mode: ReplicationMode, options: HostGroupOptions = {}): Promise<HostGroup> {
   return HostGroup.start([walletIn(mode)], {
@@ -51,7 +51,7 @@ describe.each(FOUR_MODES)("a %s group", (_, mode) => {
     ({ kind, replicas }) => kind !== mode.kind && replicas <= mode.replicas,
   )
   const refusal = ({ kind }: ReplicationMode): RegExp =>
-    new RegExp(`conformance/Wallet: its mode is ${kind}, and the group g\\d+ hosts only ${mode.kind}`)
+    new RegExp(`conformance/Wallet: its mode is ${kind}, but group g\\d+ hosts only ${mode.kind}`)
 
   it("names a mode, class or method that it does not host, and the client stays usable", async () => {
     await using group = await start(mode)
@@ -59,12 +59,12 @@ describe.each(FOUR_MODES)("a %s group", (_, mode) => {
     for (const other of others)
       await expect(async () => client.actor(walletIn(other), "a").deposit(1n)).rejects.toThrow(refusal(other))
     for (const name of ["conformance/Bell", "conformance/Wallet"])
-      await expect(client.actor(bellIn(mode, name), "a").ring()).rejects.toThrow(`hosts no ${name}/ring`)
+      await expect(client.actor(bellIn(mode, name), "a").ring()).rejects.toThrow(`does not host ${name}.ring`)
     expect(await client.actor(walletIn(mode), "a").deposit(5n)).toBe(5n)
   })
 })
 
-describe("a caller whose class says crash", () => {
+describe("a caller whose class declares the crash fault model", () => {
   const Copy = walletIn(CRASH)
   const withWrongR0 = (stated: ReplicationMode): HostGroupOptions => ({
     hosting: (replica) => ({
@@ -73,25 +73,25 @@ describe("a caller whose class says crash", () => {
     }),
   })
 
-  it("outvotes a wrong replica that also states crash", async () => {
+  it("outvotes a faulty replica that also declares the crash model", async () => {
     await using group = await start(BYZANTINE, withWrongR0(CRASH))
     await using client = await group.connect()
     for (let i = 0; i < 10; i++) expect(await client.actor(Copy, "a").balance()).toBe(0n)
     await group.stop("r1")
-    await using late = await group.connect(IMPATIENT)
+    await using late = await group.connect(SHORT_DEADLINE)
     await expect(late.actor(Copy, "a").balance()).rejects.toMatchObject({ needed: 2 })
   })
 
-  it("needs the group's quorum although no replica ran when it connected", async () => {
+  it("needs the group's quorum even if no replica was running when it connected", async () => {
     await using group = await start(BYZANTINE, withWrongR0(BYZANTINE))
     await group.stopAll()
-    await using client = await group.connect(IMPATIENT)
+    await using client = await group.connect(SHORT_DEADLINE)
     await group.startAll()
     await Promise.all([group.stop("r1"), group.stop("r2")])
     await expect(client.actor(Copy, "a").balance()).rejects.toMatchObject({ name: "NoQuorum", needed: 2 })
   })
 
-  it("is answered by the last replica of a group that says crash too", async () => {
+  it("is served by the last replica of a group that also declares the crash model", async () => {
     await using group = await start(stateMachine({ faults: 2, faultModel: "crash" }))
     await Promise.all([group.stop("r1"), group.stop("r2")])
     await using client = await group.connect()
@@ -100,20 +100,20 @@ describe("a caller whose class says crash", () => {
 })
 
 describe("a caller of a leaderless group", () => {
-  it("reads the group's r replicas, unless the call itself asks for fewer", async () => {
+  it("uses the group's read quorum unless the call asks for a smaller one", async () => {
     await using group = await start(quorums(3, 3, 1))
     const Copy = walletIn(quorums(3, 1, 3))
     await group.stop("r2")
-    await using impatient = await group.connect(IMPATIENT)
+    await using impatient = await group.connect(SHORT_DEADLINE)
     await expect(impatient.actor(Copy, "a").balance()).rejects.toMatchObject({ name: "NoQuorum", needed: 3 })
     await using client = await group.connect()
     expect(await client.actor(Copy, "a", { r: 1 }).balance()).toBe(0n)
     expect(() => client.actor(Copy, "a", { reads: "linearizable" })).toThrow(
-      "in the group's mode they are eventual",
+      "in this group, whose mode offers only eventual reads",
     )
   })
 
-  it("learns the contract of replicas that start after its calls, with an added class", async () => {
+  it("learns the contract, including an added class, from replicas that start after its calls", async () => {
     const mode = quorums(3, 2, 2)
     await using group = await start(mode)
     await using before = await group.connect()

@@ -6,7 +6,7 @@ import type {
   SubmittedCall,
 } from "@lockstep/replication"
 
-/** The mode, with a function per replica that replaces each input by any number of inputs. */
+/** Wraps a mode: a function per replica replaces each input with any number of inputs. */
 export function withReplicaInputs(
   mode: ReplicationMode,
   create: () => (input: ReplicaInput) => ReadonlyArray<ReplicaInput>,
@@ -27,7 +27,7 @@ interface ClientFilter {
   output?<Call extends SubmittedCall>(output: ClientOutput<Call>): ClientOutput<Call>
 }
 
-/** The mode, with its clients' inputs and outputs replaced. */
+/** Wraps a mode: `filter` replaces its clients' inputs and outputs. */
 export function withClientFilter(mode: ReplicationMode, filter: ClientFilter): ReplicationMode {
   return {
     ...mode,

@@ -8,7 +8,7 @@ import { FOUR_MODES } from "./modes.ts"
 import { walletIn } from "./wallet.ts"
 
 const PAYLOAD_BYTES = 32 * 1024
-/** Together they fill more than one 512 KiB part of an answer. */
+/** Together these exceed one 512 KiB part of a reply. */
 const PIECES = Array.from({ length: 24 }, () => new Uint8Array(randomBytes(25_000)))
 
 let server: Server
@@ -38,13 +38,13 @@ describe.each(FOUR_MODES)("%s on servers with a small max_payload", (name, mode)
     await group[Symbol.asyncDispose]()
   })
 
-  it("returns an answer that is larger than a message", async () => {
+  it("returns a result that is larger than a message", async () => {
     const kept = await client.actor(Wallet, "large").kept()
     expect(Buffer.concat(kept).equals(Buffer.concat(PIECES))).toBe(true)
     expect(events).not.toContain("failed")
   })
 
-  it("refuses arguments that are larger than a message, and serves the next call", async () => {
+  it("rejects arguments that are larger than a message, and serves the next call", async () => {
     const wallet = client.actor(Wallet, "small")
     await expect(wallet.keep(new Uint8Array(PAYLOAD_BYTES))).rejects.toMatchObject({
       name: "InvalidArgument",

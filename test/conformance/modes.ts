@@ -1,7 +1,7 @@
 import type { ReplicationMode } from "@lockstep/replication"
 import { lastWriteWins, leaderless, multiMaster, primaryBackup, stateMachine } from "lockstep"
 
-/** Every mode, and what distinguishes one setting from another. */
+/** Every mode, in each setting that behaves differently. */
 export const MODES: Readonly<Record<string, ReplicationMode>> = {
   "state machine, replicas may lie": stateMachine({ faults: 1, faultModel: "byzantine" }),
   "state machine, replicas may crash": stateMachine({ faults: 1, faultModel: "crash" }),
@@ -12,13 +12,13 @@ export const MODES: Readonly<Record<string, ReplicationMode>> = {
   "leaderless, quorums that overlap": leaderless({ n: 3, r: 2, w: 2, conflicts: lastWriteWins() }),
 }
 
-/** One of each kind: what the quick suite tries. */
+/** The settings that the quick suite runs. */
 export const QUICK: ReadonlySet<string> = new Set([
   "state machine, replicas may lie",
   "primary and backups, synchronous",
 ])
 
-/** What callers may rely on, in the words of the field. Each is a file in `guarantees/`. */
+/** The guarantees that callers can rely on. Each has a file in `guarantees/`. */
 export type Guarantee =
   | "faithful calls"
   | "exactly once"
@@ -32,7 +32,7 @@ export type Guarantee =
   | "convergence"
   | "masking of wrong answers"
 
-/** Which of them a mode gives: true, or why it does not. */
+/** For each guarantee: `true` if the mode gives it, otherwise the reason why not. */
 export function guaranteesOf({
   traits,
   replicas,
@@ -45,15 +45,15 @@ export function guaranteesOf({
   return {
     "faithful calls": true,
     "exactly once": true,
-    "idempotency keys": isInOrder || "two replicas may each take a key for new",
+    "idempotency keys": isInOrder || "two replicas may both see a key as new",
     "atomic commands": isInOrder || "two replicas may execute on the same state",
-    linearizability: traits.reads.includes("linearizable") || "a query may miss what others were told",
-    "bounded staleness": traits.reads.includes("bounded") || "a query cannot ask for less than the latest",
+    linearizability: traits.reads.includes("linearizable") || "a query may miss an acknowledged write",
+    "bounded staleness": traits.reads.includes("bounded") || "the mode has no bounded-staleness reads",
     "session guarantees": true,
     availability: needed < replicas || "all replicas are needed",
     durability: true,
     convergence: true,
-    "masking of wrong answers": isOutvoted || "the word of one replica is enough",
+    "masking of wrong answers": isOutvoted || "one replica's reply decides a call",
   }
 }
 

@@ -15,7 +15,7 @@ const Refund = z
   .positive()
   .refine(async (cents) => Promise.resolve(cents !== 13))
 
-/** The owner's class. Its name tells its options apart. */
+/** The owner's version of the class. Each set of options gets its own class name. */
 export function tillIn(
   mode: ReplicationMode,
   options: { onError?: "rollback"; idempotencyKeys?: "shared" } = {},

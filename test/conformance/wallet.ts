@@ -2,19 +2,22 @@ import type { ReplicationMode } from "@lockstep/replication"
 import { type ActorClass, ActorError, Command, Query, Replicated } from "lockstep"
 
 export interface Wallet {
-  /** Returns what is in the wallet then. */
+  /** Returns the new balance. */
   deposit(cents: bigint): bigint
-  /** Throws ActorError "Overdrawn", with what is missing. */
+  /** Throws ActorError "Overdrawn" with the missing amount. */
   withdraw(cents: bigint): bigint
-  /** Throws what is no ActorError. */
+  /** Throws an error that is not an ActorError. */
   fail(): void
-  /** Keeps these bytes, and returns how many it has. */
+  /** Stores the bytes, and returns the number of stored arrays. */
   keep(bytes: Uint8Array): number
   balance(): bigint
   kept(): ReadonlyArray<Uint8Array>
 }
 
-/** One class, in any mode. `miscountsBy`: what a faulty replica adds to each amount that it tells; its code is that of the others. */
+/**
+ * The wallet class in any mode. A faulty replica adds `miscountsBy` to each amount that it returns, while its
+ * source text stays that of the others.
+ */
 export function walletIn(mode: ReplicationMode, { miscountsBy = 0n } = {}): ActorClass<Wallet> {
   @Replicated({ name: "conformance/Wallet", version: 1, mode })
   class InAnyMode implements Wallet {

@@ -9,7 +9,7 @@ import { chromium } from "playwright-core"
 import { beforeAll, expect, it, vi } from "vitest"
 import { root } from "../source.ts"
 
-// docs/guides/dev.md as a stranger follows it: in an empty folder, with the package alone.
+// Follows docs/guides/dev.md as a new user would: in an empty folder, with only the package installed.
 const folder = mkdtempSync(join(tmpdir(), "lockstep-dev-"))
 const guide = readFileSync(join(root, "docs/guides/dev.md"), "utf8")
 const env = { ...process.env, NATS_SERVER: findServerBinary() }
@@ -28,7 +28,7 @@ function run(cwd: string, program: string, ...args: ReadonlyArray<string>): stri
   return execFileSync(program, args, { cwd, env, encoding: "utf8", timeout: 120_000 })
 }
 
-/** After the lines that `dev` has printed. */
+/** Runs the program after the setup code that `dev` printed. */
 function call(program: string): string {
   writeFileSync(join(folder, "caller.mjs"), `${output.stdout.split("\n\n")[1]}\n${program}`)
   return run(folder, process.execPath, "caller.mjs")
@@ -60,12 +60,12 @@ function said(text: string): Promise<void> {
   return vi.waitFor(() => expect(output.stderr).toContain(text), PATIENTLY)
 }
 
-it("answers the guide's first call", async () => {
+it("serves the guide's first call", async () => {
   await said("Ready")
   expect(call(block("js"))).toBe("1\n")
 })
 
-it("shows the group in a browser, and a dissent with both answers", async ({ skip }) => {
+it("shows the group in a browser, including a dissent with both results", async ({ skip }) => {
   if (BROWSER === undefined) return skip("there is no Chromium on PATH")
   await said("Ready")
   await using browser = await chromium.launch({
@@ -112,5 +112,5 @@ it("shows the group in a browser, and a dissent with both answers", async ({ ski
     expect(await page.evaluate("document.documentElement.scrollWidth")).toBeLessThanOrEqual(width)
   }
   await page.context().setOffline(true)
-  await expect.poll(health, PATIENTLY).toContain("no news since")
+  await expect.poll(health, PATIENTLY).toContain("not updated since")
 })

@@ -2,7 +2,7 @@ import { execFile } from "node:child_process"
 import { join } from "node:path"
 import { root } from "../source.ts"
 
-/** Runs a sample as it is built, the way its reader does. */
+/** Runs a built sample, as a user would. */
 export function run(
   sample: string,
   ...args: ReadonlyArray<string>

@@ -38,7 +38,7 @@ beforeAll(async () => {
 afterAll(() => rm(folder, { recursive: true, force: true }))
 
 describe("the departures sample, traced into a folder", () => {
-  it("does what it does otherwise, and says where its traces are", () => {
+  it("runs as usual, and prints the paths of its traces", () => {
     expect(output).toMatchObject({ code: 0, errors: expect.not.stringContaining("Error") })
     expect(JSON.parse(output.out)).toMatchObject({
       ok: true,
@@ -46,10 +46,10 @@ describe("the departures sample, traced into a folder", () => {
     })
   })
 
-  it("writes few spans, and none twice", () => {
+  it("writes a bounded number of spans, without duplicates", () => {
     expect(new Set(spans.map(({ spanId }) => spanId)).size).toBe(spans.length)
     expect(spans.length).toBeGreaterThan(0)
-    // 2 % of the calls make 4,000; raised for a while, at most some thousands more
+    // Sampling 2 % of the calls gives 4,000 spans; a temporarily higher rate adds a few thousand at most.
     expect(spans.length).toBeLessThan(60_000)
   })
 
@@ -62,19 +62,19 @@ describe("the departures sample, traced into a folder", () => {
     const wanted = traces.map((trace) => spans.filter(({ traceId }) => traceId === trace))
     expect(shown).toEqual(new Set(wanted.flat().map(({ spanId }) => spanId)))
     const [slowest = [], dissent = [], missing = []] = wanted
-    // the slowest may be one of those that ask for a board, all at once
+    // The slowest call may be one of the concurrent board queries.
     expect(names(slowest)).toEqual(expect.arrayContaining(["send", "vote", "process", "apply"]))
     for (const trace of [dissent, missing])
       expect(names(trace)).toEqual(expect.arrayContaining(["depart", "send", "vote", "process", "apply"]))
     expect(rootsOf(slowest)).toHaveLength(1)
     expect(count(dissent, "process")).toBe(3)
     expect(votes(dissent, "dissent")).toBe(1)
-    // r1 was dead, and tells nothing of what it replays
+    // r1 was down, and exports no spans for replayed commands.
     expect(count(missing, "process")).toBe(2)
     expect(votes(missing, "missing")).toBe(1)
   })
 
-  it("writes a page that loads nothing, and is structured for who does not see it", () => {
+  it("writes a self-contained page that screen readers can navigate", () => {
     expect(page).not.toMatch(/<script|<link|<img|@import|url\(|https?:/)
     expect(page).toContain('<html lang="en">')
     expect(page.match(/<h1/g)).toHaveLength(1)
@@ -88,8 +88,9 @@ describe("the departures sample, traced into a folder", () => {
   })
 
   it.skipIf(
-    chromium === undefined, // no chromium is on PATH, as may be in CI: the structure is checked above, without a browser
-  )("opens in a browser as it was written (needs chromium on PATH)", async () => {
+    // chromium may be missing, as in CI; the test above checks the structure without a browser
+    chromium === undefined,
+  )("renders unchanged in a browser (needs chromium on PATH)", async () => {
     const profile = join(folder, "profile")
     const flags = ["--headless", "--no-sandbox", "--disable-gpu", `--user-data-dir=${profile}`, "--dump-dom"]
     const { out } = await run(chromium ?? "", [...flags, `file://${join(folder, "trace.html")}`])
@@ -116,7 +117,7 @@ describe("the departures sample, traced to an endpoint", () => {
     expect(new Set(processed.map(({ instance }) => instance))).toEqual(new Set(["r0", "r1", "r2"]))
   })
 
-  it("keeps what the run showed when nobody listens there", async () => {
+  it("still succeeds if the endpoint is unreachable", async () => {
     const { code, out, errors } = await run(process.execPath, [program, "--json", "--trace"], {
       OTEL_EXPORTER_OTLP_ENDPOINT: "http://127.0.0.1:9",
       OTEL_EXPORTER_OTLP_TIMEOUT: "1000",
@@ -127,12 +128,12 @@ describe("the departures sample, traced to an endpoint", () => {
   })
 })
 
-describe("the departures sample, asked for traces it cannot make", () => {
+describe("the departures sample, with invalid trace options", () => {
   it.each([
     [["--trace"], /OTEL_EXPORTER_OTLP_ENDPOINT.*not set.*--trace-out DIR/],
     [["--trace", "--trace-out", "x"], /choose one/],
     [["--trace-out"], /--trace-out/],
-  ])("says what to do: %j", async (flags, message) => {
+  ])("explains the fix for %j", async (flags, message) => {
     const { code, out, errors } = await run(process.execPath, [program, ...flags])
     expect({ code, out }).toEqual({ code: 1, out: "" })
     expect(errors).toMatch(message)
@@ -159,7 +160,7 @@ function run(
 const tracesIn = (html: string): ReadonlyArray<string> =>
   [...html.matchAll(/<dt>Trace<\/dt><dd>([0-9a-f]{32})</g)].map(([, id = ""]) => id)
 
-/** `process cmd.departures.0` is a process; the call itself is named by what it calls. */
+/** Shortens span names: `process cmd.departures.0` becomes `process`, and a call becomes its method name. */
 function names(trace: ReadonlyArray<Span>): ReadonlyArray<string> {
   return trace.map(
     ({ name }) => (name.includes(" ") ? name.split(" ") : name.split("/").toReversed())[0] ?? "",

@@ -16,26 +16,31 @@ import { expect, vi } from "vitest"
 
 const soon = { timeout: 60_000 }
 
-/** What a replica is started with, beyond what its group says. */
+/** Host options of a replica, besides those that the group sets. */
 export type Hosting = Partial<Omit<HostOptions, "replica" | "group" | "create">>
 
-/** How replicas in the test's process are started. */
+/** Options for a group whose replicas run in the test's process. */
 export interface HostGroupOptions {
-  /** One that others use too, and that they end. Default: one of its own. */
+  /** A shared server, which the caller stops. Default: the group starts its own. */
   readonly server?: Server
   /** Default: `"main"`. */
   readonly group?: string
-  /** Of the group, where it is not to be as it is made by default. */
+  /** Overrides the defaults with which the group is created. */
   readonly create?: Omit<NonNullable<HostOptions["create"]>, "replicas">
-  /** Whether each replica has a folder of its own. One without it executes the whole log when it is started again. Default: true. */
+  /**
+   * Whether each replica has a data directory. Without one, a restarted replica replays the whole log.
+   * Default: true.
+   */
   readonly disks?: boolean
-  /** Of every replica, or of each by its name. */
+  /** Options for all replicas, or a function of the replica's name. */
   readonly hosting?: Hosting | ((replica: string) => Hosting)
 }
 
-/** Replicas in this process, each with a disk of its own; each can be stopped, and started on what its disk holds. */
+/**
+ * Replicas in this process, each with its own data directory. Each can be stopped and restarted on its data.
+ */
 export class HostGroup implements AsyncDisposable {
-  /** Who founds the group: as many as its modes need. */
+  /** The initial voters: as many as the modes need. */
   readonly names: ReadonlyArray<string>
   readonly server: Server
   readonly #actors: ReadonlyArray<ActorClass>
@@ -51,7 +56,7 @@ export class HostGroup implements AsyncDisposable {
     this.names = Array.from({ length: count }, (_, i) => `r${i}`)
   }
 
-  /** Resolves when all of its replicas follow the log. */
+  /** Resolves when all replicas have caught up with the log. */
   static async start(actors: ReadonlyArray<ActorClass>, options: HostGroupOptions = {}): Promise<HostGroup> {
     const group = new HostGroup(options.server ?? (await startServer()), actors, options)
     try {
@@ -63,23 +68,23 @@ export class HostGroup implements AsyncDisposable {
     return group
   }
 
-  /** Those that run, in the order in which they were started. */
+  /** The running replicas, in start order. */
   get hosts(): ReadonlyArray<Host> {
     return [...this.#hosts.values()]
   }
 
   host(replica: string): Host {
     const found = this.#hosts.get(replica)
-    if (found === undefined) throw new Error(`replica ${replica} does not run`)
+    if (found === undefined) throw new Error(`Replica ${replica} is not running.`)
     return found
   }
 
-  /** The folder of this replica, where they have disks. */
+  /** The replica's data directory, if `disks` is set. */
   dataDir(replica: string): string {
     return join(this.#root, replica)
   }
 
-  /** A call may take as long as a busy machine needs. */
+  /** Connects a client whose default deadline is long enough for a busy machine. */
   connect({ limits, ...options }: Partial<ConnectOptions> = {}): Promise<Client> {
     return connect({
       servers: this.server.url,
@@ -89,7 +94,7 @@ export class HostGroup implements AsyncDisposable {
     })
   }
 
-  /** Starts a replica, perhaps once more; one that did not found the group stands by. */
+  /** Starts or restarts a replica. A replica that is not an initial voter starts as a standby. */
   async start(replica: string, hosting: Hosting = {}): Promise<Host> {
     const { group, create, disks = true, hosting: own = {} } = this.#options
     const running = await host({
@@ -107,13 +112,15 @@ export class HostGroup implements AsyncDisposable {
     return running
   }
 
-  /** Starts these replicas, or all that found the group. Resolves when all that run follow the log. */
+  /**
+   * Starts these replicas (default: the initial voters). Resolves when all running replicas have caught up.
+   */
   async startAll(replicas = this.names): Promise<void> {
     for (const replica of replicas) await this.start(replica)
     await caughtUp(this.hosts)
   }
 
-  /** It says good-bye, and may be started again. */
+  /** Stops a replica gracefully. It can be restarted. */
   async stop(replica: string): Promise<void> {
     await this.#hosts.get(replica)?.drain()
     this.#hosts.delete(replica)
@@ -123,7 +130,7 @@ export class HostGroup implements AsyncDisposable {
     await Promise.all([...this.#hosts.keys()].map((replica) => this.stop(replica)))
   }
 
-  /** The replica that surely is the primary; undefined while there is none. */
+  /** The primary that holds a lease, if any. */
   get primary(): string | undefined {
     return this.hosts.find(({ status }) => status[0]?.term?.isPrimary === true && status[0].term.leased)
       ?.replica
@@ -133,12 +140,15 @@ export class HostGroup implements AsyncDisposable {
     return this.hosts.map(({ replica }) => replica).filter((replica) => replica !== this.primary)
   }
 
-  /** Resolves with the primary, when it says that so many replicas are in sync. */
+  /** Resolves with the primary once it reports `size` replicas in sync. */
   inSync(size = this.#hosts.size): Promise<string> {
     return this.#primaryWhere((term) => term.inSync.length, size)
   }
 
-  /** Resolves with the primary, when so many are in sync, and it has heard that they hold everything: nobody calls meanwhile. */
+  /**
+   * Resolves with the primary once `size` replicas are in sync and have acknowledged everything. Needs an
+   * idle group.
+   */
   abreast(size = this.#hosts.size): Promise<string> {
     return this.#primaryWhere(
       ({ inSync, lag }) => (Math.max(0, ...lag.values()) === 0 ? inSync.length : 0),
@@ -168,13 +178,13 @@ export class HostGroup implements AsyncDisposable {
 
 type Term = NonNullable<Host["status"][number]["term"]>
 
-/** Waits until every replica follows the log: what is called from now on, all of them vote on. */
+/** Waits until every replica has caught up with the log, so that all of them vote on later calls. */
 export function caughtUp(hosts: ReadonlyArray<Host>): Promise<void> {
   const pending = () => hosts.filter((each) => !each.caughtUp).map(({ replica }) => replica)
   return vi.waitFor(() => expect(pending()).toEqual([]), soon)
 }
 
-/** Waits until every replica has executed the same log, and has the same state. */
+/** Waits until all replicas have applied the same log and have the same state. */
 export function equal(hosts: ReadonlyArray<Host>): Promise<void> {
   const views = () =>
     hosts.map(({ status }) =>

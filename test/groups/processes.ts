@@ -6,32 +6,32 @@ import { ReplicaProcess } from "lockstep/replica"
 import { type Client, connect, type ConnectOptions } from "lockstep"
 import { type Server, startServer } from "lockstep/develop"
 
-/** Lets a replica process read a TypeScript module with decorators. */
+/** Node option that lets a replica process load a TypeScript module with decorators. */
 export const TYPESCRIPT = `--import ${new URL("../../infra/scripts/ts-hooks.mjs", import.meta.url).href}`
 
-/** Settings of the replica program, by the names that its configuration file uses, and its environment. */
+/** Settings (named as in the configuration file) and environment of a replica process. */
 export interface Launch {
   readonly settings?: Readonly<Record<string, string | number>>
   readonly env?: Readonly<Record<string, string>>
 }
 
-/** How replica processes are started. */
+/** Options for a group of replica processes. */
 export interface ProcessGroupOptions extends Launch {
-  /** Exports `actors`: what each of them hosts. */
+  /** The module whose `actors` export the replicas host. */
   readonly module: URL
-  /** What one replica has in addition, by its name. */
+  /** Additional settings for one replica, by name. */
   readonly each?: (replica: string) => Launch
   /** Default: r0, r1 and r2. */
   readonly names?: ReadonlyArray<string>
-  /** Whether each replica has a folder of its own. */
+  /** Whether each replica has a data directory. */
   readonly disks?: boolean
-  /** Where the log is, if others start and end that. Default: a nats-server of its own. */
+  /** URLs of servers that the caller starts and stops. Default: the group starts its own nats-server. */
   readonly servers?: ReadonlyArray<string>
-  /** Makes the group. Default: the replicas make it as it is by default. */
+  /** Creates the group. Default: the replicas create it with default settings. */
   readonly create?: (servers: ReadonlyArray<string>) => Promise<unknown>
 }
 
-/** A nats-server and replica processes, each of which can be killed, paused and started again. */
+/** A nats-server and replica processes, each of which can be killed, paused and restarted. */
 export class ProcessGroup implements AsyncDisposable {
   readonly names: ReadonlyArray<string>
   readonly servers: ReadonlyArray<string>
@@ -47,7 +47,7 @@ export class ProcessGroup implements AsyncDisposable {
     this.names = options.names ?? ["r0", "r1", "r2"]
   }
 
-  /** Resolves when all have executed what is in the log. */
+  /** Resolves when all replicas have caught up with the log. */
   static async start(options: ProcessGroupOptions): Promise<ProcessGroup> {
     const server = options.servers === undefined ? await startServer() : undefined
     const group = new ProcessGroup(server, options)
@@ -61,9 +61,9 @@ export class ProcessGroup implements AsyncDisposable {
     return group
   }
 
-  /** The nats-server, where it is the group's own. */
+  /** The group's own nats-server. Throws if `servers` was given. */
   get server(): Server {
-    if (this.#server === undefined) throw new Error("others have started the log's servers")
+    if (this.#server === undefined) throw new Error("This group uses external servers.")
     return this.#server
   }
 
@@ -73,11 +73,11 @@ export class ProcessGroup implements AsyncDisposable {
 
   replica(name: string): ReplicaProcess {
     const replica = this.#replicas.get(name)
-    if (replica === undefined) throw new Error(`there is no replica ${name}`)
+    if (replica === undefined) throw new Error(`Unknown replica ${name}.`)
     return replica
   }
 
-  /** A replica that is to be started yet: in place of the one of this name, which is killed, or a new one. */
+  /** Adds a replica without starting it. Kills and replaces an existing replica of the same name. */
   async add(replica: string, { settings, env }: Launch = {}): Promise<ReplicaProcess> {
     await this.#replicas.get(replica)?.kill()
     const { module, disks = false, each, create, settings: ofAll, env: envOfAll } = this.#options
@@ -100,29 +100,29 @@ export class ProcessGroup implements AsyncDisposable {
     return added
   }
 
-  /** The folder of this replica, where they have disks. */
+  /** The replica's data directory, if `disks` is set. */
   dataDir(replica: string): string {
     return join(this.#root, replica)
   }
 
-  /** Kills a replica, and its disk is lost. */
+  /** Kills a replica and deletes its data directory. */
   async ruin(replica: string): Promise<void> {
     await this.replica(replica).kill()
     rmSync(this.dataDir(replica), { recursive: true, force: true })
   }
 
-  /** A call may take as long as a busy machine needs. */
+  /** Connects a client whose default deadline is long enough for a busy machine. */
   connect({ limits, ...options }: Partial<ConnectOptions> = {}): Promise<Client> {
     return connect({ servers: this.servers, ...options, limits: { deadlineMs: 60_000, ...limits } })
   }
 
-  /** Resolves with the primary, when it says that so many replicas are in sync. */
+  /** Resolves with the primary once it reports `size` replicas in sync. */
   async inSync(size = this.#replicas.size): Promise<ReplicaProcess> {
     const deadline = performance.now() + IN_SYNC_MS_MAX
     let found = 0
     while (performance.now() < deadline) {
       for (const replica of this.replicas.filter(({ running }) => running)) {
-        // one that has just begun or ended answers nobody
+        // A process that is starting or exiting does not respond.
         const [status] = await replica.status().catch(() => [])
         if (status?.term?.leased !== true || status.term.primary !== replica.replica) continue
         found = status.term.inSync.length
@@ -130,7 +130,7 @@ export class ProcessGroup implements AsyncDisposable {
       }
       await sleep(20)
     }
-    throw new Error(`${found} replicas are in sync, and not ${size}`)
+    throw new Error(`Expected ${size} replicas in sync, found ${found}.`)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

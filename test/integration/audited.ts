@@ -9,7 +9,7 @@ const counter = metrics.getMeter("test/audited").createCounter("audited.records"
 
 const Patient = z.string().refine(() => new Promise<boolean>((resolve) => setTimeout(resolve, 1, true)))
 
-/** An actor that tells OpenTelemetry what it does, as any code would. */
+/** Returns an actor class that is instrumented with the ordinary OpenTelemetry API. */
 export function auditedIn(mode: ReplicationMode) {
   @Replicated({ name: "test/Audited", version: 1, mode })
   class Audited {
@@ -19,7 +19,7 @@ export function auditedIn(mode: ReplicationMode) {
       tracer.startSpan("construct").end()
     }
 
-    /** Returns the place of the entry, from 0. */
+    /** Returns the zero-based index of the entry. */
     @Command()
     record(id: string): number {
       return tracer.startActiveSpan("audit", { attributes: { id } }, (span) => {
@@ -40,7 +40,7 @@ export function auditedIn(mode: ReplicationMode) {
       return tracer.startActiveSpan("clock", () => Date.now())
     }
 
-    /** Decides by what differs from replica to replica, or from one run to the next. */
+    /** Returns a span id, which differs between replicas and between runs. */
     @Command()
     decide(_: string, context: ActorContext): string {
       const span = tracer.startSpan("decide")
@@ -48,7 +48,7 @@ export function auditedIn(mode: ReplicationMode) {
       return `${context.seq} ${span.spanContext().spanId}`
     }
 
-    /** Its schema waits, in the caller. */
+    /** Its schema is asynchronous, and runs in the caller. */
     @Command({ args: [Patient] })
     greet(name: string): string {
       return `hello ${name}`
@@ -65,5 +65,5 @@ export function auditedIn(mode: ReplicationMode) {
   return Audited
 }
 
-/** What a replica process hosts. */
+/** The classes that a replica process hosts. */
 export const actors = [auditedIn(stateMachine({ faults: 1, faultModel: "byzantine" }))]

@@ -6,7 +6,7 @@ import { ledgers } from "./load.ts"
 
 const soon = { timeout: 60_000 }
 
-it("with two faulty replicas of three, a caller is told who was not heard, or what each said, and never a wrong answer", async () => {
+it("with two faulty replicas of three, a call fails with the missing or conflicting votes, and never returns a wrong result", async () => {
   await using group = await ProcessGroup.start(ledgers())
   await using client = await group.connect()
   const ledger = client.actor(Ledger, "key")
@@ -14,7 +14,7 @@ it("with two faulty replicas of three, a caller is told who was not heard, or wh
 
   await using hasty = await group.connect({ limits: { deadlineMs: 2000 } })
   const asking = hasty.actor(Ledger, "key")
-  // a busy machine may need several tries
+  // A busy machine may need several attempts.
   await expect.poll(() => asking.entries(0).catch(String), soon).toEqual(["first"])
 
   await group.replica("r0").kill()
@@ -24,7 +24,7 @@ it("with two faulty replicas of three, a caller is told who was not heard, or wh
   if (!(unanswered instanceof NoQuorum)) return
   expect(unanswered.missing).toEqual(["r0", "r1"])
   expect(unanswered.message).toMatch(
-    /r2 answered 1 \(digest [0-9a-f]{12}\) at \d+, r0 was not heard, r1 was not heard/,
+    /r2 answered 1 \(digest [0-9a-f]{12}\) at \d+, r0 did not reply, r1 did not reply/,
   )
   group.replica("r1").resume()
   await expect.poll(() => hasty.retry(unanswered).catch(String), soon).toBe(1)

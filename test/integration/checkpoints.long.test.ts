@@ -11,8 +11,8 @@ import { expectEqual, ledgers, Load } from "./load.ts"
 const soon = { timeout: 60_000 }
 const settings = { createCheckpointEveryBatches: 50 }
 
-describe("a replica that keeps checkpoints", () => {
-  it("fetches a checkpoint of its peers when the log was truncated beyond where it is", async () => {
+describe("a replica with checkpoints", () => {
+  it("fetches a peer's checkpoint if the log was truncated past its position", async () => {
     const own = { createCheckpointEveryBatches: 20, truncateMarginEntries: 20 }
     await using group = await ProcessGroup.start({ ...ledgers(), disks: true, settings: own })
     await using client = await group.connect()
@@ -35,7 +35,7 @@ describe("a replica that keeps checkpoints", () => {
     expect(client.counts.dissents.size).toBe(0)
   })
 
-  it("begins at its last one when it was killed, and replays only what follows", async () => {
+  it("restores its last checkpoint after a kill, and replays only later entries", async () => {
     const often = { createCheckpointEveryBatches: 20 }
     await using group = await ProcessGroup.start({ ...ledgers(), disks: true, settings: often })
     await using client = await group.connect()
@@ -56,7 +56,7 @@ describe("a replica that keeps checkpoints", () => {
     expect(client.counts.dissents.size).toBe(0)
   })
 
-  it("is killed while it takes or writes a large one, and has lost nothing", async () => {
+  it("loses nothing if it is killed while taking or writing a large checkpoint", async () => {
     const often = { createCheckpointEveryBatches: 40 }
     await using group = await ProcessGroup.start({ ...ledgers(), disks: true, settings: often })
     await using client = await group.connect()
@@ -66,12 +66,12 @@ describe("a replica that keeps checkpoints", () => {
     const rounds = ["first", "second", "third"]
     for (const [i, round] of rounds.entries()) {
       expect(new Set(await Promise.all(many.map((ledger) => ledger.record(round))))).toEqual(new Set([i]))
-      // the next one is due within so many batches, and takes some tenths of a second
+      // The next checkpoint is due within this many batches, and takes a few tenths of a second.
       await load.progress(150)
       await victim.kill()
       await victim.start()
     }
-    // it may have been killed before any of them was on its disk
+    // The replica may have been killed before any checkpoint reached its disk.
     const isRestored = () => victim.log.some(({ event }) => event === "restored")
     for (let again = 0; again < 10 && !isRestored(); again++) {
       await load.progress(500)
@@ -82,7 +82,7 @@ describe("a replica that keeps checkpoints", () => {
     await load.progress(400)
     await load.stopAndCheck()
     await expectEqual(group.replicas)
-    // each of them attests what its checkpoints hold
+    // Every replica attests its checkpoints, so a wrong state would cause one of these events.
     const wrong = group.replicas.flatMap(({ log }) => log.filter(({ event }) => WRONG.has(event)))
     expect(wrong).toEqual([])
     const kept = await Promise.all(many.filter((_, i) => i % 100 === 0).map((ledger) => ledger.entries(0)))
@@ -92,8 +92,8 @@ describe("a replica that keeps checkpoints", () => {
   })
 
   it.runIf(
-    canFillDisks, // it takes prlimit, a tool of util-linux
-  )("goes on while its disk is full, and keeps checkpoints again when it is not", async () => {
+    canFillDisks, // needs prlimit from util-linux
+  )("keeps running while its disk is full, and writes checkpoints again afterwards", async () => {
     await using group = await ProcessGroup.start({ ...ledgers(), disks: true, settings })
     await using client = await group.connect()
     const load = new Load(client)
@@ -118,7 +118,7 @@ describe("a replica that keeps checkpoints", () => {
     expect(client.counts.dissents.size).toBe(0)
   })
 
-  it("stops when it is wrong again: its build has a bug", async () => {
+  it("halts if it diverges a second time, which indicates a bug in its build", async () => {
     await using group = await ProcessGroup.start({ ...ledgers({ r1: "state" }), settings })
     await using client = await group.connect()
     const load = new Load(client)
@@ -129,8 +129,8 @@ describe("a replica that keeps checkpoints", () => {
   })
 })
 
-describe("an operator who truncates the log", () => {
-  it("leaves what replicas need, by what they attest in it, and they go on and come back", async () => {
+describe("truncateLogs", () => {
+  it("keeps the entries that the attestations require, so replicas continue and recover", async () => {
     await using group = await ProcessGroup.start({ ...ledgers(), disks: true, settings })
     const servers = group.server.url
     const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
@@ -153,8 +153,8 @@ describe("an operator who truncates the log", () => {
   })
 })
 
-describe("replicas that keep shards of their checkpoints", () => {
-  it("get their state back from the others, one alone and all at once", async () => {
+describe("replicas with erasure-coded checkpoints", () => {
+  it("rebuild their state from their peers, after one restarts and after all do", async () => {
     await using group = await ProcessGroup.start({
       ...ledgers(),
       disks: true,
@@ -184,5 +184,5 @@ function installs(replica: ReplicaProcess): number {
   return replica.log.filter(({ event }) => event === "installed").length
 }
 
-/** What tells that a replica found itself wrong, or its disk. */
+/** Events that report a diverged state or a damaged disk. */
 const WRONG: ReadonlySet<string> = new Set(["rejoining", "halted", "failed", "checkpoint-damaged"])

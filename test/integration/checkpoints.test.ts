@@ -6,8 +6,8 @@ import { ledgers, Load } from "./load.ts"
 
 const soon = { timeout: 60_000 }
 
-describe("a replica that keeps checkpoints", () => {
-  it("heals itself when its memory was wrong once: it asks the others, and votes again when they agree", async () => {
+describe("a replica with checkpoints", () => {
+  it("recovers from a one-time memory corruption by rejoining, and votes again after probation", async () => {
     const settings = { createCheckpointEveryBatches: 20 }
     await using group = await ProcessGroup.start({ ...ledgers({ r1: "flip" }), disks: true, settings })
     await using client = await group.connect()

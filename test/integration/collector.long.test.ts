@@ -21,7 +21,7 @@ import { ledgers } from "./load.ts"
 const { file, why } = findCollector()
 const soon = { timeout: 60_000 }
 
-/** What this process tells goes to the collector, and stays here as well. */
+/** Exports this process's telemetry to the collector, and keeps a copy of the spans in memory. */
 function tracedTo(url: string) {
   const memory = new InMemorySpanExporter()
   const provider = new TracerProvider({
@@ -51,9 +51,9 @@ afterEach(() => {
 
 describe("a collector that runs infra/otel/collector.yaml", () => {
   it.skipIf(
-    file === "", // none is built (infra/otel/README.md): the title says why
+    file === "", // no collector is built (infra/otel/README.md); the title gives the reason
   )(
-    `keeps traces with a dissent or an error, and none of the rest where it is to; and all metrics and log records ${why}`,
+    `keeps traces with a dissent or an error, drops the others at 0 %, and keeps all metrics and log records ${why}`,
     async () => {
       await using receiver = await Receiver.start()
       await using collector = await Collector.start(file, { to: receiver.url, keptPercent: 0 })
@@ -70,14 +70,14 @@ describe("a collector that runs infra/otel/collector.yaml", () => {
       })
       await using client = await group.connect()
       const ledger = client.actor(Ledger, "key")
-      // r1 is wrong from then on
+      // r1 returns wrong results after 100 entries.
       for (let i = 0; i < 100; i++) await ledger.record(`${i}`)
       await using telling = tracedTo(collector.url)
       for (let i = 0; i < 3; i++) {
         const { asked } = client.counts
         group.replica("r2").pause()
         const answer = ledger.record(`with a dissent ${i}`)
-        // whoever asks for what is missing has heard of the others
+        // The client requests missing votes only after it has received the others.
         await expect.poll(() => client.counts.asked, soon).toBeGreaterThan(asked)
         group.replica("r2").resume()
         await answer
@@ -99,7 +99,7 @@ describe("a collector that runs infra/otel/collector.yaml", () => {
       await expect.poll(() => new Set(kept().map(({ traceId }) => traceId)), soon).toEqual(odd)
       const named = (name: string) => kept().filter((span) => span.name === name)
       expect(named("test/Ledger/record")).toHaveLength(4)
-      // what replicas told goes with what the caller told
+      // The replicas' spans are kept along with the caller's.
       expect(named("process cmd.main.0").length).toBeGreaterThanOrEqual(9)
       expect(new Set(kept().map(({ spanId }) => spanId)).size).toBe(kept().length)
       for (const replica of ["r0", "r1", "r2"])
@@ -111,9 +111,9 @@ describe("a collector that runs infra/otel/collector.yaml", () => {
   )
 })
 
-/** What is measured of checkpoints on disks: these replicas have no folders. */
+/** Metrics of checkpoints on disk, which these replicas lack: they have no data directory. */
 const KEPT = /checkpoint\.(?:age|duration|size|written)$/
-/** What replicas that vote measure. */
+/** The metrics of state machine replicas. */
 const SEATS = Object.values(METRICS)
   .map(({ name }) => name)
   .filter((name) => name.startsWith("lockstep.replica.") || name.startsWith("rpc.server."))

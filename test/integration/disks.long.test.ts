@@ -18,7 +18,7 @@ describe.concurrent.each(MERGING_MODES)("%s", (mode) => {
     disks: true,
   }
 
-  it("waits with a new disk for the only other holder, and keeps its writes as all disks are replaced", async () => {
+  it("waits for the only other holder of a write after a disk loss, and keeps the write while all disks are replaced", async () => {
     await using group = await HostGroup.start([Roll], { hosting: { drainMs: 500 } })
     const replaceDisk = async (replica: string): Promise<void> => {
       await group.stop(replica)
@@ -41,7 +41,9 @@ describe.concurrent.each(MERGING_MODES)("%s", (mode) => {
     expect(await reader.actor(Roll, "a").read()).toEqual({ names: ["Ada"], count: 1 })
   })
 
-  it("gives up an absent peer once the operator accepts that loss", async ({ expect: { poll } }) => {
+  it("stops waiting for an absent peer once the operator accepts the data loss", async ({
+    expect: { poll },
+  }) => {
     await using group = await ProcessGroup.start(processes)
     await Promise.all([group.ruin("r0"), group.ruin("r1")])
     await group.replica("r1").spawn()
@@ -60,26 +62,29 @@ describe.concurrent.each(MERGING_MODES)("%s", (mode) => {
   })
 
   it.skipIf(
-    !canFillDisks, // it needs prlimit
-  )("is not ready with a full disk, says why, and resumes", async ({ expect: { poll } }) => {
-    await using group = await ProcessGroup.start(processes)
-    await using client = await group.connect({ limits: { deadlineMs: 2000 } })
-    const roll = client.actor(Roll, "a")
-    await roll.add("first")
-    const executed = await Promise.all(group.replicas.map(async (one) => (await one.status())[0]?.executed))
-    const serving = group.replica(`r${executed.indexOf(1)}`)
-    const readiness = async (): Promise<string> => {
-      const answer = await fetch(`${serving.health}/ready`)
-      return `${answer.status} ${await answer.text()}`
-    }
-    execFileSync("prlimit", ["--pid", String(serving.pid), "--fsize=1:"])
-    await roll.add("meets the full disk").catch(() => undefined)
-    await poll(readiness, soon).toMatch(/^503 .*its disk refuses writes \(EFBIG/)
-    await roll.add("moved")
-    emptyDisk(serving.pid)
-    await poll(readiness, soon).toMatch(/^200/)
-    expect((await roll.read()).names).toEqual(expect.arrayContaining(["first", "moved"]))
-  })
+    !canFillDisks, // needs prlimit
+  )(
+    "is not ready while its disk is full, reports why, and resumes afterwards",
+    async ({ expect: { poll } }) => {
+      await using group = await ProcessGroup.start(processes)
+      await using client = await group.connect({ limits: { deadlineMs: 2000 } })
+      const roll = client.actor(Roll, "a")
+      await roll.add("first")
+      const executed = await Promise.all(group.replicas.map(async (one) => (await one.status())[0]?.executed))
+      const serving = group.replica(`r${executed.indexOf(1)}`)
+      const readiness = async (): Promise<string> => {
+        const answer = await fetch(`${serving.health}/ready`)
+        return `${answer.status} ${await answer.text()}`
+      }
+      execFileSync("prlimit", ["--pid", String(serving.pid), "--fsize=1:"])
+      await roll.add("meets the full disk").catch(() => undefined)
+      await poll(readiness, soon).toMatch(/^503 .*journal writes are failing \(EFBIG/)
+      await roll.add("moved")
+      emptyDisk(serving.pid)
+      await poll(readiness, soon).toMatch(/^200/)
+      expect((await roll.read()).names).toEqual(expect.arrayContaining(["first", "moved"]))
+    },
+  )
 })
 
 it.concurrent("retires a lost multi-master site, which ends a recovery that waited for it", async () => {

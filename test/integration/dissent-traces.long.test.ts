@@ -15,7 +15,7 @@ import { Ledger } from "./ledger.ts"
 import { ledgers } from "./load.ts"
 
 const { named, records, spanProcessors, spans } = inMemory()
-/** Samples no root; the other one every. Both follow a parent. */
+/** Samples no root span, while the default provider samples all. Both follow the parent's decision. */
 const choosy = new TracerProvider({
   spanProcessors,
   sampler: new ParentBasedSampler({ root: new AlwaysOffSampler() }),
@@ -23,7 +23,7 @@ const choosy = new TracerProvider({
 
 const millisOf = ([seconds, nanos]: readonly [number, number] = [0, 0]): number =>
   seconds * 1000 + nanos / 1e6
-/** Two processes read one clock a little differently; and one of them may be slow. */
+/** Tolerances for clock skew between processes, and for a slow process. */
 const CLOCKS_MS = 10
 const SLOW_MS = 1000
 
@@ -35,8 +35,8 @@ const exportingTo = (receiver: Receiver) => ({
   OTEL_LOGS_EXPORTER: "none",
 })
 
-describe("a replica that answers wrongly", () => {
-  /** All but the last of so many calls, of which the liar answers that one wrongly. */
+describe("a replica that returns wrong results", () => {
+  /** The number of calls that the faulty replica answers correctly before its first wrong result. */
   const RIGHT = 100
   const unsampled = {
     traceId: "0af7651916cd43dd8448eb211c80319c",
@@ -59,7 +59,7 @@ describe("a replica that answers wrongly", () => {
     return { receiver, ledger, received, [Symbol.asyncDispose]: () => stack.disposeAsync() }
   }
 
-  /** What the vote links to: the replicas, what they were to the decision, and the digests of what they said. */
+  /** The links of a vote span: each replica, its verdict and the digest of its output. */
   function linksOf(
     vote: ReadableSpan | undefined,
     processed: ReadonlyArray<{ readonly instance: string; readonly span: ReceivedSpan }>,
@@ -76,7 +76,7 @@ describe("a replica that answers wrongly", () => {
     })
   }
 
-  it("is linked to by the vote as a dissent, beside those who agree", async () => {
+  it("is linked from the vote span as a dissent, next to the agreeing replicas", async () => {
     await using run = await lying()
     await run.ledger.record("traced")
     await expect.poll(() => run.received("process cmd.main.0").length, { timeout: 60_000 }).toBe(3)
@@ -97,11 +97,13 @@ describe("a replica that answers wrongly", () => {
   })
 
   type Run = Awaited<ReturnType<typeof lying>>
-  /** How many spans there are of commands that ran; once all are there the vote's, which links to them, has ended. */
+  /** The number of `apply` spans received; 0 until the vote span, which links to them, has ended. */
   const applied = (run: Run): number =>
     named("vote test/Ledger/record").length === 1 ? run.received("apply test/Ledger/record").length : 0
 
-  /** The whole tree of the one call that was answered wrongly, and nothing of those before, which nobody wanted to see. */
+  /**
+   * Expects the complete trace of the call with the dissent, and no spans of the earlier, unsampled calls.
+   */
   function expectWhole(run: Run, parent: Partial<SpanContext>): void {
     const [call] = named("test/Ledger/record")
     const [send] = named("send cmd.main.0")
@@ -146,14 +148,14 @@ describe("a replica that answers wrongly", () => {
     }
   }
 
-  it("makes the trace whole, although nobody had sampled it: of that call, below what it was made in", async () => {
+  it("causes a complete trace of an unsampled call, under the caller's span", async () => {
     await using run = await lying()
     await below(unsampled, () => run.ledger.record("untraced"))
     await expect.poll(() => applied(run), { timeout: 60_000 }).toBe(3)
     expectWhole(run, { traceId: unsampled.traceId, spanId: unsampled.spanId })
   })
 
-  it("does so where another one is wrong in another way, and nobody can be believed", async () => {
+  it("causes a complete trace if a second replica is wrong too and no quorum agrees", async () => {
     await using receiver = await Receiver.start()
     await using group = await ProcessGroup.start({
       ...ledgers({ r0: "value", r1: "error" }),
@@ -180,7 +182,7 @@ describe("a replica that answers wrongly", () => {
     expect(told.map(({ spanContext }) => spanContext?.spanId)).toEqual([call?.spanContext().spanId])
   })
 
-  it("does so where the call was its own root as well", async () => {
+  it("causes a complete trace of an unsampled call that is its own root", async () => {
     await using run = await lying()
     trace.disable()
     trace.setGlobalTracerProvider(choosy)

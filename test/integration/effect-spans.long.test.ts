@@ -60,9 +60,9 @@ const calling = (servers: string) =>
     yield* audited.all().pipe(Effect.withSpan("unwanted", { sampled: false }))
   }).pipe(Effect.scoped)
 
-describe("a call that is an Effect", () => {
+describe("a call through the Effect client", () => {
   for (const managed of [true, false])
-    it(`is a span below the current one of Effect, ${managed ? "with" : "without"} a context manager`, async () => {
+    it(`is a child of the current Effect span, ${managed ? "with" : "without"} a context manager`, async () => {
       trace.setGlobalTracerProvider(provider)
       if (managed) context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
       await Effect.runPromise(calling(group.servers).pipe(Effect.provide(exporting())))
@@ -80,7 +80,7 @@ describe("a call that is an Effect", () => {
       expect(named("test/Audited/all")).toEqual([])
     })
 
-  it("is the root of its trace where Effect's spans are exported by nobody", async () => {
+  it("is a root span if Effect's spans are not exported", async () => {
     trace.setGlobalTracerProvider(provider)
     await Effect.runPromise(calling(group.servers))
     expect(named("test/Audited/record").map(({ parentSpanContext }) => parentSpanContext)).toEqual([
@@ -88,7 +88,7 @@ describe("a call that is an Effect", () => {
     ])
   })
 
-  it("is below a span above it where its own is not to be seen by others", async () => {
+  it("is a child of the next outer span if the current span disables propagation", async () => {
     trace.setGlobalTracerProvider(provider)
     const annotations = Context.make(Tracer.DisablePropagation, true)
     const internal = Effect.gen(function* () {
@@ -100,7 +100,7 @@ describe("a call that is an Effect", () => {
     expect(record?.parentSpanContext?.spanId).toBe(exported("outer")?.spanId)
   })
 
-  it("joins a span from elsewhere all the same", async () => {
+  it("joins an external parent span even if Effect's spans are not exported", async () => {
     trace.setGlobalTracerProvider(provider)
     const outer = Tracer.externalSpan({
       traceId: "0af7651916cd43dd8448eb211c80319c",
@@ -112,7 +112,7 @@ describe("a call that is an Effect", () => {
     expect(record?.parentSpanContext).toMatchObject({ spanId: outer.spanId, isRemote: true })
   })
 
-  it("keeps what OpenTelemetry knows of the same span", async () => {
+  it("keeps OpenTelemetry's own context for the same parent span", async () => {
     trace.setGlobalTracerProvider(provider)
     context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
     const span = provider.getTracer("test").startSpan("known")
@@ -125,8 +125,8 @@ describe("a call that is an Effect", () => {
   })
 })
 
-describe("an Effect program that has no SDK of OpenTelemetry", () => {
-  it("is above what replicas do for it, in one trace", async () => {
+describe("an Effect program without an OpenTelemetry SDK", () => {
+  it("is the parent of the replicas' spans, in one trace", async () => {
     await using processes = await ProcessGroup.start({
       module: new URL("audited.ts", import.meta.url),
       env: {
@@ -138,7 +138,7 @@ describe("an Effect program that has no SDK of OpenTelemetry", () => {
       },
     })
     const { url } = processes.server
-    await Effect.runPromise(calling(url)) // nobody exports its spans
+    await Effect.runPromise(calling(url)) // these spans are not exported
     await Effect.runPromise(calling(url).pipe(Effect.provide(exporting())))
     const processed = () => receiver.spans.filter(({ span }) => span.name === "process cmd.main.0")
     await expect.poll(() => processed().length, { timeout: 60_000 }).toBe(6)

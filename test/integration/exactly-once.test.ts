@@ -16,8 +16,8 @@ import { ledgers } from "./load.ts"
 
 const client = ClientId("by-hand")
 
-describe("a batch that is sent again under its number", () => {
-  it("is not executed again, although the log was purged and the server forgot that it knew it", async () => {
+describe("a batch that is resent with the same number", () => {
+  it("is not executed again, even after a log purge and a server restart", async () => {
     await using group = await ProcessGroup.start(ledgers())
     await using connection = await openConnection({ servers: group.server.url, name: "test" })
     const votes = votesOf(connection)
@@ -48,7 +48,7 @@ describe("a batch that is sent again under its number", () => {
   })
 })
 
-/** What replicas said to our client, in an order that does not depend on who was first. */
+/** Collects the statements that replicas send to the test's client. */
 function votesOf(connection: Connection): Array<ReturnType<typeof decodeStatement>> {
   const votes: Array<ReturnType<typeof decodeStatement>> = []
   connection.subscribe(`vote.main.*.${client}`, (_, bytes) => {

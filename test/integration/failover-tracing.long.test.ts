@@ -83,7 +83,7 @@ interface Told {
   readonly attributes: ReadonlyMap<string, unknown>
 }
 
-/** Callers that record entry after entry until they are stopped; what nobody knows is executed again, as its caller wants. */
+/** Callers that record entries until stopped, and retry calls whose outcome is unknown. */
 class Callers {
   readonly answered: Array<string> = []
   readonly #running: Promise<ReadonlyArray<void>>
@@ -119,7 +119,10 @@ const sentBy = (): ReadonlyMap<string, ReadableSpan> =>
       .map((span) => [span.spanContext().spanId, span]),
   )
 
-/** Nothing was told twice, and everything hangs where it belongs. Returns what was executed, by what was sent. */
+/**
+ * Checks that no span is duplicated and each has the right parent. Returns the `process` spans by `send`
+ * span.
+ */
 function checkTree(site: Site): ReadonlyMap<string, ReadonlyArray<Told>> {
   const all = site.receiver.spans.map(({ span }) => span.spanId)
   expect(new Set(all).size).toBe(all.length)
@@ -134,7 +137,7 @@ function checkTree(site: Site): ReadonlyMap<string, ReadonlyArray<Told>> {
   const below = [...site.named("replicate"), ...site.named("apply test/OnceLedger/record")]
   const astray = below.filter(({ parent, trace: id, instance }) => {
     const above = executed.get(parent)
-    // what its process had not exported when it was killed is lost
+    // A killed process loses the spans that it had not exported.
     return above !== undefined && (above.trace !== id || above.instance !== instance)
   })
   expect(astray).toEqual([])
@@ -146,7 +149,7 @@ function checkTree(site: Site): ReadonlyMap<string, ReadonlyArray<Told>> {
 }
 
 describe.each(["synchronous", "asynchronous"] as const)("replica processes, %s", (replication) => {
-  it("export each call once, by whoever executed it: through a kill, a restart and a hand-over", async () => {
+  it("export each call once, from the replica that executed it, across a kill, a restart and a hand-over", async () => {
     await using site = await Site.start(replication)
     const { group } = site
     const first = await group.inSync()
@@ -173,12 +176,12 @@ describe.each(["synchronous", "asynchronous"] as const)("replica processes, %s",
     await progress(60)
     await callers.stop()
     await group.inSync()
-    // by the time that the last one is told of whole, all before it was exported
+    // Once the last call's trace is complete, all earlier spans have been exported.
     await client.actor(OnceLedger, "last").record("last")
     const last = [...sentBy().keys()].at(-1)
     const lastOf = () => site.named("process ask.main.0").find(({ parent }) => parent === last)
     await expect.poll(() => lastOf()?.instance, soon).toBe(first.replica)
-    // found once: a search for each span would keep the receiver from answering until exports are given up
+    // Looked up once: a search per span would block the receiver until exports time out.
     const executedLast = lastOf()?.id
     const backups = () =>
       site
@@ -192,7 +195,7 @@ describe.each(["synchronous", "asynchronous"] as const)("replica processes, %s",
     const failovers = site.named("failover")
     expect(failovers.map(({ instance, parent }) => [instance, parent])).toEqual([[second.replica, ""]])
     expect(failovers[0]?.attributes.get("lockstep.master.before")).toBe(first.replica)
-    // calls that waited for the backup that was killed say so
+    // Calls that waited for the killed backup record it as late.
     const unheld = site.named("replicate").filter(({ attributes }) => attributes.get("error.type") === "late")
     expect(unheld.map(({ attributes }) => attributes.get("lockstep.backup"))).toContain(backup?.replica)
   })

@@ -3,7 +3,7 @@ import { ProcessGroup } from "../groups/processes.ts"
 import { expectEqual, ledgers, Load } from "./load.ts"
 
 describe("a nats-server that is killed", () => {
-  it("loses no acknowledged command and doubles none, over several kills and restarts", async () => {
+  it("loses or duplicates no acknowledged command across several kills and restarts", async () => {
     await using group = await ProcessGroup.start(ledgers())
     await using client = await group.connect()
     const load = new Load(client)

@@ -1,6 +1,6 @@
 import { Command, crdt, multiMaster, ORSet, PNCounter, Query, Replicated } from "lockstep"
 
-/** Everybody may sign it anywhere. */
+/** A guestbook that accepts writes at every site. */
 @Replicated({
   name: "test/Guestbook",
   version: 1,
@@ -8,7 +8,7 @@ import { Command, crdt, multiMaster, ORSet, PNCounter, Query, Replicated } from 
 })
 export class Guestbook {
   readonly names = new ORSet<string>()
-  /** One that signs twice is counted twice. */
+  /** A signature that is applied twice is counted twice. */
   readonly count = new PNCounter()
 
   @Command()
@@ -23,5 +23,5 @@ export class Guestbook {
   }
 }
 
-/** What replicas host. */
+/** The classes that a replica process hosts. */
 export const actors = [Guestbook]

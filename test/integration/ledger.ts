@@ -3,28 +3,31 @@ import { ActorError, Command, erasureCoded, Query, Replicated, stateMachine } fr
 const checkpoints = process.env["CHECKPOINTS"] === "shards" ? erasureCoded({ data: 2, parity: 1 }) : undefined
 const mode = stateMachine({ faults: 1, faultModel: "byzantine", ...(checkpoints && { checkpoints }) })
 
-/** Entries: some 20 bytes each, of a result's megabyte. A fast machine records more than that while a test waits. */
+/**
+ * Entries per page, at about 20 bytes each. A result holds 1 MB, and a fast machine records more than that
+ * during a test.
+ */
 const PAGE = 20_000
 
-/** Remembers what was recorded, in order: an entry that is lost, doubled or moved shows at once. */
+/** Records entries in order, so that a lost, duplicated or reordered entry is easy to detect. */
 @Replicated({ name: "test/Ledger", version: 1, mode })
 export class Ledger {
   ids: Array<string> = []
 
-  /** Returns the place of the entry, from 0. */
+  /** Returns the zero-based index of the entry. */
   @Command()
   record(id: string): number {
     return this.ids.push(id) - 1
   }
 
-  /** The entries from this place on, as many as fit into one result. */
+  /** Returns one page of entries, starting at `from`. */
   @Query()
   entries(from: number): ReadonlyArray<string> {
     return this.ids.slice(from, from + PAGE)
   }
 }
 
-/** The next build: it knows how many entries of a ledger come from the one before. */
+/** Version 2, which also knows how many entries it inherited from version 1. */
 @Replicated({
   name: "test/Ledger",
   version: 2,
@@ -42,7 +45,7 @@ export class NextLedger {
     return this.ids.push(id) - 1
   }
 
-  /** The entries from this place on, as many as fit into one result. */
+  /** Returns one page of entries, starting at `from`. */
   @Query()
   entries(from: number): ReadonlyArray<string> {
     return this.ids.slice(from, from + PAGE)
@@ -54,7 +57,7 @@ export class NextLedger {
   }
 }
 
-/** A build that is wrong from its hundredth entry on, in the way that the environment names. */
+/** A build that misbehaves after 100 entries, in the way that `FAULT` names. */
 @Replicated({ name: "test/Ledger", version: 1, mode })
 class FaultyLedger extends Ledger {
   @Command()
@@ -84,10 +87,10 @@ class FaultyLedger extends Ledger {
   }
 }
 
-/** Once in the life of a process. */
+/** The "flip" fault happens once per process. */
 let flipped = false
 
-/** What a replica of the tests hosts: the correct build of the version in BUILD, unless FAULT names a fault. */
+/** The class that a replica process hosts: the version in `BUILD`, or the faulty build if `FAULT` is set. */
 export const actors = [
   process.env["BUILD"] === "2" ? NextLedger : process.env["FAULT"] === undefined ? Ledger : FaultyLedger,
 ]

@@ -6,7 +6,7 @@ import { HostGroup } from "../groups/hosts.ts"
 
 const NAMES = ["r0", "r1", "r2"]
 
-/** A group in this process each of whose replicas has a line of its own to the server, which can be cut and slowed. */
+/** An in-process group whose replicas each reach the server through a proxy that can be cut or slowed. */
 export class Lines implements AsyncDisposable {
   readonly group: HostGroup
   readonly #proxies: ReadonlyMap<string, TcpProxy>
@@ -18,7 +18,7 @@ export class Lines implements AsyncDisposable {
     this.#rest = rest
   }
 
-  /** Resolves when all are in sync with a primary. */
+  /** Resolves when all replicas are in sync with a primary. */
   static async start(actor: ActorClass): Promise<Lines> {
     await using stack = new AsyncDisposableStack()
     const server = stack.use(await startServer())
@@ -31,7 +31,7 @@ export class Lines implements AsyncDisposable {
     return new Lines(group, proxies, stack.move())
   }
 
-  /** Nothing passes between this replica and all others, and waits. */
+  /** Holds back all traffic to and from this replica. */
   cut(replica: string): void {
     this.slow(replica, { ...OPEN, silent: true })
   }
@@ -40,7 +40,7 @@ export class Lines implements AsyncDisposable {
     for (const direction of ["forth", "back"] as const) this.#proxies.get(replica)?.set(direction, passage)
   }
 
-  /** What waited on the line of this replica is lost, and it connects again. */
+  /** Drops the held traffic, and lets the replica reconnect. */
   mend(replica: string): void {
     this.slow(replica, OPEN)
     this.#proxies.get(replica)?.reset()

@@ -5,12 +5,12 @@ import { expect, vi } from "vitest"
 import type { ProcessGroupOptions } from "../groups/processes.ts"
 import { Ledger } from "./ledger.ts"
 
-// a busy machine takes long to start processes
+// A busy machine is slow to start processes.
 vi.setConfig({ testTimeout: 240_000, hookTimeout: 120_000 })
 
 export type Fault = "value" | "state" | "error" | "flip"
 
-/** What a group of ledgers is started with; the replicas that are named have a fault. */
+/** Options for a group that hosts ledgers. The replicas named in `faults` run a faulty build. */
 export function ledgers(
   faults: Readonly<Record<string, Fault>> = {},
 ): Pick<ProcessGroupOptions, "module" | "each"> {
@@ -20,11 +20,11 @@ export function ledgers(
   }
 }
 
-/** Callers that record entry after entry, each soon after its last one is answered, and remember every answer. */
+/** Callers that record entries one after another, and remember every result. */
 export class Load {
-  /** The ledgers that they write to, and nobody else. */
+  /** The ledgers that only these callers write to. */
   readonly keys: ReadonlyArray<string>
-  /** The place that each entry was said to have. */
+  /** The index that was returned for each entry. */
   readonly answers = new Map<string, number>()
   readonly errors: Array<unknown> = []
   readonly #client: Client
@@ -39,7 +39,7 @@ export class Load {
     this.#callers = Array.from({ length: callers }, (_, i) => this.#call(`${name}-${i % 3}`))
   }
 
-  /** Resolves when this many more entries were answered. */
+  /** Resolves after this many more entries are acknowledged. */
   async progress(answers: number): Promise<void> {
     const goal = this.answers.size + answers
     const deadline = performance.now() + 120_000
@@ -52,7 +52,9 @@ export class Load {
     }
   }
 
-  /** Stops, and checks that no caller was told anything wrong: every answered entry is there, once, at its place. */
+  /**
+   * Stops the callers, and checks that every acknowledged entry exists exactly once, at its returned index.
+   */
   async stopAndCheck(): Promise<void> {
     this.#stopped = true
     await Promise.all(this.#callers)
@@ -72,10 +74,10 @@ export class Load {
       const id = `${key}/${this.#issued++}`
       try {
         this.answers.set(id, await ledger.record(id))
-        await sleep(PAUSE_MS) // what else runs on this machine is to get on, too
+        await sleep(PAUSE_MS) // leaves CPU time for other processes
       } catch (error) {
         this.errors.push(error)
-        await sleep(10) // a test that has failed closes the client, and every call is refused at once
+        await sleep(10) // a failed test closes the client, which then rejects every call at once
         if (this.errors.length > 100) return
       }
     }
@@ -84,10 +86,10 @@ export class Load {
 
 const PAUSE_MS = 5
 
-/** In the life of this process. */
+/** The number of loads created in this process. */
 let loads = 0
 
-/** A ledger that was written to for a while is more than one result may hold. */
+/** Reads page by page, because a long ledger exceeds the result size limit. */
 async function allEntries(ledger: ActorClient<Ledger>): Promise<ReadonlyArray<string>> {
   const entries: Array<string> = []
   for (;;) {
@@ -97,7 +99,7 @@ async function allEntries(ledger: ActorClient<Ledger>): Promise<ReadonlyArray<st
   }
 }
 
-/** Correct replicas that have executed as much are equal. */
+/** Waits until the replicas report the same position and chain. */
 export async function expectEqual(replicas: ReadonlyArray<ReplicaProcess>): Promise<void> {
   const states = async (): Promise<ReadonlyArray<string>> =>
     (await Promise.all(replicas.map((replica) => replica.status()))).map((status) =>

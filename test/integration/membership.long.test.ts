@@ -7,8 +7,8 @@ import { OnceLedger } from "./once-ledger.ts"
 const once = primaryBackup({ replication: "synchronous" })
 const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
 
-describe("a group with a primary, all of which was killed, and one of which never comes back", () => {
-  it("elects nobody until an operator removes that one, and has everything then", async () => {
+describe("a primary-backup group that was killed, and of which one replica never returns", () => {
+  it("elects no primary until an operator removes that replica, and loses no write", async () => {
     const module = new URL("once-ledger.ts", import.meta.url)
     await using group = await ProcessGroup.start({ module, disks: true })
     const { names, replicas } = group
@@ -18,7 +18,7 @@ describe("a group with a primary, all of which was killed, and one of which neve
     expect(await ledger.record("before")).toBe(0)
     await Promise.all(replicas.map((replica) => replica.kill()))
     await Promise.all(replicas.slice(0, 2).map((replica) => replica.start()))
-    // they have offered themselves by then
+    // Both replicas have declared their candidacy by the time this call fails.
     await using hasty = await group.connect({ limits: { deadlineMs: 4000 } })
     await expect(hasty.actor(OnceLedger, "key").record("too early")).rejects.toBeInstanceOf(NoQuorum)
     await changeMembership({ servers: group.servers, mode: once, voters: names.slice(0, 2) })
@@ -27,8 +27,8 @@ describe("a group with a primary, all of which was killed, and one of which neve
   })
 })
 
-describe("a standby that comes when the log's beginning is truncated", () => {
-  it("fetches a checkpoint, and takes the place of a replica that is gone, under load", async () => {
+describe("a standby that joins after the log was truncated", () => {
+  it("fetches a checkpoint and replaces a dead replica under load", async () => {
     const settings = { createCheckpointEveryBatches: 20, truncateMarginEntries: 50 }
     await using group = await ProcessGroup.start({ ...ledgers(), disks: true, settings })
     const { url: servers } = group.server
@@ -40,7 +40,7 @@ describe("a standby that comes when the log's beginning is truncated", () => {
     await spare.start()
     expect(spare.log.some(({ event }) => event === "installed")).toBe(true)
     await changeMembership({ servers, mode: voted, voters: ["r0", "r1", "r3"] })
-    // nothing is left to spare: the new one's votes are needed
+    // With r1 down too, the new replica's votes are needed.
     await group.replica("r1").kill()
     await load.progress(100)
     await load.stopAndCheck()

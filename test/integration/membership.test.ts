@@ -6,8 +6,8 @@ import { expectEqual, ledgers, Load } from "./load.ts"
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 const soon = { timeout: 60_000 }
 
-describe("a replica that is gone for good", () => {
-  it("is replaced by a standby under load, and has no vote when it comes back", async () => {
+describe("a permanently lost replica", () => {
+  it("is replaced by a standby under load, and has no vote if it returns", async () => {
     await using group = await ProcessGroup.start(ledgers())
     const { url: servers } = group.server
     await using client = await group.connect()
@@ -17,13 +17,13 @@ describe("a replica that is gone for good", () => {
     const ghost = await rejection(changeMembership({ servers, mode, voters: ["r0", "r1", "r9"] }))
     expect(ghost).toMatchObject({ partition: 0, margin: 0, unfit: [{ replica: "r9", applied: undefined }] })
     expect(ghost.message).toMatch(
-      /a replica that gets a vote must be fit.*r9 is not heard of.*Start what is missing/,
+      /a new voter is not ready.*r9 is not responding.*Start the missing replicas/,
     )
     const gone = group.replica("r2")
     await gone.kill()
     const tooFew = await rejection(changeMembership({ servers, mode, voters: ["r1", "r2"] }))
     expect(tooFew).toMatchObject({ margin: -1, unfit: [{ replica: "r2" }] })
-    expect(tooFew.message).toMatch(/1 too few are fit to decide anything: r2 /)
+    expect(tooFew.message).toMatch(/1 short of a healthy quorum: r2 /)
     expect((await group.replica("r0").status())[0]).toMatchObject({ epoch: 1, role: "voter" })
 
     const spare = await group.add("r3", { settings: { standby: "true" } })
@@ -35,7 +35,7 @@ describe("a replica that is gone for good", () => {
     await load.progress(100)
     expect((await spare.status())[0]).toMatchObject({ role: "voter", epoch: 2 })
 
-    // nothing is left to spare: without r1, the new one's votes are needed
+    // With r1 down too, the new replica's votes are needed.
     await group.replica("r1").kill()
     await load.progress(100)
     await group.replica("r1").start()
@@ -52,7 +52,7 @@ describe("a replica that is gone for good", () => {
     const events = spare.log.filter(({ event }) => event === "membership")
     expect(events.at(-1)).toMatchObject({ epoch: 2, role: "voter", voters: ["r0", "r1", "r3"] })
 
-    // a caller who comes now finds the new voters; saying the same again changes nothing
+    // A new client finds the new voters, and repeating the change has no effect.
     await using other = await group.connect()
     expect(other.group.rosters[0]?.voters).toEqual(["r0", "r1", "r3"])
     const again = await changeMembership({ servers, mode, voters: ["r3", "r1", "r0"] })
@@ -66,5 +66,5 @@ async function rejection(changing: Promise<unknown>): Promise<MarginTooSmall> {
     (cause: unknown) => cause,
   )
   if (error instanceof MarginTooSmall) return error
-  throw new Error(`it was not refused: ${String(error)}`)
+  throw new Error(`Expected MarginTooSmall, got ${String(error)}`)
 }

@@ -24,7 +24,7 @@ class Door {
 const soon = { timeout: 30_000 }
 const { named } = inMemory()
 
-it("shows the lag of sites that are cut off, and then the repair and what the merge dropped", async () => {
+it("metrics and spans show the lag of partitioned sites, then the repair and the write that the merge dropped", async () => {
   await using meters = new Meters()
   await using sites = await developSites([Door])
   await using here = await connect({ servers: sites.servers[0] ?? "" })
@@ -33,7 +33,7 @@ it("shows the lag of sites that are cut off, and then the repair and what the me
   await Promise.all(doors.map((door) => door.look()))
   sites.cut()
   for (const [site, door] of doors.entries()) {
-    await door.look() // finds the replica of its site
+    await door.look() // makes the client pick its site's replica
     await door.paint(`colour ${site}`)
   }
   expect(await values(meters, METRICS.peerMissing)).toMatchObject({ "r0 r1": 1, "r1 r0": 1, "r2 r0": 0 })

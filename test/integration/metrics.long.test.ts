@@ -17,8 +17,8 @@ const soon = { timeout: 60_000 }
 const names = async (meters: Meters) => new Set((await meters.collect()).map(({ name }) => name))
 const all = Object.values(METRICS)
 
-describe("metrics of replicas that vote", () => {
-  it("measure seconds, from the turn of the call", async () => {
+describe("state machine metrics", () => {
+  it("measure a call's duration in seconds, from the event loop turn of the call", async () => {
     await using run = await measured(voted)
     const startMs = performance.now()
     await run.wallet.deposit(1n)
@@ -29,7 +29,7 @@ describe("metrics of replicas that vote", () => {
     expect(sumOf(point)).toBeLessThanOrEqual(tookMs / 1000)
   })
 
-  it("measure the vote, and the log's acknowledgement, once for each batch", async () => {
+  it("measure the vote and the log's acknowledgement once per batch", async () => {
     await using run = await measured(voted)
     const startMs = performance.now()
     await Promise.all(Array.from({ length: 100 }, () => run.wallet.deposit(1n)))
@@ -45,7 +45,7 @@ describe("metrics of replicas that vote", () => {
     }
   })
 
-  it("say how many commands wait, and how many batches are not sent for that", async () => {
+  it("report the number of waiting commands and of unsent batches", async () => {
     await using run = await measured(voted)
     await using client = await run.group.connect({ limits: { windowMax: 1 } })
     const wallet = client.actor(run.actor, "w")
@@ -55,7 +55,7 @@ describe("metrics of replicas that vote", () => {
     const calls = Array.from({ length: 5 }, () => wallet.deposit(1n))
     await expect.poll(() => client.counts.batches).toBe(2)
     calls.push(wallet.deposit(1n), wallet.deposit(1n))
-    // those of one turn are handed over at its end
+    // Calls are submitted at the end of their event loop turn.
     await expect.poll(() => values(run.meters, METRICS.waiting)).toEqual({ "": 7 })
     expect(await values(run.meters, METRICS.unsent)).toEqual({ "": 1 })
     await run.group.startAll()
@@ -64,7 +64,7 @@ describe("metrics of replicas that vote", () => {
     expect(await values(run.meters, METRICS.unsent)).toEqual({ "": 0 })
   })
 
-  it("say how many more replicas may fail, as soon as one owes a vote for a second", async () => {
+  it("report a lower fault margin once a replica's vote is a second overdue", async () => {
     await using run = await measured(voted)
     expect(await values(run.meters, METRICS.margin)).toEqual({})
     const margin = async () => {
@@ -78,11 +78,11 @@ describe("metrics of replicas that vote", () => {
     await expect.poll(margin, soon).toBe(1)
   })
 
-  it("are those of the table, with the attributes that it says, and the key of no actor", async () => {
+  it("match the documented names and attributes, and contain no actor key", async () => {
     await using run = await measured(voted, AggregationTemporality.CUMULATIVE, 1)
     await run.wallet.deposit(1n)
     const points = await run.meters.collect()
-    // of a primary, and of replicas that all take writes
+    // Metrics of the other modes.
     const ofOthers = (name: string): boolean => /^lockstep\.(reign|peer|quorum)\./.test(name)
     await expect
       .poll(() => names(run.meters), soon)
@@ -98,9 +98,9 @@ describe("metrics of replicas that vote", () => {
     expect(JSON.stringify(points)).not.toContain("the key of an actor")
   })
 
-  it("leave nothing behind: not of a client that is closed, nor of a host that is drained", async () => {
-    // otherwise this SDK repeats what was observed last (open-telemetry/opentelemetry-js#2997)
-    // a replica with a disk takes a last checkpoint when it ends, and measures that
+  it("stop for a closed client and for a drained host", async () => {
+    // Delta temporality, or the SDK repeats the last observation (open-telemetry/opentelemetry-js#2997). No
+    // disks, or a stopping replica takes a last checkpoint and measures it.
     await using run = await measured(voted, AggregationTemporality.DELTA, 1000, false)
     await run.wallet.deposit(1n)
     expect(Object.keys(await values(run.meters, METRICS.applied))).toEqual(["r0", "r1", "r2"])
@@ -112,7 +112,7 @@ describe("metrics of replicas that vote", () => {
     expect(await run.meters.collect()).toEqual([])
   })
 
-  it("tell the clients of a process as one, and forget nothing of those that were closed before", async () => {
+  it("sum all clients of a process, including closed ones", async () => {
     await using run = await measured(voted)
     await run.wallet.deposit(1n)
     const other = await run.group.connect()
@@ -125,7 +125,7 @@ describe("metrics of replicas that vote", () => {
     expect(await values(run.meters, METRICS.commands)).toEqual({ "": 4 })
   })
 
-  it("name the error of a call that nobody answers", async () => {
+  it("record the error type of a call that gets no reply", async () => {
     await using run = await measured(voted)
     await using hasty = await run.group.connect({ limits: { deadlineMs: 2000 } })
     const wallet = hasty.actor(run.actor, "w")
@@ -138,7 +138,7 @@ describe("metrics of replicas that vote", () => {
     expect(sumOf(failed)).toBeGreaterThanOrEqual(2)
   })
 
-  it("tell only so many errors apart: an actor may make their codes up as it goes", async () => {
+  it("limit the number of distinct error codes, which actors can generate freely", async () => {
     await using meters = new Meters()
     await using group = await HostGroup.start([counting(1)])
     await using client = await group.connect()
@@ -150,7 +150,7 @@ describe("metrics of replicas that vote", () => {
     expect(calls).toMatchObject({ [`${refused} Code63`]: 1, [`${refused} _OTHER`]: 6 })
   })
 
-  it("name the replica that is wrong, and what became of it", async () => {
+  it("identify a faulty replica, its rejoin and its halt", async () => {
     await using meters = new Meters()
     await using group = await HostGroup.start([counting(1)], {
       create: { checkpointEveryBatches: 4 },
@@ -170,7 +170,7 @@ describe("metrics of replicas that vote", () => {
     expect([r0, r1 > 0, r2]).toEqual([0, true, 0])
     expect(await values(meters, METRICS.margin)).toEqual({ "": 0 })
     expect(await values(meters, METRICS.events)).toMatchObject({ "r1 rejoining": 1, "r0 rejoining": 0 })
-    // it began anew, was wrong again, and gave up
+    // r1 rejoined, diverged again and halted.
     await expect
       .poll(() => values(meters, METRICS.state), soon)
       .toMatchObject({ "r0 following": 1, "r1 following": 0, "r1 halted": 1 })
@@ -178,7 +178,7 @@ describe("metrics of replicas that vote", () => {
 })
 
 describe("replica processes", () => {
-  it("export what they measure, each under its name, and need export no spans for it", async () => {
+  it("export their metrics under their own names, without having to export spans", async () => {
     await using receiver = await Receiver.start()
     const telemetry = {
       OTEL_EXPORTER_OTLP_METRICS_ENDPOINT: `${receiver.url}/v1/metrics`,
@@ -191,12 +191,12 @@ describe("replica processes", () => {
     await using group = await ProcessGroup.start({ ...ledgers(), env: telemetry })
     await using client = await group.connect()
     await client.actor(Ledger, "key").record("entry")
-    // these have no disk, and keep no checkpoints
+    // These replicas have no disk, so they write no checkpoints.
     const replicaHosts = all
       .map(({ name }) => name)
       .filter((name) => /^(rpc\.server|lockstep\.replica)\./.test(name))
       .filter((name) => !/checkpoint\.(duration|written|size|age)$/.test(name))
-    // what servers say of the log comes later, and from whoever has asked them by then
+    // Log metrics arrive later, and only from replicas that have polled the servers by then.
     const told = (replica: string) =>
       new Set([...(receiver.metrics.get(replica) ?? [])].filter((name) => !name.startsWith("lockstep.log.")))
     for (const replica of ["r0", "r1", "r2"])
@@ -207,11 +207,11 @@ describe("replica processes", () => {
 
 interface Counting {
   add(): number
-  /** Throws an ActorError of this code. */
+  /** Throws an ActorError with this code. */
   refuse(code: string): void
 }
 
-/** Replicas that are given different steps say different things. */
+/** Replicas with different steps return different results. */
 function counting(step: number): ActorClass<Counting> {
   @Replicated({ name: "metrics/Counting", version: 1, mode: voted })
   class Counter implements Counting {

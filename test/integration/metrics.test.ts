@@ -11,15 +11,15 @@ const names = async (meters: Meters) => new Set((await meters.collect()).map(({ 
 const all = Object.values(METRICS)
 const { voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained } = METRICS
 const ofQuorums = all.filter(({ name }) => name.startsWith("lockstep.quorum."))
-/** There is nothing to measure where one replica decides, and the others follow it: no votes, and nobody who wrote something else. */
+/** Metrics that do not apply to primary-backup, which has no votes and no concurrent writers. */
 const ofOthers: ReadonlySet<string> = new Set(
   [voteDuration, appendDuration, margin, peerLag, peerMissing, peerRepaired, peerRetained, ...ofQuorums].map(
     ({ name }) => name,
   ),
 )
 
-describe("metrics of replicas that vote", () => {
-  it("say how long calls took, what was voted, and how each replica is", async () => {
+describe("state machine metrics", () => {
+  it("report call durations, votes and the state of each replica", async () => {
     await using run = await measured(stateMachine({ faults: 1, faultModel: "byzantine" }))
     for (let i = 0; i < 3; i++) await run.wallet.deposit(5n)
     await expect(run.wallet.withdraw(100n)).rejects.toThrow(ActorError)
@@ -44,8 +44,8 @@ describe("metrics of replicas that vote", () => {
   })
 })
 
-describe("metrics of replicas with a primary", () => {
-  it("say who is the primary, and how far the others are", async () => {
+describe("primary-backup metrics", () => {
+  it("report the primary and the lag of its backups", async () => {
     await using run = await measured(
       primaryBackup({ replication: "synchronous" }),
       AggregationTemporality.CUMULATIVE,

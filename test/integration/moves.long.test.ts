@@ -9,7 +9,7 @@ import { Turnstile } from "./turnstile.ts"
 const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`)
 const ONCE = KEYS.map(() => 1)
 
-/** r0, r1 and r2 vote, and each turnstile was passed once. */
+/** Starts a group with the voters r0, r1 and r2, and passes each turnstile once. */
 async function start(standbys: ReadonlyArray<string>, partitions = 1): Promise<HostGroup> {
   const group = await HostGroup.start([Turnstile], { create: { partitions } })
   await group.startAll(standbys)
@@ -32,15 +32,15 @@ async function counts(group: HostGroup, servers = group.server.url): Promise<Rea
   return await Promise.all(KEYS.map((key) => client.actor(Turnstile, key).count()))
 }
 
-describe("a roster with which actors move", { timeout: 120_000 }, () => {
-  it("may replace all voters, who can be stopped at once", async () => {
+describe("a roster change that rebalances actors", { timeout: 120_000 }, () => {
+  it("can replace all voters, which can then be stopped immediately", async () => {
     await using group = await start(["a", "b", "c"], 2)
     const roster = { epoch: 2, voters: ["a", "b", "c"], standbys: [], previous: group.names }
     expect((await change(group, "a b c")).rosters).toEqual([roster, roster])
     await Promise.all(group.names.map((name) => group.stop(name)))
     expect(await counts(group)).toEqual(ONCE)
 
-    // each remembers the roster, and begins with it while the log is away
+    // Each replica caches the roster, and starts with it while the log is unavailable.
     const rostersOf = (name: string) =>
       new CachedGroup(group.dataDir(name), { group: GroupName("main"), replica: ReplicaId(name) }).read()
         ?.rosters
@@ -53,16 +53,18 @@ describe("a roster with which actors move", { timeout: 120_000 }, () => {
     await group.stopAll()
   })
 
-  it("replaces a voter that is gone", async () => {
+  it("replaces a dead voter", async () => {
     await using group = await start(["a"])
     await group.stop("r0")
     await change(group, "r1 r2 a")
     expect(group.host("a").status[0]?.actors).toBe(KEYS.length)
   })
 
-  it("is refused with too few voters, too many silent ones, or a new one that is not there", async () => {
+  it("is rejected with too few voters, too many unreachable voters, or an absent new voter", async () => {
     await using group = await start([])
-    await expect(change(group, "r0 r1")).rejects.toThrow("2 voters are too few where each actor lives on 3")
+    await expect(change(group, "r0 r1")).rejects.toThrow(
+      "At least 3 voters are required, because each actor is stored on 3 replicas; got 2",
+    )
     await Promise.all([group.stop("r0"), group.stop("r1")])
     const refused = change(group, "r0 r1 r2 a")
     await expect(refused).rejects.toThrow(MoveRefused)
@@ -70,7 +72,7 @@ describe("a roster with which actors move", { timeout: 120_000 }, () => {
     expect(group.host("r2").status[0]?.roster.epoch).toBe(1)
   })
 
-  it("may leave out a dead voter where every write needs all owners", async () => {
+  it("can remove a dead voter even if every write needs all owners", async () => {
     const mode = leaderless({ n: 3, r: 1, w: 3, conflicts: crdt() })
     @Replicated({ name: "test/Everywhere", version: 1, mode })
     class Everywhere {
@@ -86,10 +88,11 @@ describe("a roster with which actors move", { timeout: 120_000 }, () => {
       voters: ["r0", "r1", "a"],
       deadlineMs: 1,
     })
-    await expect(changed).rejects.toThrow("the membership was changed") // the dead one is waited for, for a minute
+    // the change would wait a minute for the dead voter
+    await expect(changed).rejects.toThrow("Membership was changed")
   })
 
-  it("is completed where an operator left it, and no other follows before that", async () => {
+  it("is resumed after an interruption, and blocks other changes until it is complete", async () => {
     await using group = await start(["a", "b", "c"])
     await Promise.all([group.stop("r0"), group.stop("r1")])
     const operator = await openConnection({ servers: group.server.url, name: "operator" })
@@ -97,7 +100,7 @@ describe("a roster with which actors move", { timeout: 120_000 }, () => {
     await appendRoster(operator, { group: GroupName("main"), partition: Partition(0) }, roster)
     await operator.close()
     await expect(change(group, "a b c r2")).rejects.toThrow(
-      /left as it was.*a is fetching its actors of epoch 2/,
+      /Membership was not changed.*a is still fetching its actors for roster epoch 2/,
     )
     await expect(change(group, "a b c", 1000)).rejects.toMatchObject({ _tag: "MoveUnfinished" })
     await group.start("r0")
@@ -105,7 +108,7 @@ describe("a roster with which actors move", { timeout: 120_000 }, () => {
     expect(await counts(group)).toEqual(ONCE)
   })
 
-  it("is changed by one of two operators who want different ones", async () => {
+  it("succeeds for only one of two concurrent, conflicting requests", async () => {
     await using group = await start(["a", "b"])
     const both = await Promise.allSettled([change(group, "r0 r1 a"), change(group, "r0 r1 b")])
     expect(both.map(({ status }) => status).toSorted()).toEqual(["fulfilled", "rejected"])

@@ -13,7 +13,7 @@ class Shop {
     return ++this.sold
   }
 
-  /** Asks somebody who never answers. */
+  /** Awaits an external service that never responds. */
   @Command()
   async charge(): Promise<number> {
     await new Promise(() => undefined)
@@ -21,7 +21,7 @@ class Shop {
   }
 }
 
-it("a call that somebody outside never answers holds up no other actor, in whichever turn it was made", async () => {
+it("a command that awaits forever blocks no other actor, even one called in the same turn", async () => {
   await using group = await develop([Shop])
   await using client = await connect({ servers: group.servers, limits: { windowMax: 8, deadlineMs: 3000 } })
   const shop = (key: string) => client.actor(Shop, key)

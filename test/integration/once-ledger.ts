@@ -3,12 +3,12 @@ import { setTimeout as sleep } from "node:timers/promises"
 
 const replication = process.env["REPLICATION"] === "asynchronous" ? "asynchronous" : "synchronous"
 
-/** Remembers what was recorded, in order; one replica executes it, and takes its time. */
+/** A primary-backup ledger that records entries in order, with an asynchronous command. */
 @Replicated({ name: "test/OnceLedger", version: 1, mode: primaryBackup({ replication }) })
 export class OnceLedger {
   ids: Array<string> = []
 
-  /** Returns the place of the entry, from 0. */
+  /** Returns the zero-based index of the entry. */
   @Command()
   async record(id: string): Promise<number> {
     await sleep(1)

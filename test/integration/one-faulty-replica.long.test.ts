@@ -6,7 +6,7 @@ const faults: ReadonlyArray<readonly [replica: string, fault: Fault]> = [
   ["r1", "state"],
   ["r2", "error"],
 ]
-it.each(faults)("%s is wrong in its %s from some entry on, and is named", async (name, fault) => {
+it.each(faults)("identifies %s when its %s becomes wrong", async (name, fault) => {
   await using group = await ProcessGroup.start(ledgers({ [name]: fault }))
   await using client = await group.connect()
   const load = new Load(client)

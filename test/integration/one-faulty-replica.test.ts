@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { expectEqual, ledgers, Load } from "./load.ts"
 
-describe("with one faulty replica of three, no caller notices", () => {
+describe("one faulty replica of three is masked", () => {
   let group: ProcessGroup
   let client: Client
   beforeAll(async () => {
@@ -16,7 +16,7 @@ describe("with one faulty replica of three, no caller notices", () => {
     await group[Symbol.asyncDispose]()
   })
 
-  it("each is killed with SIGKILL, one after the other, and comes back by replay", async () => {
+  it("when each is killed with SIGKILL in turn, and recovers by replay", async () => {
     const load = new Load(client)
     for (const replica of group.replicas) {
       await load.progress(100)
@@ -30,7 +30,7 @@ describe("with one faulty replica of three, no caller notices", () => {
     expect(client.counts.dissents.size).toBe(0)
   })
 
-  it("each is paused with SIGSTOP, one after the other, and catches up", async () => {
+  it("when each is paused with SIGSTOP in turn, and catches up", async () => {
     const load = new Load(client)
     for (const replica of group.replicas) {
       await load.progress(100)
@@ -45,7 +45,7 @@ describe("with one faulty replica of three, no caller notices", () => {
     expect(client.counts.dissents.size).toBe(0)
   })
 
-  it("one answers wrongly from some entry on, and is named", async () => {
+  it("and identified when it starts to return wrong results", async () => {
     const faulty = await group.add("r0", { env: { FAULT: "value" } })
     await faulty.start()
     const load = new Load(client)

@@ -16,11 +16,11 @@ import { wrongIn } from "../telemetry/tree.ts"
 
 const soon = { timeout: 60_000 }
 
-/** Calls that are traced: each has a trace of its own, and is asked for again until there is an answer. */
+/** Makes traced calls. Each has its own trace, and is retried until it succeeds. */
 class Traced {
-  /** Ids of spans that others made. */
+  /** Ids of parent spans that belong to other services. */
   readonly outside = new Set<string>()
-  /** How often a call was retried, by the id of its trace. */
+  /** The number of retries, by trace id. */
   readonly retries = new Map<string, number>()
   answered = 0
   #count = 0
@@ -43,7 +43,7 @@ class Traced {
     await expect.poll(() => this.answered, soon).toBeGreaterThanOrEqual(goal)
   }
 
-  /** What was not executed is called anew; what may have been is asked for. */
+  /** Returns the next attempt: a new call if the last had no effect, a retry if its outcome is unknown. */
   #after(
     error: unknown,
     { client, made, above }: { client: Client; made: () => Promise<unknown>; above: Context },
@@ -59,7 +59,7 @@ class Traced {
     return trace.setSpan(ROOT_CONTEXT, trace.getTracer("test").startSpan("a request"))
   }
 
-  /** Below a span of somebody who exports to somebody else. */
+  /** Returns a context whose parent span belongs to a service that exports elsewhere. */
   #elsewhere(): Context {
     const spanId = randomBytes(8).toString("hex")
     this.outside.add(spanId)
@@ -77,7 +77,7 @@ function isUndecided(error: unknown): error is NoQuorum | OutcomeUnknown | Diver
   return error instanceof NoQuorum || error instanceof OutcomeUnknown || error instanceof Diverged
 }
 
-/** What this process tells is exported as a replica's is. */
+/** Exports this process's spans over OTLP, as a replica does. */
 function tracing(url: string): TracerProvider {
   const exporter = new OTLPTraceExporter({ url: `${url}/v1/traces` })
   const provider = new TracerProvider({
@@ -94,22 +94,22 @@ afterEach(() => {
   context.disable()
 })
 
-/** How replicas export; the one that is not named does as is the default. */
+/** Exporter settings by replica. r1 uses the defaults. */
 const DIALECTS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   r0: { OTEL_EXPORTER_OTLP_PROTOCOL: "http/json" },
   r2: { OTEL_EXPORTER_OTLP_COMPRESSION: "gzip" },
 }
 
 /**
- * Replicas that may crash make the same tree as those that may lie. Multi-master callers may have to wait for
- * their killed replica, and this test needs them to go on.
+ * Leaves out two settings. The crash fault model produces the same trace as the Byzantine one. Multi-master
+ * callers may have to wait for their killed replica, and this test needs them to continue.
  */
 const SETTINGS = Object.entries(MODES).filter(
   ([name]) => !["state machine, replicas may crash", "multi-master"].includes(name),
 )
 
 describe.each(SETTINGS)("%s", (name, mode) => {
-  it("is told of in one tree for each call, and nothing twice, while replicas are killed and replay, and calls are retried", async () => {
+  it("produces one trace per call, without duplicate spans, across kills, replays and retries", async () => {
     await using receiver = await Receiver.start()
     const lives = new Lives(["r0", "r1", "r2"])
     await using group = await ProcessGroup.start({
@@ -142,24 +142,24 @@ describe.each(SETTINGS)("%s", (name, mode) => {
     })
     await traced.progress(60)
 
-    // the primary first, where there is one; the last one can say good-bye
+    // The primary goes first, if there is one. The last replica is stopped gracefully.
     const victims = group.replicas.toSorted((a, b) => Number(b === primary) - Number(a === primary))
     for (const [index, victim] of victims.entries()) {
       await (index === 2 ? victim.stop() : lives.kill(victim))
       await traced.progress(30)
       await lives.begin(victim)
-      await Promise.all(open) // a call to quorums that meets two faults may stay unknown for good
+      await Promise.all(open) // a leaderless call that meets two faults may stay unknown forever
       if (hasPrimary) await group.inSync()
     }
-    // a caller that has not heard of replicas lately may send nothing, and then has nothing to retry
+    // A client without recent contact to replicas may send nothing, and then has nothing to retry.
     await traced.call(hasty, () => hasty.actor(actor, "late").deposit(1n))
-    // nobody answers in time, and then everybody does
+    // No replica replies in time, and then all of them do.
     for (const replica of group.replicas) replica.pause()
     const late = traced.call(hasty, () => hasty.actor(actor, "late").deposit(1n))
     await expect.poll(() => traced.retries.size, soon).toBeGreaterThan(0)
     for (const replica of group.replicas) replica.resume()
     await late
-    // the log's server forgets nothing but what it has not answered yet
+    // A restarted server loses only unacknowledged writes.
     await group.server.restart()
     await traced.progress(30)
     stop.abort()

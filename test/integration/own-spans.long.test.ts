@@ -39,7 +39,7 @@ const measured = new InMemoryMetricExporter(AggregationTemporality.CUMULATIVE)
 const reader = new PeriodicExportingMetricReader({ exporter: measured, exportIntervalMillis: 600_000 })
 const meters = new MeterProvider({ readers: [reader] })
 const logger = new LoggerProvider({ processors: [new SimpleLogRecordProcessor({ exporter: records })] })
-/** Fails at every span of this name. */
+/** The span processor throws for every span with this name. */
 let fragile = ""
 const failing: SpanProcessor = {
   onStart: ({ name }) => {
@@ -54,7 +54,7 @@ const manage = () => context.setGlobalContextManager(new AsyncLocalStorageContex
 
 const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
 const once = primaryBackup({ replication: "synchronous" })
-/** Its module has a tracer, a logger and an instrument of its own as soon as it is imported. */
+/** Imported late, because the module gets its tracer, logger and counter on import. */
 let auditedIn: (typeof import("./audited.ts"))["auditedIn"]
 
 beforeAll(async () => {
@@ -79,7 +79,7 @@ afterAll(async () => {
 
 const spans = (): ReadonlyArray<ReadableSpan> => exporter.getFinishedSpans()
 const named = (name: string) => spans().filter((span) => span.name === name)
-/** By the names of the spans: how many of those that are first hang below one of those that are second. */
+/** Counts the spans called `name` whose parent is called `above`. */
 const below = (name: string, above: string): number => {
   const ids = new Set(named(above).map((span) => span.spanContext().spanId))
   return named(name).filter(({ parentSpanContext }) => ids.has(parentSpanContext?.spanId ?? "")).length
@@ -99,19 +99,19 @@ const inTrace = <Result>(traceFlags: TraceFlags, run: () => Result): Result => {
   return context.with(propagation.setBaggage(active, baggage), run)
 }
 
-/** All its commands run twice: that is how a group develops. */
+/** Starts a development group, which runs every command twice. */
 async function begun(mode: ReplicationMode) {
   const stack = new AsyncDisposableStack()
   const actor = auditedIn(mode)
   const group = stack.use(await develop([actor]))
   const client: Client = stack.use(await connect({ servers: group.servers, baggage: ["tenant"] }))
   const audited = client.actor(actor, "a")
-  exporter.reset() // a class is defined by constructing one
+  exporter.reset() // defining a class constructs an instance, which makes a span
   return { audited, [Symbol.asyncDispose]: () => stack.disposeAsync() }
 }
 
-describe("a command that tells OpenTelemetry what it does", () => {
-  it("has its spans below what its replica says of it, once on each, with the caller's baggage and tracestate", async () => {
+describe("an instrumented state machine command", () => {
+  it("exports its spans once per replica, under the apply span, with the caller's baggage and tracestate", async () => {
     await using run = await begun(voted)
     const before = await recorded()
     expect(await inTrace(TraceFlags.SAMPLED, () => run.audited.record("one"))).toBe(0)
@@ -136,7 +136,7 @@ describe("a command that tells OpenTelemetry what it does", () => {
     await expect.poll(() => below("read", "apply test/Audited/all"), { timeout: 60_000 }).toBe(3)
   })
 
-  it("makes no spans where its caller does not trace it; what it counts is counted", async () => {
+  it("exports no spans if the call is not sampled, but still records metrics and logs", async () => {
     await using run = await begun(voted)
     const before = await recorded()
     await inTrace(TraceFlags.NONE, () => run.audited.record("one"))
@@ -145,7 +145,7 @@ describe("a command that tells OpenTelemetry what it does", () => {
     expect(records.getFinishedLogRecords()).toHaveLength(3)
   })
 
-  it("leaves the span alone in which its replica was started", async () => {
+  it("does not modify the span in which its replica was started", async () => {
     const startup = provider.getTracer("test").startSpan("startup")
     await using run = await context.with(trace.setSpan(ROOT_CONTEXT, startup), () => begun(voted))
     expect(await inTrace(TraceFlags.NONE, () => run.audited.record("one"))).toBe(0)
@@ -158,7 +158,7 @@ describe("a command that tells OpenTelemetry what it does", () => {
     expect(contexts).toEqual([undefined, undefined, undefined])
   })
 
-  it("has its spans where they belong also where no context manager is registered", async () => {
+  it("gets the right parent spans without a context manager", async () => {
     context.disable()
     await using run = await begun(voted)
     expect(await run.audited.record("one")).toBe(0)
@@ -167,12 +167,12 @@ describe("a command that tells OpenTelemetry what it does", () => {
     expect([below("inner", "audit"), below("detached", "audit")]).toEqual([3, 3])
   })
 
-  it("is guarded within its own spans, as everywhere", async () => {
+  it("stays under the determinism guard inside its own spans", async () => {
     await using run = await begun(voted)
     await expect(run.audited.clock()).rejects.toMatchObject({ _tag: "ActorError", code: "Nondeterminism" })
   })
 
-  it("is found out where it decides by its spans, before anybody disagrees", async () => {
+  it("fails as nondeterministic if its result depends on a span id, before any replica dissents", async () => {
     await using run = await begun(voted)
     await expect(run.audited.decide("x")).rejects.toMatchObject({
       _tag: "ActorError",
@@ -180,14 +180,14 @@ describe("a command that tells OpenTelemetry what it does", () => {
     })
   })
 
-  it("does not fail where what is registered does", async () => {
+  it("succeeds even if a span processor throws", async () => {
     await using run = await begun(voted)
     fragile = "audit"
     expect(await run.audited.record("one")).toBe(0)
     expect(await run.audited.all()).toEqual(["one"])
   })
 
-  it("tells nothing again where a replica executes the log once more", async () => {
+  it("exports no spans when a replica replays the log", async () => {
     const actor = auditedIn(voted)
     await using group = await HostGroup.start([actor], { disks: false })
     await using client = await group.connect()
@@ -201,8 +201,8 @@ describe("a command that tells OpenTelemetry what it does", () => {
   })
 })
 
-describe("a command that one replica executes, and that tells OpenTelemetry what it does", () => {
-  it("has its spans below what the primary says of it, with the caller's baggage and tracestate", async () => {
+describe("an instrumented primary-backup command", () => {
+  it("exports its spans under the primary's apply span, with the caller's baggage and tracestate", async () => {
     await using run = await begun(once)
     await inTrace(TraceFlags.SAMPLED, () => run.audited.record("one"))
     expect(below("audit", "apply test/Audited/record")).toBe(1)
@@ -211,7 +211,7 @@ describe("a command that one replica executes, and that tells OpenTelemetry what
     expect(named("construct")).toEqual([])
   })
 
-  it("makes no spans where its caller does not trace it", async () => {
+  it("exports no spans if the call is not sampled", async () => {
     await using run = await begun(once)
     await inTrace(TraceFlags.NONE, () => run.audited.record("one"))
     await inTrace(TraceFlags.NONE, () => run.audited.all())
@@ -220,7 +220,7 @@ describe("a command that one replica executes, and that tells OpenTelemetry what
 })
 
 describe("replica processes", () => {
-  it("export what their actors tell, below what the caller sent; one that exports nothing agrees with them", async () => {
+  it("export their actors' spans in the caller's trace, and agree with a replica that exports nothing", async () => {
     await using receiver = await Receiver.start()
     const telemetry = {
       OTEL_EXPORTER_OTLP_ENDPOINT: receiver.url,

@@ -26,7 +26,7 @@ interface Diary {
   all(): ReadonlyArray<{ readonly id: string; readonly atMs: number }>
 }
 
-/** Remembers what was noted, and when, by the primary's own clock. */
+/** Records notes with timestamps from the primary's clock. */
 function diary(mode: ReturnType<typeof primaryBackup>): ActorClass<Diary> {
   @Replicated({ name: "test/Diary", version: 1, mode })
   class Noted implements Diary {
@@ -67,7 +67,7 @@ describe.each(Object.entries(MODES))("%s replication", (setting, mode) => {
     await group[Symbol.asyncDispose]()
   })
 
-  it("answers, and what a command read of the clock is the same for everybody", async () => {
+  it("serves calls, and replicates the time that a command read from the clock", async () => {
     const notes = client.actor(actor, "clock")
     const begunMs = Date.now()
     const told = await Promise.all(Array.from({ length: 50 }, (_, i) => notes.note(`note ${i}`)))
@@ -75,7 +75,7 @@ describe.each(Object.entries(MODES))("%s replication", (setting, mode) => {
     for (const { atMs } of told) expect(atMs).toBeGreaterThanOrEqual(begunMs)
     const all = await notes.all()
     expect(told.map(({ place, atMs }) => all[place]?.atMs === atMs)).not.toContain(false)
-    // an order that every replica comes to, also those that did not execute
+    // The backups reach the same state without executing the commands.
     await expect.poll(digests, soon).toBe(1)
   })
 
@@ -89,14 +89,14 @@ describe.each(Object.entries(MODES))("%s replication", (setting, mode) => {
     })
   })
 
-  it("lets go of a primary that an operator removes, under load, and a standby takes its place: no call fails", async () => {
+  it("replaces a removed primary with a standby under load, and no call fails", async () => {
     const first = await group.inSync()
     await group.startAll(["r3"])
     const voters = [...group.names, "r3"].filter((replica) => replica !== first)
     await underLoad(client, actor, "let go", async () => {
       const changed = await changeMembership({ servers: server.url, group: setting, mode, voters })
       expect(changed.rosters[0]?.epoch).toBe(2)
-      // who was removed is let go of, and who came is let in
+      // The removed replica leaves the in-sync set, and the new one joins it.
       const inSync = () => {
         const next = group.hosts.find(({ replica }) => replica === group.primary)
         return next?.status[0]?.term?.inSync.toSorted()
@@ -108,7 +108,7 @@ describe.each(Object.entries(MODES))("%s replication", (setting, mode) => {
     await expect.poll(digests, soon).toBe(1)
   })
 
-  it("goes on with another primary when the first is gone, and tells how much may be lost", async () => {
+  it("elects a new primary when the first one stops, and reports the loss window", async () => {
     const notes = client.actor(actor, "lost")
     for (let i = 0; i < 20; i++) await notes.note(`before ${i}`)
     const first = await group.inSync()
@@ -132,7 +132,7 @@ describe.each(Object.entries(MODES))("%s replication", (setting, mode) => {
   }
 })
 
-/** Four callers note one thing after the other, from before until after something is done. At the end all is there, in order, once. */
+/** Runs `something` while four callers write notes. Then checks that every note exists once, in order. */
 async function underLoad(
   client: Client,
   actor: ActorClass<Diary>,
@@ -159,7 +159,7 @@ async function underLoad(
   }
 }
 
-it("leaves out a replica that was started with another setting, and goes on", async () => {
+it("halts a replica that was started with a different setting, and keeps serving", async () => {
   const actor = diary(MODES.synchronous)
   await using group = await HostGroup.start([actor], { server, group: "other-setting" })
   await using client = await group.connect()
@@ -174,13 +174,13 @@ it("leaves out a replica that was started with another setting, and goes on", as
   await expect.poll(() => other.live, soon).toBe(false)
   expect(halts).toEqual([
     expect.stringMatching(
-      /^other-setting: this replica was started with primary-backup, asynchronous, .* one setting$/,
+      /^other-setting: this replica was started with primary-backup, asynchronous, .* the same mode options$/,
     ),
   ])
   expect(await client.actor(actor, "d").note("a")).toMatchObject({ place: 0 })
 })
 
-describe("a group with a primary", () => {
+describe("a primary-backup group", () => {
   const mode = primaryBackup({ replication: "synchronous" })
 
   @Replicated({
@@ -207,7 +207,7 @@ describe("a group with a primary", () => {
     }
   }
 
-  it("is upgraded by starting its replicas anew, one after the other, the primary last", async () => {
+  it("is upgraded by a rolling restart, the primary last", async () => {
     const old = diary(mode)
     await using group = await HostGroup.start([old], { server, group: "upgraded" })
     await using client = await group.connect()
@@ -223,9 +223,9 @@ describe("a group with a primary", () => {
     expect(await next.written()).toEqual(["by the old build", "by the new one"])
   })
 
-  it("needs no entry in the log for that, and says so", async () => {
+  it("rejects upgradeSchema(), and explains that it needs no log entry", async () => {
     await expect(upgradeSchema({ servers: server.url, actors: [NextDiary] })).rejects.toThrow(
-      /^classes of the mode primary-backup are upgraded without an entry in the log: start the replicas with the new build/,
+      /^upgradeSchema\(\) does not apply to primary-backup classes\. Restart the replicas with the new build/,
     )
   })
 })

@@ -4,8 +4,8 @@ import { createGroup } from "lockstep"
 import { describe, expect, it } from "vitest"
 import { beside, run } from "../../services/replica/test/program.ts"
 
-describe("the replica program, where the log is on three servers", () => {
-  it("ends with 0 on SIGTERM while it still waits for its log", async () => {
+describe("the replica program on a three-server cluster", () => {
+  it("exits with 0 on SIGTERM while it is still waiting for its log", async () => {
     await using cluster = await startCluster()
     const [first = ""] = cluster.urls
     const onlooker = await openConnection({ servers: first, name: "onlooker" })
@@ -18,7 +18,7 @@ describe("the replica program, where the log is on three servers", () => {
     expect(await replica.ended).toBe(0)
   })
 
-  it("says that the servers refuse what it says", async () => {
+  it("logs that the servers deny it permission to publish", async () => {
     const configFile = fileURLToPath(new URL("../../infra/nats/production.conf", import.meta.url))
     const env = Object.fromEntries(
       ["R0", "R1", "R2", "CLIENT", "CONTROLLER"].map((user) => [`NATS_PASSWORD_${user}`, "secret"]),
@@ -31,7 +31,7 @@ describe("the replica program, where the log is on three servers", () => {
       replicas: ["r0", "r1"],
       log: { copies: 3, maxBytes: 1024 ** 2, maxEntryBytes: 1024 ** 2 },
     })
-    // the settings of r1 were copied, and its user left in them
+    // As if r1's settings had been copied without changing the user.
     await using replica = run({
       SERVERS: cluster.urls.join(),
       REPLICA: "r0",

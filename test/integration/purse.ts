@@ -1,10 +1,10 @@
 import { type ActorClass, Command, Query, Replicated, stateMachine } from "lockstep"
 
-/** How many replicas the group of this process has to mask. */
+/** `FAULTS` is the number of faulty replicas that the group must mask. */
 const mode = stateMachine({ faults: Number(process.env["FAULTS"] ?? 1), faultModel: "byzantine" })
 const name = "test/Purse"
 
-/** What was deployed first. */
+/** The first build. */
 @Replicated({ name, version: 1, mode })
 export class Purse {
   cents = 0
@@ -20,7 +20,7 @@ export class Purse {
   }
 }
 
-/** The same with other code: it has the same state, and comes to something else. */
+/** A build with the same state and different behaviour. */
 @Replicated({ name, version: 1, mode })
 class DoublingPurse {
   cents = 0
@@ -36,7 +36,7 @@ class DoublingPurse {
   }
 }
 
-/** A new field, and the version was forgotten. */
+/** A build that adds a field without raising the version. */
 @Replicated({ name, version: 1, mode })
 class NotingPurse extends Purse {
   notes: Array<string> = []

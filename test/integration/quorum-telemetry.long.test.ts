@@ -17,7 +17,7 @@ async function total(meters: Meters, metric: MetricDefinition, of = ""): Promise
   return points.map(([, value]) => value).reduce((sum, value) => sum + value)
 }
 
-it("a call's trace says who was asked and who answered, and only a linearizable query writes back", async () => {
+it("a call's trace lists the replicas that were asked and that replied, and only a linearizable query writes back", async () => {
   await using group = await HostGroup.start([Turnstile])
   await using client = await group.connect()
   await group.stop("r2")
@@ -47,7 +47,7 @@ it("a call's trace says who was asked and who answered, and only a linearizable 
   })
 })
 
-it("metrics show the hints for an owner that is away, and how long it took to have them", async () => {
+it("metrics show the hints for an unavailable owner, and the time until it has received them", async () => {
   await using meters = new Meters()
   await using group = await HostGroup.start([Turnstile])
   await using client = await group.connect()
@@ -62,7 +62,7 @@ it("metrics show the hints for an owner that is away, and how long it took to ha
   expect(await total(meters, METRICS.quorumConverged)).toBeGreaterThan(1)
 })
 
-it("a read that finds an owner stale names it, and counts the repair", async () => {
+it("a read that finds a stale owner names it, and counts the repair", async () => {
   await using meters = new Meters()
   await using group = await HostGroup.start([Turnstile])
   await using line = await TcpRelay.start(group.server.url)
@@ -71,12 +71,12 @@ it("a read that finds an owner stale names it, and counts the repair", async () 
   await using client = await group.connect()
   const repaired = () =>
     named("quorum read").flatMap(({ attributes }) => attributes["lockstep.quorum.repaired"])
-  // a hint, or anti-entropy, may be quicker than the read
+  // A hint or anti-entropy may repair the owner before the read does.
   while (!repaired().includes("r2")) {
     await client.actor(Turnstile, "a", { r: 3 }).count()
     line.cut()
     await client.actor(Turnstile, "a").pass()
-    await Promise.all([group.stop("r0"), group.stop("r1")]) // their hints are gone
+    await Promise.all([group.stop("r0"), group.stop("r1")]) // drops their hints
     await group.startAll(["r0", "r1"])
     line.restore()
     await client.actor(Turnstile, "a", { r: 3 }).count()

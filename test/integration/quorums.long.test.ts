@@ -7,7 +7,7 @@ import { Turnstile } from "./turnstile.ts"
 
 const soon = { timeout: 60_000 }
 
-it("five replicas lose nothing, double nothing and fail no call through rolling kills and another roster", async () => {
+it("five replicas lose, duplicate and fail no call during rolling kills and a roster change", async () => {
   const module = new URL("./turnstile.ts", import.meta.url)
   await using group = await ProcessGroup.start({ module, names: ["r0", "r1", "r2", "r3", "r4"], disks: true })
   await using client = await group.connect()
@@ -38,7 +38,7 @@ it("five replicas lose nothing, double nothing and fail no call through rolling 
     .poll(() => total(group, ({ quorums }) => quorums && quorums.hints + quorums.foreign), soon)
     .toBe(0)
   await expect.poll(() => total(group, ({ actors }) => actors), soon).toBe(3 * crowd.acknowledged.size)
-  // a read of all three owners counts each one that differs
+  // A read of all three owners counts each stale one.
   const stale = await total(group, ({ quorums }) => quorums?.stale)
   const counts = await Promise.all(
     [...crowd.acknowledged.keys()].map(
@@ -49,7 +49,7 @@ it("five replicas lose nothing, double nothing and fail no call through rolling 
   expect(await total(group, ({ quorums }) => quorums?.stale)).toBe(stale)
 }, 180_000)
 
-/** Over the replicas that run. */
+/** Sums a figure over the running replicas. */
 async function total(
   group: ProcessGroup,
   count: (status: PartitionStatus) => number | undefined,
@@ -58,7 +58,7 @@ async function total(
   return all.flat().reduce((sum, status) => sum + (count(status) ?? Number.NaN), 0)
 }
 
-/** Callers who share some turnstiles, and pass others once: no later write can mend those. */
+/** Callers that share some turnstiles, and pass others only once, so that no later write can repair those. */
 class Crowd implements AsyncDisposable {
   readonly acknowledged = new Map<string, number>()
   readonly failures: Array<unknown> = []
@@ -70,7 +70,7 @@ class Crowd implements AsyncDisposable {
     this.#callers = Promise.all(this.#rounds.map((_, caller) => this.#call(client, caller)))
   }
 
-  /** Resolves when each caller has been at all shared turnstiles again. */
+  /** Resolves when every caller has passed all shared turnstiles again. */
   async goesOn(): Promise<void> {
     const before = [...this.#rounds]
     await expect
@@ -95,7 +95,7 @@ class Crowd implements AsyncDisposable {
       } catch (error) {
         this.failures.push(error)
       }
-      if (round % 5 === 0) await sleep(50) // a replica that starts needs the cores, too
+      if (round % 5 === 0) await sleep(50) // leaves CPU time for a starting replica
     }
   }
 }

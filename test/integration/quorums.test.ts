@@ -46,7 +46,7 @@ class Everywhere {
 
 afterEach(() => void vi.restoreAllMocks())
 
-it("a query asks as many replicas as its caller says, or else its class", async () => {
+it("a query uses the caller's read quorum, or else that of its class", async () => {
   await using group = await develop([Visits])
   await using client = await connect({ servers: group.servers })
   await client.actor(Visits, "a").add()
@@ -58,30 +58,32 @@ it("a query asks as many replicas as its caller says, or else its class", async 
   await expect(hasty.actor(Visits, "a").read()).rejects.toThrow(NoQuorum)
 }, 30_000)
 
-it("what a mode cannot give is refused, with the reason", async () => {
+it("an option that the mode cannot support is rejected with the reason", async () => {
   const client = createInMemoryClient([Visits])
-  expect(() => client.actor(Visits, "a", { r: 4 })).toThrow(/r is 4, .* lives on 3 replicas/)
-  expect(() => client.actor(Visits, "a", { r: 1, reads: "linearizable" })).toThrow(/at least the 2/)
-  await expect(client.converged()).rejects.toThrow(/cannot be answered for Visits.*\{ r: 3 \}/)
+  expect(() => client.actor(Visits, "a", { r: 4 })).toThrow(/`r` must be .* `n` \(3\), .* but is 4/)
+  expect(() => client.actor(Visits, "a", { r: 1, reads: "linearizable" })).toThrow(
+    /at least the class's read quorum \(2\)/,
+  )
+  await expect(client.converged()).rejects.toThrow(/is not supported for Visits.*\{ r: 3 \}/)
   // @ts-expect-error its quorums do not overlap
   expect(() => createInMemoryClient([Loose]).actor(Loose, "a", { reads: "linearizable" })).toThrow(
-    /needs r \+ w > n/,
+    /need r \+ w > n/,
   )
-  // @ts-expect-error it reads no quorums
+  // @ts-expect-error its mode has no read quorum
   expect(() => createInMemoryClient([Everywhere]).actor(Everywhere, "a", { r: 1 })).toThrow(/no read quorum/)
 })
 
-it("a developer is warned once, and told of mistakes whichever replica coordinates", async () => {
+it("develop() warns once about quorums that may not overlap, and prints errors from any coordinator", async () => {
   const told = vi.spyOn(process.stderr, "write").mockReturnValue(true)
   await using group = await develop([Loose])
-  expect(told.mock.calls).toEqual([[expect.stringMatching(/^Loose: These quorums need not overlap/)]])
+  expect(told.mock.calls).toEqual([[expect.stringMatching(/^Loose: Read and write quorums may not overlap/)]])
   await using client = await connect({ servers: group.servers })
   for (const key of "abcdefgh")
     await expect(client.actor(Loose, key).append("")).rejects.toThrow(/failed: Error/)
   expect(told.mock.calls.filter(([text]) => String(text).includes("nothing to append"))).toHaveLength(8)
 }, 30_000)
 
-it("a group in memory keeps fields that merge", async () => {
+it("an in-memory client supports merged fields", async () => {
   const visits = createInMemoryClient([Visits]).actor(Visits, "a", { r: 1 })
   await Promise.all([visits.add(), visits.add()])
   expect(await visits.read()).toBe(2)

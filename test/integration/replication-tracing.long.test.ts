@@ -26,7 +26,7 @@ async function begun(mode: typeof synchronous) {
   const lines = stack.use(await Lines.start(actor))
   const client = stack.use(await lines.group.connect())
   const wallet = client.actor(actor, "w")
-  await context.with(UNSEEN, () => wallet.deposit(0n)) // opens its session
+  await context.with(UNSEEN, () => wallet.deposit(0n)) // opens the session
   exporter.reset()
   records.reset()
   return { lines, wallet, [Symbol.asyncDispose]: () => stack.disposeAsync() }
@@ -46,8 +46,8 @@ const told = (...events: ReadonlyArray<string>) =>
     .getFinishedLogRecords()
     .filter(({ eventName }) => eventName !== undefined && events.includes(eventName))
 
-describe("a call whose primary waits for its backups", () => {
-  it("is one trace: the call, what was sent, what the primary did, and how each backup got it", async () => {
+describe("a call with synchronous replication", () => {
+  it("produces one trace: call, send, process, apply and one replicate span per backup", async () => {
     await using run = await begun(synchronous)
     await run.wallet.deposit(5n)
     const [call] = named("conformance/Wallet/deposit")
@@ -75,7 +75,7 @@ describe("a call whose primary waits for its backups", () => {
     expect(exporter.getFinishedSpans().at(-1)).toBe(call)
   })
 
-  it("says no more of a query than what it did", async () => {
+  it("has no replicate spans if it is a query", async () => {
     await using run = await begun(synchronous)
     expect(await run.wallet.balance()).toBe(0n)
     expect(exporter.getFinishedSpans().map(({ name }) => name)).toEqual([
@@ -87,8 +87,8 @@ describe("a call whose primary waits for its backups", () => {
   })
 })
 
-describe("a call whose primary waits for nobody", () => {
-  it("is the same trace; it ends before a slow backup has it", async () => {
+describe("a call with asynchronous replication", () => {
+  it("produces the same trace, but ends before a slow backup has the write", async () => {
     await using run = await begun(asynchronous)
     const [near = "", far = ""] = run.lines.group.backups
     run.lines.slow(far, { ...OPEN, delayMs: 60 })
@@ -105,8 +105,8 @@ describe("a call whose primary waits for nobody", () => {
   })
 })
 
-describe("a backup that nobody hears", () => {
-  it("is named when it falls out, in the span that waited for it too, and when it is back", async () => {
+describe("an unreachable backup", () => {
+  it("is reported when it falls out of sync, in the span that waited for it, and when it is back in sync", async () => {
     await using run = await begun(synchronous)
     const [near = "", far = ""] = run.lines.group.backups
     const primary = await run.lines.group.abreast()
@@ -141,13 +141,13 @@ describe("a backup that nobody hears", () => {
         expect.objectContaining({ ...about, "lockstep.in_sync": 3 }),
       ],
     ])
-    // what it missed, and was sent later, is told once
+    // The write that the backup missed and received later has only one span.
     expect(named("replicate")).toHaveLength(2)
   })
 })
 
-describe("a primary whose class may go on without backups", () => {
-  it("says when fewer hold what it acknowledges than the class asks for, and when that is over", async () => {
+describe("a primary that may degrade", () => {
+  it("reports when it acknowledges writes with too few backups, and when replication is restored", async () => {
     await using run = await begun(degrading)
     const { backups } = run.lines.group
     const primary = await run.lines.group.abreast()
@@ -169,11 +169,11 @@ describe("a primary whose class may go on without backups", () => {
   })
 })
 
-describe("a primary that nobody hears", () => {
-  it("is named by the one that takes its place, once; what it waited for is told when it knows", async () => {
+describe("an unreachable primary", () => {
+  it("is reported once by its successor, and ends its pending replicate spans when it learns of the failover", async () => {
     await using run = await begun(synchronous)
     const before = await run.lines.group.abreast()
-    // it executes, and its backups do not get what that came to
+    // The primary executes the command, but its backups do not receive the result.
     for (const backup of run.lines.group.backups) run.lines.slow(backup, { ...OPEN, delayMs: 5000 })
     const undecided = run.wallet.deposit(5n).then(String, String)
     await expect.poll(() => named("process ask.main.0").length, soon).toBe(1)
@@ -202,7 +202,7 @@ describe("a primary that nobody hears", () => {
       "lockstep.epoch": 2,
       "lockstep.loss.window": 0,
     })
-    // at least so long nobody else may be elected: its lease has to end
+    // No other replica can be elected before the old lease ends.
     expect(atMs(span?.duration ?? [0, 0])).toBeGreaterThan(700)
     const [processed] = named("process ask.main.0")
     const deposed = named("replicate").filter(({ attributes }) => attributes["lockstep.replica"] === before)
@@ -216,7 +216,7 @@ describe("a primary that nobody hears", () => {
 })
 
 describe("a primary that hands over", () => {
-  it("is named by the next one, which is no failover; every call is executed once, and told of once", async () => {
+  it("is reported by its successor as a hand-over, and every call is executed and traced once", async () => {
     await using run = await begun(synchronous)
     const before = await run.lines.group.abreast()
     const [next = ""] = run.lines.group.backups
@@ -245,7 +245,7 @@ describe("a primary that hands over", () => {
     expect(executed.toSorted()).toEqual(sent.toSorted())
   })
 
-  it("tells nothing once more where a replica reads of it again", async () => {
+  it("is not reported again when a replica replays the hand-over", async () => {
     await using run = await begun(asynchronous)
     const before = await run.lines.group.abreast()
     const [next = ""] = run.lines.group.backups

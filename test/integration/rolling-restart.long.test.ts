@@ -5,7 +5,7 @@ import { restart, Savers, started } from "./savers.ts"
 
 vi.setConfig({ testTimeout: 600_000 })
 
-it("a group of five gets new code, one replica after the other, and fails no call", async () => {
+it("a group of five gets new code by a rolling restart, and no call fails", async () => {
   const { group, client } = await started(2)
   await using _ = group
   const savers = new Savers(client)
@@ -16,7 +16,7 @@ it("a group of five gets new code, one replica after the other, and fails no cal
   await client.close()
 })
 
-it("a rollback half-way leaves the group with the code that it had, and fails no call", async () => {
+it("a rollback halfway through restores the old code, and no call fails", async () => {
   const { group, client } = await started(1)
   await using _ = group
   const savers = new Savers(client)
@@ -31,12 +31,12 @@ it("a rollback half-way leaves the group with the code that it had, and fails no
   await client.close()
 })
 
-it("another engine is a new build: its replicas follow until enough have it, and none halts", async () => {
+it("a new Node version is a new build: its replicas follow until enough run it, and none halts", async () => {
   const { group, client } = await started(1)
   await using _ = group
   const savers = new Savers(client)
   await savers.raisedBy(1)
-  // what a replica reads of its engine, as another release would say it
+  // Makes the replica report a different Node version.
   const versions = `Object.defineProperty(process, "versions", { value: { ...process.versions, node: "99.0.0" } })`
   const engine = `--import data:text/javascript,${encodeURIComponent(versions)}`
   const again = async (replica: string) => {
@@ -53,7 +53,7 @@ it("another engine is a new build: its replicas follow until enough have it, and
   await client.close()
 })
 
-it("on a developer's machine, replicas that are all killed and come back with other code go on with that", async () => {
+it("in development, replicas that are all killed and restarted with new code run that code", async () => {
   const { group, client } = await started(1)
   await using _ = group
   const purse = client.actor(Purse, "ann")

@@ -4,7 +4,7 @@ import { expect, vi } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { Purse } from "./purse.ts"
 
-/** Callers with a purse each, who put in one cent after the other, and remember what they were told. */
+/** Callers that each deposit one cent at a time into their own purse, and record the returned balances. */
 export class Savers {
   readonly errors: Array<unknown> = []
   readonly told: ReadonlyArray<Array<number>>
@@ -31,13 +31,16 @@ export class Savers {
     }
   }
 
-  /** Resolves when a deposit has raised a balance by so much: the code that does that executes. */
+  /** Resolves when a deposit has raised a balance by `cents`, which shows which build is executing. */
   async raisedBy(cents: number): Promise<void> {
     const isRaised = () => this.told.some((told) => (told.at(-1) ?? 0) - (told.at(-2) ?? 0) === cents)
     await vi.waitFor(() => expect(isRaised()).toBe(true), { timeout: 60_000 })
   }
 
-  /** By how much each deposit raised the balance, as its caller was told: by one, or by two with the next code. */
+  /**
+   * Stops the callers. Returns, per purse, a digit for each deposit: the increase, 1 with the first build and
+   * 2 with the next.
+   */
   async stop(): Promise<ReadonlyArray<string>> {
     this.#stopped = true
     await Promise.all(this.#callers)
@@ -52,7 +55,7 @@ export class Savers {
 
 const names = (count: number) => Array.from({ length: count }, (_, i) => `r${i}`)
 
-/** A group of 2f+1 replica processes. */
+/** Starts a group of 2f+1 replica processes. */
 export async function started(faults: number) {
   const group = await ProcessGroup.start({
     module: new URL("purse.ts", import.meta.url),
@@ -63,7 +66,7 @@ export async function started(faults: number) {
   return { group, client: await group.connect({ limits: { deadlineMs: 10_000 } }) }
 }
 
-/** As a supervisor does it: the next one is ended once the last one is ready. */
+/** Restarts the replicas as a supervisor would: each one after the previous one is ready. */
 export async function restart(
   group: ProcessGroup,
   replicas: ReadonlyArray<string>,

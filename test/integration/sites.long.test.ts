@@ -6,27 +6,35 @@ import { ProcessGroup } from "../groups/processes.ts"
 import { Guestbook } from "./guestbook.ts"
 
 const CUT_MS = 60_000
-/** Who is killed, by site, so long into the cut. Before the first, whoever led JetStream has given up. */
+/**
+ * Which sites' replicas are killed, and when during the partition. JetStream's leader has stepped down before
+ * the first kill.
+ */
 const KILLS = [
   { atMs: 15_000, sites: [0] },
   { atMs: 25_000, sites: [1] },
   { atMs: 35_000, sites: [2] },
   { atMs: 45_000, sites: [0, 1, 2] },
 ]
-/** Of each guest in one book. All sites sign the same books, and none grows with the length of the test. */
+/**
+ * Signatures per guest and book. All sites sign the same books, and no book grows with the length of the
+ * test.
+ */
 const SIGNATURES_PER_BOOK = 20
-/** Between two calls of a guest. One that is in doubt can be retried only until its client has sent 1,024 more. */
+/**
+ * Pause between a guest's calls. A call in doubt can be retried only until its client has sent 1,024 more.
+ */
 const PAUSE_MS = 100
 
-/** A call whose replica was up from its beginning to its answer. */
+/** A call whose replica was up from start to finish. */
 interface Timed {
   readonly startMs: number
   readonly ms: number
-  /** Since its replica started. */
+  /** Whether this is the first call since the replica started. */
   readonly isFirst: boolean
 }
 
-/** Somebody who signs books at one site, again and again. */
+/** A caller that keeps signing books at one site. */
 class Guest {
   readonly signed: Array<{ readonly book: string; readonly name: string }> = []
   readonly timed: Array<Timed> = []
@@ -41,14 +49,17 @@ class Guest {
     this.#client = client
   }
 
-  /** Resolves at the first answer. It does not wait for the last call of an earlier visit, which may be in doubt until the sites are joined. */
+  /**
+   * Resolves at the first result. Does not wait for the last call of an earlier visit, which may be in doubt
+   * until the partition heals.
+   */
   arrive(): Promise<void> {
     this.#visit = new AbortController()
     this.#visits.push(this.#stay(this.#visit.signal))
     return this.served()
   }
 
-  /** Makes one more call, which meets whatever happens to the replica now. */
+  /** Stops after one more call, which races with the kill of the replica. */
   leave(): void {
     this.#visit.abort()
     this.#visits.push(this.#sign())
@@ -82,14 +93,14 @@ class Guest {
       }
   }
 
-  /** Resolves at the next answer. */
+  /** Resolves at the next result. */
   async served(): Promise<void> {
     const before = this.timed.length
     await vi.waitFor(() => expect(this.timed.length).toBeGreaterThan(before), CUT_MS / 2)
   }
 }
 
-it("takes writes at every site for a minute in which none reaches another and replicas die, and loses nothing", async () => {
+it("every site accepts writes during a one-minute partition with replica kills, and no write is lost", async () => {
   await using stack = new AsyncDisposableStack()
   const sites = stack.use(await startSiteCluster())
   const serversOf = (replica: string): string => sites.urls[Number(replica.slice(1))] ?? ""
@@ -110,13 +121,13 @@ it("takes writes at every site for a minute in which none reaches another and re
   const guests = clients.map((client, site) => new Guest(`site${site}`, client))
   const restart = async (site: number): Promise<void> => {
     const [guest, replica] = [guests[site], group.replica(`r${site}`)]
-    await guest?.served() // a call that hangs is not hidden by the kill
+    await guest?.served() // so that the kill cannot hide a hanging call
     guest?.leave()
     await replica.kill()
     await replica.start()
     await guest?.arrive()
   }
-  sites.cut() // on a busy machine, a guest whose replica answers late would begin at another site
+  sites.cut() // on a busy machine, a guest whose replica is slow would otherwise start at another site
   await Promise.all(guests.map((guest) => guest.arrive()))
   sites.join()
   await Promise.all(clients.map((client) => client.converged({ deadlineMs: 60_000 })))
@@ -137,7 +148,7 @@ it("takes writes at every site for a minute in which none reaches another and re
   for (const guest of guests) guest.leave()
   await Promise.all(guests.map((guest) => guest.answered()))
   await Promise.all(clients.map((client) => client.converged({ deadlineMs: 60_000 })))
-  sites.cut() // so each is answered by its own replica
+  sites.cut() // so that each client reads from its own site's replica
   const all = guests.flatMap(({ signed }) => signed)
   for (const [key, signed] of Map.groupBy(all, ({ book }) => book))
     for (const client of clients) {
@@ -147,7 +158,7 @@ it("takes writes at every site for a minute in which none reaches another and re
     }
 }, 300_000)
 
-/** How quick calls are is a matter of the machine: it is told, and not judged. */
+/** Prints the latencies without asserting them, because they depend on the machine. */
 function report(guests: ReadonlyArray<Guest>, cutAtMs: number): void {
   const calls = guests
     .flatMap(({ timed }) => timed)

@@ -8,10 +8,10 @@ import { expectEqual, ledgers } from "./load.ts"
 
 const MIB = 1024 ** 2
 const LOG_BYTES_MAX = 8 * MIB
-/** One command's. */
+/** The argument size of one command. */
 const TEXT_BYTES = 64 * 1024
 
-it("a log takes many times what it has room for, whatever the number of batches from one checkpoint to the next", async () => {
+it("a log accepts several times its capacity, regardless of the checkpoint interval", async () => {
   await using group = await ProcessGroup.start({
     ...ledgers(),
     disks: true,

@@ -1,9 +1,9 @@
 import { Command, primaryBackup, Replicated } from "lockstep"
 
-// a busy machine is not to be taken for a primary that is gone
+// A long lease, so that a busy machine causes no failover.
 const mode = primaryBackup({ replication: "synchronous", timing: { leaseMs: 5000 } })
 
-/** Adds up, at a primary. */
+/** A primary-backup running total. */
 @Replicated({ name: "test/Tab", version: 1, mode })
 export class Tab {
   sum = 0

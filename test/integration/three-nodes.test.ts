@@ -36,9 +36,10 @@ describe("the production configuration on three nodes", () => {
     await expectEqual(group.replicas)
   })
 
-  it("lets callers ask replicas to tell of calls that they disagree on, and each replica answer where it votes", async () => {
+  it("lets only callers publish dissent notices, and each replica reply only on its own vote subject", async () => {
     await using cluster = await startCluster({ configFile, env })
-    const servers = cluster.urls.slice(0, 1) // a flush does not wait until other servers know of a subscription
+    // a flush does not wait until other servers know of a subscription
+    const servers = cluster.urls.slice(0, 1)
     const open = (user: string) => openConnection({ servers, ...credentialsOf(user), name: user })
     await using client = await open("client")
     await using r0 = await open("r0")
@@ -56,7 +57,7 @@ describe("the production configuration on three nodes", () => {
     await expect.poll(() => heard, { timeout: 60_000 }).toEqual(["vote.main.r0.c told: by a caller"])
   })
 
-  it("refuses a group in production whose log is on one server only", async () => {
+  it("rejects a production group with a single-copy log", async () => {
     await using cluster = await startCluster({ configFile, env })
     const unsafe = createGroup({ ...as("controller", cluster), replicas: NAMES, log: { ...log, copies: 1 } })
     await expect(unsafe).rejects.toThrow(UnsafeSetting)

@@ -26,12 +26,12 @@ async function begun(checkpointEveryBatches: number, disks = true) {
   return { meters, group, wallet, [Symbol.asyncDispose]: () => stack.disposeAsync() }
 }
 
-describe("the duration of a call on its servers", () => {
+describe("the server-side call duration", () => {
   const deposit = "lockstep conformance/Wallet/deposit"
   const each = (value: number, label: string): Readonly<Record<string, number>> =>
     Object.fromEntries(replicas.map((replica) => [label.replace("?", replica), value]))
 
-  it("is said by each replica, of each command, with the error that it ended with", async () => {
+  it("is recorded by each replica for each command, with its error type", async () => {
     await using run = await begun(100)
     const startMs = performance.now()
     await Promise.all(Array.from({ length: 50 }, () => run.wallet.deposit(1n)))
@@ -47,7 +47,7 @@ describe("the duration of a call on its servers", () => {
     expect(sum).toBeLessThan((performance.now() - startMs) / 1000)
   })
 
-  it("is not said once more by a replica that executes the log once more", async () => {
+  it("is not recorded again when a replica replays the log", async () => {
     await using run = await begun(100)
     for (let i = 0; i < 3; i++) await run.wallet.deposit(1n)
     const durations = () => values(run.meters, METRICS.serverDuration)
@@ -58,7 +58,7 @@ describe("the duration of a call on its servers", () => {
     await expect.poll(durations, soon).toEqual(each(4, `${deposit} ? `))
   })
 
-  it("is said of so many commands in a second, and of no more", async () => {
+  it("is recorded for a limited number of commands per second", async () => {
     await using _ = new Meters()
     const place = { group: GroupName("g"), partition: Partition(0), replica: ReplicaId("r0") }
     const times = ReplicaTimings.of(place)
@@ -73,8 +73,8 @@ describe("the duration of a call on its servers", () => {
   })
 })
 
-describe("what a replica does about the log", () => {
-  it("is measured as it comes, with how late that is", async () => {
+describe("applying the log", () => {
+  it("is measured for new entries, with its duration and lag", async () => {
     await using run = await begun(100)
     const startMs = performance.now()
     await run.wallet.deposit(1n)
@@ -88,7 +88,7 @@ describe("what a replica does about the log", () => {
     for (const metric of [METRICS.applyDuration, METRICS.applyLag]) {
       const sum = sumOf(await pointOf(run.meters, metric))
       expect(sum).toBeGreaterThan(0)
-      // six calls, each through the log once
+      // Six calls, each of which passes through the log once.
       expect(sum).toBeLessThan((6 * (performance.now() - startMs)) / 1000)
     }
     expect(await values(run.meters, METRICS.applyLag)).toEqual(
@@ -96,7 +96,7 @@ describe("what a replica does about the log", () => {
     )
   })
 
-  it("is nobody's lag while it is read once more", async () => {
+  it("does not count as lag during a replay", async () => {
     await using run = await begun(100, false)
     await run.wallet.deposit(1n)
     await expect.poll(() => values(run.meters, METRICS.applied), soon).toMatchObject({ r1: 2 })
@@ -111,10 +111,10 @@ describe("what a replica does about the log", () => {
 })
 
 describe("checkpoints", () => {
-  it("are measured when they are on the disk: how long that took, how much it was, and how old it is", async () => {
+  it("are measured once on disk: duration, size and age", async () => {
     await using run = await begun(2)
     const of = async (metric: Parameters<typeof values>[1]) => (await values(run.meters, metric))["r0"]
-    // the first one is taken as soon as all have said what they run
+    // The first checkpoint is taken once all replicas have announced their build.
     await expect.poll(() => of(METRICS.checkpointDuration), soon).toBeGreaterThan(0)
     const taken = (await of(METRICS.checkpointDuration)) ?? 0
     const written = (await of(METRICS.checkpointWritten)) ?? 0
@@ -134,8 +134,8 @@ describe("checkpoints", () => {
   })
 })
 
-describe("the margin of a primary", () => {
-  it("falls with each backup that goes, and below 0 where writes are refused", async () => {
+describe("a primary's fault margin", () => {
+  it("drops with each lost backup, and is negative while writes are rejected", async () => {
     const semi = primaryBackup({ replication: "semi-synchronous", acknowledgements: 1 })
     await using meters = new Meters()
     await using group = await HostGroup.start([walletIn(semi)])
@@ -155,7 +155,7 @@ describe("the margin of a primary", () => {
 })
 
 describe("a failover", () => {
-  it("is counted by each replica that saw it, and a hand-over is none", async () => {
+  it("is counted by each replica that saw it, unlike a hand-over", async () => {
     await using meters = new Meters()
     await using lines = await Lines.start(Tab)
     const { group } = lines

@@ -23,20 +23,20 @@ async function begun(mode: ReplicationMode, disks = true) {
   return { group, wallet: client.actor(actor, "w"), [Symbol.asyncDispose]: () => stack.disposeAsync() }
 }
 
-describe("a voted call that is traced", () => {
-  it("hangs below the span that it was made in; what the actor throws is an answer, and no error of the call", async () => {
+describe("a traced state machine call", () => {
+  it("is a child of the active span, and an ActorError does not set its error status", async () => {
     await using run = await begun(voted)
     const root = trace.getTracer("test").startSpan("a request")
     const failed = context.with(trace.setSpan(context.active(), root), () => run.wallet.withdraw(1n))
     await expect(failed).rejects.toThrow(ActorError)
     root.end()
     const [call] = named("conformance/Wallet/withdraw")
-    expect(call !== undefined && isBelow(call, root as unknown as ReadableSpan)).toBe(true) // as the SDK makes them
+    expect(call !== undefined && isBelow(call, root as unknown as ReadableSpan)).toBe(true) // the SDK's spans are readable
     expect(call?.attributes["error.type"]).toBe("Overdrawn")
     expect(call?.status.code).toBe(0)
   })
 
-  it("leaves nothing where its root was not sampled, on no replica", async () => {
+  it("produces no spans on any replica if its root is not sampled", async () => {
     await using run = await begun(voted)
     const unsampled = {
       traceId: "0af7651916cd43dd8448eb211c80319c",
@@ -48,7 +48,7 @@ describe("a voted call that is traced", () => {
     expect(spans()).toEqual([])
   })
 
-  it("is not told again by a replica that executes the log once more", async () => {
+  it("is not traced again when a replica replays the log", async () => {
     await using run = await begun(voted, false)
     for (let i = 0; i < 5; i++) await run.wallet.deposit(1n)
     await expect.poll(() => named("process cmd.main.0"), { timeout: 60_000 }).toHaveLength(15)
@@ -68,8 +68,8 @@ describe("a voted call that is traced", () => {
   })
 })
 
-describe("a replica that answers wrongly", () => {
-  it("is told of in the trace of each call that it was outvoted in; the call is no error", async () => {
+describe("a replica that returns wrong results", () => {
+  it("is logged in the trace of each call in which it was outvoted, and the call's span is not an error", async () => {
     await using group = await ProcessGroup.start(ledgers({ r1: "value" }))
     await using client = await group.connect()
     const ledger = client.actor(Ledger, "key")
@@ -92,7 +92,7 @@ describe("a replica that answers wrongly", () => {
 })
 
 describe("replica processes", () => {
-  it("export what they did, each under its name, below what the caller sent; one that was killed tells nothing twice", async () => {
+  it("export spans under their own names in the caller's trace, without duplicates after a kill", async () => {
     await using receiver = await Receiver.start()
     const telemetry = {
       OTEL_EXPORTER_OTLP_ENDPOINT: receiver.url,

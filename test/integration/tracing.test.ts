@@ -18,8 +18,8 @@ async function begun(mode: ReplicationMode) {
   return { group, wallet: client.actor(actor, "w"), [Symbol.asyncDispose]: () => stack.disposeAsync() }
 }
 
-describe("a voted call that is traced", () => {
-  it("is one trace: the call, what was sent, the vote, and what each replica did", async () => {
+describe("a traced state machine call", () => {
+  it("produces one trace: call, send, vote, and process and apply on each replica", async () => {
     await using run = await begun(voted)
     await run.wallet.deposit(5n)
     await expect.poll(() => named("apply conformance/Wallet/deposit"), { timeout: 60_000 }).toHaveLength(3)
@@ -82,13 +82,13 @@ describe("a voted call that is traced", () => {
 })
 
 describe.each([
-  ["replicas vote", voted, "cmd.main.0"],
-  ["there is a primary", once, "ask.main.0"],
-])("a call where %s", (_, mode, destination) => {
+  ["state machine", voted, "cmd.main.0"],
+  ["primary-backup", once, "ask.main.0"],
+])("a %s call", (_, mode, destination) => {
   it.each([
-    ["names no actor by default", {}, false],
-    ["names no actor where that is forbidden", { traceKeys: false }, false],
-    ["names its actor where that is allowed", { traceKeys: true }, true],
+    ["omits the actor key by default", {}, false],
+    ["omits the actor key if traceKeys is false", { traceKeys: false }, false],
+    ["records the actor key if traceKeys is true", { traceKeys: true }, true],
   ])("%s", async (_name, options, isNamed) => {
     const actor = walletIn(mode)
     await using group = await HostGroup.start([actor], { hosting: options })
@@ -101,7 +101,7 @@ describe.each([
     expect(JSON.stringify(spans().map(({ attributes }) => attributes)).includes("ada@")).toBe(isNamed)
   })
 
-  it("has the name of each operation on the log, with which the span's name begins", async () => {
+  it("sets the messaging operation attributes to the first word of the span name", async () => {
     await using run = await begun(mode)
     await run.wallet.deposit(5n)
     for (const operation of ["send", "process"]) {
@@ -114,8 +114,8 @@ describe.each([
   })
 })
 
-describe("a call that one replica executes, and that is traced", () => {
-  it("is one trace: the call, what was sent, and what the primary did", async () => {
+describe("a traced primary-backup call", () => {
+  it("produces one trace: call, send, and process and apply on the primary", async () => {
     await using run = await begun(once)
     await run.wallet.deposit(5n)
     const [call] = named("conformance/Wallet/deposit")
@@ -126,7 +126,7 @@ describe("a call that one replica executes, and that is traced", () => {
     expect(send !== undefined && isBelow(send, call)).toBe(true)
     expect(processed !== undefined && isBelow(processed, send)).toBe(true)
     expect(applied !== undefined && isBelow(applied, processed)).toBe(true)
-    // how backups got it, where they are in sync by then, is in replication-tracing.long.test.ts
+    // replication-tracing.long.test.ts covers the replicate spans, which exist only for backups in sync.
     expect(spans().filter(({ name }) => name !== "replicate")).toHaveLength(4)
   })
 })

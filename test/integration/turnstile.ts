@@ -1,6 +1,6 @@
 import { Command, crdt, leaderless, PNCounter, Query, Replicated } from "lockstep"
 
-/** A pass that is lost, or applied twice, shows in its count. */
+/** A counter that reveals a lost or duplicated write. */
 @Replicated({ name: "test/Turnstile", version: 1 })
 export class Turnstile {
   static readonly mode = leaderless({ n: 3, r: 2, w: 2, conflicts: crdt() })
@@ -17,5 +17,5 @@ export class Turnstile {
   }
 }
 
-/** What replicas host. */
+/** The classes that a replica process hosts. */
 export const actors = [Turnstile]

@@ -18,8 +18,8 @@ const unseen = trace.setSpanContext(context.active(), {
   traceFlags: TraceFlags.NONE,
 })
 
-describe("a call that too few replicas answer alike", () => {
-  it("is told of in its trace, with how many did; of those that nobody sampled eight are, and the rest together", async () => {
+describe("a call without a quorum of equal votes", () => {
+  it("is logged in its trace with the vote counts; unsampled calls get eight records and one summary", async () => {
     await using group = await ProcessGroup.start(ledgers())
     await using client = await group.connect({ limits })
     const ledger = client.actor(Ledger, "key")
@@ -47,14 +47,14 @@ describe("a call that too few replicas answer alike", () => {
     const calls = Array.from({ length: 10 }, (_, i) => context.with(unseen, () => ledger.record(`${i}`)))
     const ended = await Promise.allSettled(calls)
     expect(ended.map(({ status }) => status)).toEqual(Array(10).fill("rejected"))
-    // in the trace of each that is told of after all, and in none for the others
+    // Eight records carry their call's trace id; the summary of the rest has none.
     expect(told().map(({ spanContext }) => spanContext?.traceId)).toEqual([
       ...Array<string>(8).fill(trace.getSpanContext(unseen)?.traceId ?? ""),
       undefined,
     ])
   })
 
-  it("because more are wrong than can be masked, is an error", async () => {
+  it("is logged as an error if more replicas are faulty than the group can mask", async () => {
     await using group = await ProcessGroup.start(ledgers({ r0: "value", r1: "error" }))
     await using client = await group.connect({ limits })
     const ledger = client.actor(Ledger, "key")

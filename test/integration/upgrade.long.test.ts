@@ -7,9 +7,9 @@ import { expectEqual, ledgers, Load } from "./load.ts"
 const soon = { timeout: 60_000 }
 
 describe.each(["copies", "shards"] as const)(
-  "an upgrade under load, with checkpoints that are kept as %s",
+  "an upgrade under load, with checkpoints stored as %s",
   (checkpoints) => {
-    it("loses and doubles nothing, and a replica that was down for it fetches what it begins with", async () => {
+    it("loses and duplicates nothing, and a replica that missed it fetches the upgrade checkpoint", async () => {
       await using group = await ProcessGroup.start({
         ...ledgers(),
         disks: true,
@@ -19,7 +19,7 @@ describe.each(["copies", "shards"] as const)(
       await using client = await group.connect()
       const load = new Load(client)
       await load.progress(1000)
-      // of shards, two must be there: all three hold one
+      // With shards, r2 stays up: each replica holds one shard, and two are needed.
       if (checkpoints === "copies") await group.replica("r2").kill()
       await load.progress(500)
 
@@ -29,7 +29,7 @@ describe.each(["copies", "shards"] as const)(
         await expect.poll(async () => (await replica.status())[0]?.waits, soon).toBeDefined()
         const [status] = await replica.status()
         expect(status).toMatchObject({ applied: seq, schema: 2 })
-        expect(status?.waits).toMatch(/test\/Ledger has version 2, and this build has version 1/)
+        expect(status?.waits).toMatch(/test\/Ledger is at version 2, and this build has version 1/)
       }
       const before = load.answers.size
 
@@ -52,7 +52,7 @@ describe.each(["copies", "shards"] as const)(
       const sum = inherited.reduce((total, count) => total + count, 0)
       expect(sum).toBeGreaterThanOrEqual(before)
       expect(sum).toBeLessThan(before + 100)
-      // what they hold is attested alike by all of them
+      // The upgraded replicas attest the same checkpoint.
       await expect.poll(async () => (await r2.status())[0]?.durable, soon).toBeGreaterThan(seq ?? 0)
     })
   },

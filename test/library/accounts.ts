@@ -10,7 +10,7 @@ interface Line {
   readonly atMs: number
 }
 
-/** What accounts have in common. Its helpers are for them, and not for callers. */
+/** Base class of the accounts. Its protected helpers are not callable by clients. */
 abstract class Ledger {
   protected lines: Array<Line> = []
   protected balance = 0n
@@ -49,7 +49,7 @@ export class Account extends Ledger {
   }
 }
 
-/** An actor's class that extends another one. */
+/** An actor class that extends another actor class. */
 @Replicated({ name: "library/CreditAccount", version: 1, mode })
 export class CreditAccount extends Account {
   private limit = 100n
@@ -68,7 +68,7 @@ export class CreditAccount extends Account {
 
 type Constructor<Instance> = new () => Instance
 
-/** Adds to any class that it can be closed. */
+/** A mixin that adds a `close` command to any class. */
 function closable<Base extends Constructor<object>>(base: Base) {
   class Closable extends (base as Constructor<object>) {
     closedBy = ""

@@ -3,10 +3,10 @@ import { Account, CreditAccount, Poll } from "./accounts.ts"
 import { Books, Films, Outbox } from "./shelves.ts"
 import { Article, Courier, Money, Point, Settings, Till } from "./shops.ts"
 
-/** Ten classes, one group. */
+/** Ten classes that one group hosts. */
 export const CLASSES = [Books, Films, Outbox, Account, CreditAccount, Poll, Till, Courier, Settings, Article]
 
-/** Calls each of them, as their clients are typed, and returns what they say. */
+/** Calls each class through its typed client, and returns the results. */
 export async function callAll(client: Client): Promise<Readonly<Record<string, unknown>>> {
   const books = client.actor(Books, "b")
   const films = client.actor(Films, "f")

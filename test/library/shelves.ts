@@ -5,7 +5,7 @@ import { z } from "zod"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
-/** A class of actors for each kind of thing that is kept. */
+/** A class factory: one actor class per item type. */
 function shelf<Item>(name: string, schema: StandardSchemaV1<Item>) {
   @Replicated({ name, version: 1, mode })
   class Shelf {
@@ -38,16 +38,16 @@ function shelf<Item>(name: string, schema: StandardSchemaV1<Item>) {
   return Shelf
 }
 
-/** With a schema of Zod. */
+/** Uses a Zod schema. */
 export const Books = shelf("library/Books", z.object({ title: z.string(), pages: z.number().int() }))
 
-/** With a schema of Effect. */
+/** Uses an Effect schema. */
 export const Films = shelf(
   "library/Films",
   Schema.toStandardSchemaV1(Schema.Struct({ title: Schema.String, minutes: Schema.Int })),
 )
 
-/** What waits, in its order: a class with a type parameter, which others extend. */
+/** A FIFO queue: a generic base class for actors. */
 abstract class Queue<Job> {
   waiting: Array<Job> = []
 

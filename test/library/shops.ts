@@ -4,7 +4,7 @@ import { z } from "zod"
 
 const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
 
-/** A value with behaviour: the command has an instance, as the caller had. */
+/** A value class with methods. The command receives an instance, like the one that the caller passed. */
 export class Money extends Schema.Class<Money>("Money")({ cents: Schema.Int, currency: Schema.String }) {
   times(count: number): Money {
     return new Money({ cents: this.cents * count, currency: this.currency })
@@ -15,7 +15,7 @@ export class Money extends Schema.Class<Money>("Money")({ cents: Schema.Int, cur
 export class Till {
   cents: Record<string, number> = {}
 
-  /** An optional argument before the context: both are. */
+  /** An optional argument before the context, which must then be optional too. */
   @Command({ args: [Schema.toStandardSchemaV1(Money), z.number().int().positive().optional()] })
   sell(price: Money, count?: number, context?: ActorContext): string {
     const { cents, currency } = price.times(count ?? 1)
@@ -85,7 +85,7 @@ interface Stock {
   expiresAt: Date | null
 }
 
-/** A generic method: its client takes every name, and returns what any of them has. */
+/** Has generic methods. The client accepts every name, and returns the union of all field types. */
 @Replicated({ name: "library/Article", version: 1, mode })
 export class Article implements Stock {
   pieces = 0

@@ -6,29 +6,29 @@ import { rolldown } from "rolldown"
 import type { Trial, Verdict } from "./mutant.ts"
 import type { Mutant } from "./mutant-list.ts"
 
-/** What became of a mutant. */
+/** The result of testing one mutant. */
 export interface Autopsy {
   readonly mutant: Mutant
-  /** The world that killed it; undefined where it survived as many as it is allowed. */
+  /** The seed that killed the mutant, or undefined if it survived `seedsMax` worlds. */
   readonly seed: number | undefined
-  /** The rules that it broke. */
+  /** The rules that the mutant broke. */
   readonly rules: ReadonlyArray<string>
   readonly detail: string
 }
 
 const PROGRAM = fileURLToPath(new URL("mutant.ts", import.meta.url))
 
-/** Runs the simulator in a thread of its own, whose sources have this bug, in one world after the other until a rule breaks. */
+/** Runs the mutated simulator in a worker thread, on one world after another, until a rule breaks. */
 export async function autopsy(mutant: Mutant, firstSeed: number): Promise<Autopsy> {
   const { mode = "state-machine", seedsMax } = mutant
   const trial: Trial = { limits: { mode }, firstSeed, seedsMax }
   const worker = new Worker(await programWith(mutant), { eval: true, workerData: trial })
-  const [verdict] = (await once(worker, "message")) as [Verdict] // what mutant.ts posts
+  const [verdict] = (await once(worker, "message")) as [Verdict] // posted by mutant.ts
   await worker.terminate()
   return { mutant, ...verdict }
 }
 
-/** All of them from the first world on, two at a time. */
+/** Tests the mutants from seed 0, two at a time. */
 export async function autopsies(
   mutants: ReadonlyArray<Mutant>,
   onDone: (found: Autopsy) => void,
@@ -46,14 +46,17 @@ export async function autopsies(
   return mutants.flatMap((mutant) => results.get(mutant) ?? [])
 }
 
-/** One text, and not two hundred modules to find, transform and load: half of what most mutants cost. */
+/**
+ * Bundles the mutated simulator. Resolving, transforming and loading two hundred modules would be half the
+ * cost of most mutants.
+ */
 async function programWith({ name, file, find, replace }: Mutant): Promise<string> {
   let patched = 0
   const patch = async (id: string): Promise<string | undefined> => {
     if (!id.replaceAll("\\", "/").endsWith(`/framework/${file}`)) return undefined
     const [before = "", after, ...others] = (await readFile(id, "utf8")).split(find)
     if (after === undefined || others.length > 0)
-      throw new Error(`the patch of ${name} does not fit ${file} exactly once`)
+      throw new Error(`The patch of ${name} must match ${file} exactly once.`)
     patched++
     return before + replace + after
   }
@@ -67,6 +70,6 @@ async function programWith({ name, file, find, replace }: Mutant): Promise<strin
   })
   const { output } = await bundle.generate({ format: "cjs", keepNames: true })
   await bundle.close()
-  if (patched !== 1) throw new Error(`the simulator does not load ${file}, which ${name} changes`)
+  if (patched !== 1) throw new Error(`Mutant ${name} changes ${file}, which the simulator does not load.`)
   return output[0].code
 }

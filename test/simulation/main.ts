@@ -19,24 +19,24 @@ import type { Done, Job } from "./worker.ts"
 
 const kinds: ReadonlyArray<string> = SIMULATED_MODES.map(({ kind }) => kind)
 const USAGE = `
-Runs the protocols in simulated worlds, one for each seed, and tells which rules broke.
+Runs the protocols in simulated worlds, one per seed, and reports the rules that broke.
 
   npm run simulate -- [--mode MODE] [--seeds N] [--first N] [--json]         many worlds, on all cores
-  npm run simulate -- [--mode MODE] --seed N [--history FILE] [--no-shrink]  one world, told in full
-  npm run simulate -- --scenario FILE                                        a world that was written down
+  npm run simulate -- [--mode MODE] --seed N [--history FILE] [--no-shrink]  one world, in detail
+  npm run simulate -- --scenario FILE                                        a saved scenario
 
-  --mode MODE          ${kinds.join(" or ")}; the first one by default
-  --seeds N            how many worlds: 1000 by default
-  --first N            the seed of the first one: 0 by default
+  --mode MODE          ${kinds.join(" or ")} (default: the first)
+  --seeds N            number of worlds (default: 1000)
+  --first N            the first seed (default: 0)
   --purpose PURPOSE    only worlds of this kind: survive, exceed or broken-log
   --workload NAME      only worlds with this workload, such as counter
-  --history FILE       writes the calls as JSON lines (docs/reference/history-format.md)
-  --traces FILE        writes a hash of what happened in each world: a change that changes nothing leaves all of them equal
-  --workers N          how many threads: one for each core by default
-  --no-shrink          does not look for a smaller world that breaks the same rule
-  --json               prints the totals for a machine
+  --history FILE       write the calls as JSON lines (docs/reference/history-format.md)
+  --traces FILE        write each world's trace hash; a pure refactoring changes none of them
+  --workers N          number of threads (default: one per core)
+  --no-shrink          do not look for a smaller world that breaks the same rule
+  --json               print the totals as JSON
 
-The exit code is 1 where a rule broke. docs/internals/simulation.md says what happens in a world, and what is checked.
+The exit code is 1 if a rule broke. See docs/internals/simulation.md.
 `
 const { values: options } = commandLine(USAGE, {
   options: {
@@ -56,7 +56,7 @@ const { values: options } = commandLine(USAGE, {
 })
 const CHUNK = 25
 const { mode } = options
-if (!kinds.includes(mode)) misuse(`there is no mode ${mode} to simulate; there are ${kinds.join(", ")}`)
+if (!kinds.includes(mode)) misuse(`Unknown mode ${mode}. Choose from: ${kinds.join(", ")}.`)
 const limits: ScenarioConstraints = {
   mode,
   ...(options.purpose !== undefined && {
@@ -69,7 +69,7 @@ if (options.scenario !== undefined) replay(JSON.parse(readFileSync(options.scena
 else if (options.seed !== undefined) replay(generateScenario(wholeNumber(options.seed), limits))
 else await runMany(wholeNumber(options.first), wholeNumber(options.seeds))
 
-/** One run, told in full; a failing one is shrunk. */
+/** Runs one scenario and prints its details. Shrinks it if it fails. */
 function replay(scenario: Scenario): void {
   const run = runScenario(scenario)
   if (options.history !== undefined) writeFileSync(options.history, writeHistory(run.operations()))
@@ -95,7 +95,7 @@ function print(run: SimulationResult): void {
   process.stdout.write(`${lines.join("\n")}\n`)
 }
 
-/** Many seeds on all cores. */
+/** Runs many seeds on all cores. */
 async function runMany(first: number, seeds: number): Promise<void> {
   const totals = new Totals()
   const failed: Array<Done["failed"][number]> = []
@@ -125,14 +125,16 @@ async function runMany(first: number, seeds: number): Promise<void> {
   process.exitCode = failed.length === 0 ? 0 : 1
 }
 
-/** Rejects where the worker ended: what it had too little memory for is one of these seeds. */
+/** Rejects if the worker dies, for example because one of the job's seeds ran out of memory. */
 async function doneBy(worker: Worker, job: Job): Promise<Done> {
   try {
     worker.postMessage(job)
-    const [done] = (await once(worker, "message")) as [Done] // what it posts
+    const [done] = (await once(worker, "message")) as [Done] // posted by worker.ts
     return done
   } catch (cause) {
-    throw new Error(`one of the seeds ${job.from} to ${job.from + job.count - 1} ended its worker`, { cause })
+    throw new Error(`One of the seeds ${job.from} to ${job.from + job.count - 1} crashed its worker.`, {
+      cause,
+    })
   }
 }
 
@@ -185,7 +187,7 @@ function report(totals: Totals, failed: ReadonlyArray<Done["failed"][number]>, s
       : ["  excused, by documented limit", ...table(totals.excused)]),
     "  checked, by checker",
     ...table(totals.checked),
-    `    histories that were given up for want of steps: ${totals.outOfSteps}`,
+    `    histories that exceeded the checker's step limit: ${totals.outOfSteps}`,
     "",
     failed.length === 0 ? "  every rule held" : `  ${failed.length} seeds broke a rule`,
   ]

@@ -4,13 +4,13 @@ import { type Done, runJob } from "./worker.ts"
 
 const slice = SLICES["multi-master"].long
 
-describe("the multi-master mode in many broken worlds", () => {
+describe("the multi-master mode in hundreds of simulated worlds", () => {
   let done: Done
   beforeAll(() => {
     done = runJob(slice)
   }, 900_000)
 
-  it("breaks no rule, and does the same when a world is run again", () => {
+  it("breaks no rule, and is deterministic", () => {
     const { totals } = done
     expect(replays(done, slice)).toEqual([])
     expect(totals.repeated).toBe(2)
@@ -21,11 +21,11 @@ describe("the multi-master mode in many broken worlds", () => {
     expect(runJob({ ...slice, from: 1718, count: 1 }).failed).toEqual([])
   })
 
-  it("lets no queries starve a command while the window is full", () => {
+  it("does not let queries starve a command while the window is full", () => {
     expect(runJob({ ...slice, from: 3699, count: 1 }).failed).toEqual([])
   })
 
-  it("meets every kind of fault", () => {
+  it("encounters every kind of fault", () => {
     const kinds = Object.keys(done.totals.faults)
     expect(kinds.filter((kind) => kind.startsWith("message "))).toHaveLength(3)
     expect(kinds.filter((kind) => !kind.includes(" "))).toHaveLength(24)

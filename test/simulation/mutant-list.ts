@@ -1,15 +1,15 @@
-/** A deliberate bug: one place of one source file, changed while it is loaded. It never exists in a build. */
+/** A deliberate bug: one change to one source file, applied at load time. It never exists in a build. */
 export interface Mutant {
   readonly name: string
-  /** What would go wrong. */
+  /** A description of the bug. */
   readonly bug: string
   readonly file: string
   readonly find: string
   readonly replace: string
-  /** A world that shows it, and in little time: the gate begins with this one. */
+  /** A seed that exposes the bug quickly. The mutation test starts with it. */
   readonly seed: number
-  /** The simulator must find it within this many worlds, from there on and from the first one on. */
+  /** The simulator must find the bug within this many worlds, both from `seed` and from seed 0. */
   readonly seedsMax: number
-  /** The mode whose worlds must show it. Default: the state machine. */
+  /** The mode whose worlds must expose the bug. Default: the state machine. */
   readonly mode?: "primary-backup" | "multi-master" | "leaderless"
 }

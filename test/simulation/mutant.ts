@@ -2,21 +2,21 @@ import { parentPort, workerData } from "node:worker_threads"
 import type { ScenarioConstraints } from "@lockstep/testing"
 import { attempt } from "./worker.ts"
 
-/** The worlds that a mutant is tried in. */
+/** The worlds in which a mutant is tested. */
 export interface Trial {
   readonly limits: ScenarioConstraints
   readonly firstSeed: number
   readonly seedsMax: number
 }
 
-/** The first world that broke a rule, if any did, and what it broke. */
+/** The first world that broke a rule, if any, and the rules that it broke. */
 export interface Verdict {
   readonly seed: number | undefined
   readonly rules: ReadonlyArray<string>
   readonly detail: string
 }
 
-/** Run by the mutation gate, in a thread whose sources have a bug. */
+/** Runs in a worker thread of the mutation gate, on mutated sources. */
 function judge({ limits, firstSeed, seedsMax }: Trial): Verdict {
   for (let seed = firstSeed; seed < firstSeed + seedsMax; seed++) {
     const run = attempt(seed, limits)
@@ -28,4 +28,4 @@ function judge({ limits, firstSeed, seedsMax }: Trial): Verdict {
   return { seed: undefined, rules: [], detail: "" }
 }
 
-parentPort?.postMessage(judge(workerData as Trial)) // by gate.ts
+parentPort?.postMessage(judge(workerData as Trial)) // passed by gate.ts

@@ -7,17 +7,17 @@ describe("the list of mutants", () => {
   const names = MUTANTS.map(({ name }) => name)
   const bugs = MUTANTS.map(({ bug }) => bug)
 
-  it("is at least twenty long, and no two have one name or one bug", () => {
+  it("has at least twenty entries, with unique names and bugs", () => {
     expect(MUTANTS.length).toBeGreaterThanOrEqual(20)
     expect([new Set(names).size, new Set(bugs).size]).toEqual([MUTANTS.length, MUTANTS.length])
   })
 
-  it("says what each is called, and what goes wrong", () => {
+  it("gives each mutant a kebab-case name and a description", () => {
     expect(names.filter((name) => !/^[a-z]+(-[a-z]+)*$/.test(name))).toEqual([])
     expect(bugs.filter((bug) => bug.trim() === "")).toEqual([])
   })
 
-  it("has all that stand in the files beside it", () => {
+  it("includes every mutant in the *mutants.ts files", () => {
     const files = globSync("*mutants.ts", { cwd: import.meta.dirname })
     const text = files.map((file) => readFileSync(join(import.meta.dirname, file), "utf8")).join("\n")
     const written = [...text.matchAll(/^ +name: "(.+)",$/gm)]

@@ -3,12 +3,12 @@ import { autopsy } from "./gate.ts"
 import { MUTANTS } from "./mutants.ts"
 
 describe.concurrent("the simulator finds the deliberate bug", () => {
-  // where the recorded world does not show it any more, thousands of others may be tried
+  // If the recorded seed misses the bug, thousands of other worlds may be tried.
   it.each(MUTANTS)("$name", { timeout: 1_200_000 }, async (mutant) => {
     const { name, seedsMax } = mutant
     const { seed, rules } = await autopsy(mutant, mutant.seed)
-    expect(seed, `${name} survived ${seedsMax} worlds from ${mutant.seed} on`).toBeDefined()
+    expect(seed, `${name} survived ${seedsMax} worlds, starting at seed ${mutant.seed}`).toBeDefined()
     expect(rules).not.toEqual([])
-    if (seed !== mutant.seed) process.stderr.write(`${name}: write down seed: ${seed}\n`)
+    if (seed !== mutant.seed) process.stderr.write(`${name}: update its seed to ${seed}\n`)
   })
 })

@@ -3,18 +3,18 @@ import { autopsies } from "./gate.ts"
 import { MUTANTS } from "./mutants.ts"
 
 const USAGE = `
-Puts each deliberate bug into the source while it is loaded, and looks for a simulated world that breaks a rule.
+Applies each deliberate bug to the source at load time, and looks for a simulated world that breaks a rule.
 
-  npm run mutants               all of them: this takes long
-  npm run mutants -- NAME ...   some of them
+  npm run mutants               all mutants (slow)
+  npm run mutants -- NAME ...   only the named mutants
 
-Prints a table: the bug, the rule that caught it, and how many worlds that took, counted from seed 0. Before it come the seeds that
-differ from those in test/simulation/*mutants.ts. The exit code is 1 where a bug was not found. docs/internals/mutants.md says more.
+Prints a table of each bug, the rule that caught it, and the number of worlds needed from seed 0.
+Progress lines show the seeds that differ from those in test/simulation/*mutants.ts.
+The exit code is 1 if a mutant survived. See docs/internals/mutants.md.
 `
 const { positionals: names } = commandLine(USAGE, { allowPositionals: true })
 const unknown = names.find((wanted) => MUTANTS.every(({ name }) => name !== wanted))
-if (unknown !== undefined)
-  misuse(`there is no mutant ${unknown}; test/simulation/*mutants.ts has their names`)
+if (unknown !== undefined) misuse(`Unknown mutant ${unknown}. See test/simulation/*mutants.ts for the names.`)
 const chosen = names.length === 0 ? MUTANTS : MUTANTS.filter(({ name }) => names.includes(name))
 const all = await autopsies(chosen, ({ mutant, seed, rules, detail }) =>
   process.stderr.write(

@@ -4,13 +4,13 @@ import { type Done, runJob } from "./worker.ts"
 
 const slice = SLICES["primary-backup"].long
 
-describe("the primary-backup mode in hundreds of broken worlds", () => {
+describe("the primary-backup mode in hundreds of simulated worlds", () => {
   let done: Done
   beforeAll(() => {
     done = runJob(slice)
   }, 900_000)
 
-  it("breaks no rule, and does the same when a world is run again", () => {
+  it("breaks no rule, and is deterministic", () => {
     const { totals } = done
     expect(replays(done, slice)).toEqual([])
     expect(totals.repeated).toBe(4)
@@ -18,7 +18,7 @@ describe("the primary-backup mode in hundreds of broken worlds", () => {
     expect(totals.answered).toBeGreaterThan(32_000)
   })
 
-  it("meets every kind of fault, and every way in which a log breaks", () => {
+  it("encounters every kind of fault and of log failure", () => {
     const { totals } = done
     const kinds = Object.keys(totals.faults)
     expect(kinds.filter((kind) => kind.startsWith("log: "))).toHaveLength(5)
@@ -33,7 +33,7 @@ describe("the primary-backup mode in hundreds of broken worlds", () => {
     ])
   })
 
-  it("sees primaries fail, hand over, answer with fewer replicas, and lose what they said they may", () => {
+  it("covers failovers, hand-overs, degraded writes and losses within the reported window", () => {
     const { totals } = done
     expect(totals.primaries["failovers"]).toBeGreaterThan(300)
     expect(totals.primaries["handovers"]).toBeGreaterThan(20)

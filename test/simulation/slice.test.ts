@@ -7,8 +7,8 @@ describe.each([
   { ...SLICES["primary-backup"].quick, answers: 8000, purposes: 3 },
   { ...SLICES["multi-master"].quick, answers: 1500, purposes: 1 },
   { ...SLICES.leaderless.quick, answers: 1500, purposes: 1 },
-])("the $limits.mode mode in $count broken worlds", ({ answers, purposes, ...slice }) => {
-  it("breaks no rule, and does the same when a world is run again", { timeout: 600_000 }, () => {
+])("the $limits.mode mode in $count simulated worlds", ({ answers, purposes, ...slice }) => {
+  it("breaks no rule, and is deterministic", { timeout: 600_000 }, () => {
     const done = runJob(slice)
     expect(replays(done, slice)).toEqual([])
     expect(done.totals.repeated).toBe(Math.ceil(slice.count / 100))
@@ -19,7 +19,7 @@ describe.each([
 })
 
 describe("the state machine mode", () => {
-  it("does not ask a replica that halted to begin anew where nobody goes on after that", () => {
+  it("does not require a halted replica to rejoin if the group makes no further progress", () => {
     expect(runJob({ from: 97_000_243, count: 1, limits: {} }).failed).toEqual([])
   })
 })

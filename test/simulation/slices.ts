@@ -1,8 +1,8 @@
 import type { Done, Job } from "./worker.ts"
 
 /**
- * Worlds that the tests run: always the same, so that a failure is a change of the code. `npm test` runs the first ones,
- * `npm run test:long` goes on from there.
+ * The seed ranges that the tests run. They are fixed, so only a code change can cause a failure. `npm test`
+ * runs the first seeds, and `npm run test:long` continues from there.
  */
 export const SLICES = {
   "state-machine": {
@@ -23,7 +23,7 @@ export const SLICES = {
   },
 } as const satisfies Record<string, { readonly quick: Job; readonly long: Job }>
 
-/** How to see each failure again. */
+/** Returns the commands that reproduce each failure. */
 export function replays({ failed }: Done, { limits }: Job): ReadonlyArray<string> {
   return failed.map(
     ({ seed, rules }) =>

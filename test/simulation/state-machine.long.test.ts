@@ -4,13 +4,13 @@ import { type Done, runJob } from "./worker.ts"
 
 const slice = SLICES["state-machine"].long
 
-describe("the state machine mode in hundreds of broken worlds", () => {
+describe("the state machine mode in hundreds of simulated worlds", () => {
   let done: Done
   beforeAll(() => {
     done = runJob(slice)
   }, 900_000)
 
-  it("breaks no rule, and does the same when a world is run again", () => {
+  it("breaks no rule, and is deterministic", () => {
     const { totals } = done
     expect(replays(done, slice)).toEqual([])
     expect(totals.repeated).toBe(8)
@@ -18,7 +18,7 @@ describe("the state machine mode in hundreds of broken worlds", () => {
     expect(totals.answered).toBeGreaterThan(80_000)
   })
 
-  it("meets every kind of fault, every kind of lie and every way in which a log breaks", () => {
+  it("encounters every kind of fault, lie and log failure", () => {
     const { totals } = done
     const kinds = Object.keys(totals.faults)
     expect(kinds.filter((kind) => kind.startsWith("liar: "))).toHaveLength(14)

@@ -12,7 +12,7 @@ import { checkTail } from "../../framework/testing/src/checkers/tail.ts"
 import type { World } from "../../framework/testing/src/simulator/world.ts"
 import { solitary } from "../solitary.ts"
 
-/** A replica that is alone, and loses nothing but messages. */
+/** A single replica whose only fault is message loss. */
 const simulated: SimulatedMode<Scenario, ModeRun & { readonly world: World }> = {
   kind: "solitary",
   generate: (seed, limits) => ({
@@ -56,7 +56,7 @@ const simulated: SimulatedMode<Scenario, ModeRun & { readonly world: World }> = 
   explainFailure: () => [],
 }
 
-it("simulates a mode that it does not know, without a log for its data", () => {
+it("simulates a custom mode that does not use the log", () => {
   const world = new Simulation(
     simulated.generate(new Random(1).bits(), {}),
     workloadNamed("counter"),

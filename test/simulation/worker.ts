@@ -7,7 +7,7 @@ import {
   Totals,
 } from "@lockstep/testing"
 
-/** Seeds to run, in one message. */
+/** A range of seeds to run, sent in one message. */
 export interface Job {
   readonly from: number
   readonly count: number
@@ -18,7 +18,7 @@ export interface Done {
   readonly totals: Totals
   /** Seeds that broke a rule, and the rules. */
   readonly failed: ReadonlyArray<{ readonly seed: number; readonly rules: ReadonlyArray<string> }>
-  /** By seed: equal where the same things happened at the same times. */
+  /** The trace hash by seed. Hashes are equal if the same events happened at the same times. */
   readonly traces: ReadonlyArray<readonly [seed: number, hash: string]>
 }
 
@@ -48,12 +48,12 @@ export function runJob({ from, count, limits }: Job): Done {
   return { totals, failed, traces }
 }
 
-/** A run that has ended; or what is broken where it ends in an error, which is a failure like others. */
+/** Runs one seed. An exception is returned as a rule failure. */
 export function attempt(seed: number, limits: ScenarioConstraints): SimulationResult | RuleFailure {
   try {
     return runSeed(seed, limits)
   } catch (cause) {
-    return { rule: "the simulation itself goes on", detail: String(cause) }
+    return { rule: "the simulator does not throw", detail: String(cause) }
   }
 }
 

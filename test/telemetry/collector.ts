@@ -5,7 +5,7 @@ import { findFreePorts } from "@lockstep/nats"
 import { killOnParentExit } from "lockstep/develop"
 import { root } from "../source.ts"
 
-/** Where a collector is that can be started, or why there is none. Nothing is built for it. */
+/** Returns the path of a cached collector binary, or the reason why there is none. Never builds one. */
 export function findCollector(): { readonly file: string; readonly why: string } {
   const script = join(root, "infra", "scripts", "get-collector.mjs")
   const { status, stdout, stderr } = spawnSync(process.execPath, [script, "--cached"], { encoding: "utf8" })
@@ -13,7 +13,7 @@ export function findCollector(): { readonly file: string; readonly why: string }
   return { file: stdout.trim(), why: stderr.trim() }
 }
 
-/** A collector that runs infra/otel/collector.yaml, on ports of its own, and tells a receiver what it keeps. */
+/** A collector that runs infra/otel/collector.yaml on free ports, and forwards to a receiver. */
 export class Collector implements AsyncDisposable {
   readonly url: string
   readonly #child: ChildProcess
@@ -34,9 +34,9 @@ export class Collector implements AsyncDisposable {
     const over = [
       `receivers::otlp::protocols::http::endpoint: 127.0.0.1:${http}`,
       `receivers::otlp::protocols::grpc::endpoint: 127.0.0.1:${grpc}`,
-      // a test need not wait as long as the slowest call lasts
+      // Tests need not wait as long as the slowest possible call.
       "processors::tail_sampling::decision_wait: 2s",
-      // of itself it says nothing: that would be at a port of everybody's
+      // The collector's own metrics would listen on a fixed port.
       "service::telemetry::metrics::level: none",
     ]
     const config = join(root, "infra", "otel", "collector.yaml")
@@ -71,12 +71,12 @@ export class Collector implements AsyncDisposable {
   }
 
   async #listens(): Promise<boolean> {
-    if (!this.#isRunning) throw new Error(`the collector has ended: ${this.#log}`)
+    if (!this.#isRunning) throw new Error(`The collector exited: ${this.#log}`)
     try {
       await (await fetch(this.url)).body?.cancel()
       return true
     } catch {
-      return false // not yet
+      return false // not listening yet
     }
   }
 }

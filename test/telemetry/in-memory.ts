@@ -9,7 +9,9 @@ import {
 } from "@opentelemetry/sdk-trace"
 import { afterAll, beforeAll, beforeEach } from "vitest"
 
-/** An SDK for this process and all tests of a file, which samples every root and keeps what it is told, until the next test. */
+/**
+ * Registers an in-memory SDK for all tests of a file. It samples every root, and is reset before each test.
+ */
 export function inMemory() {
   const exporter = new InMemorySpanExporter()
   const records = new InMemoryLogRecordExporter()

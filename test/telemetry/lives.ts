@@ -1,11 +1,13 @@
 import type { ReplicaProcess } from "lockstep/replica"
 import type { Started } from "./tree.ts"
 
-/** When replicas began and were killed: what one had not exported by then is lost. */
+/**
+ * Records when replicas were started and killed. A killed replica loses the spans that it had not exported.
+ */
 export class Lives {
   readonly of: ReadonlyMap<string, Array<Started>>
 
-  /** They are about to be started for the first time. */
+  /** Call this just before the replicas' first start. */
   constructor(replicas: ReadonlyArray<string>) {
     this.of = new Map(replicas.map((replica) => [replica, [{ atMs: Date.now(), killedMs: undefined }]]))
   }
@@ -18,7 +20,7 @@ export class Lives {
   async kill(replica: ReplicaProcess): Promise<void> {
     await replica.kill()
     const life = this.of.get(replica.replica)?.at(-1)
-    // once it is over: a busy machine lets it live for a while after the signal
+    // Recorded after the exit: on a busy machine the process outlives the signal for a while.
     if (life !== undefined) life.killedMs = Date.now()
   }
 }

@@ -4,7 +4,7 @@ import { walletIn } from "../conformance/wallet.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { Meters } from "./meters.ts"
 
-/** A group of wallets in this process, and all metrics of it and of its caller. */
+/** Starts an in-process wallet group and a client, and collects the metrics of both. */
 export async function measured(
   mode: ReplicationMode,
   temporality = AggregationTemporality.CUMULATIVE,

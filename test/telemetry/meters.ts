@@ -14,19 +14,19 @@ export interface Point {
   readonly value: number | Histogram | ExponentialHistogram
 }
 
-/** The metrics that this process makes, in memory, for as long as it is not disposed of. */
+/** Collects this process's metrics in memory until it is disposed. */
 export class Meters implements AsyncDisposable {
   readonly #reader: Reader
   readonly #provider: MeterProvider
 
-  /** What is told is what there is in all, or what there is since it was collected before. */
+  /** `temporality` selects cumulative values, or deltas since the last collection. */
   constructor(temporality = AggregationTemporality.CUMULATIVE) {
     this.#reader = new Reader({ aggregationTemporalitySelector: () => temporality })
     this.#provider = new MeterProvider({ readers: [this.#reader] })
     metrics.setGlobalMeterProvider(this.#provider)
   }
 
-  /** What is collected at this moment. */
+  /** Returns the current data points. */
   async collect(): Promise<ReadonlyArray<Point>> {
     const { resourceMetrics, errors } = await this.#reader.collect()
     if (errors.length > 0) throw new AggregateError(errors, "not everything could be collected")

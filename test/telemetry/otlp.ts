@@ -1,10 +1,10 @@
 import protobuf from "protobufjs"
 
-/** A value of an attribute, as OTLP has it. */
+/** An OTLP attribute value. */
 export interface AnyValue {
   readonly stringValue?: string
   readonly boolValue?: boolean
-  /** Decimal: it has 64 bits. */
+  /** A 64-bit integer, in decimal. */
   readonly intValue?: string
   readonly doubleValue?: number
   readonly arrayValue?: { readonly values: ReadonlyArray<AnyValue> }
@@ -20,7 +20,7 @@ interface Attributed {
   readonly attributes: ReadonlyArray<KeyValue>
 }
 
-/** Ids are hexadecimal, and empty where there is none; times are nanoseconds, decimal. */
+/** Ids are hexadecimal, or empty if absent. Times are nanoseconds, in decimal. */
 export interface ReceivedSpan extends Attributed {
   readonly traceId: string
   readonly spanId: string
@@ -36,7 +36,7 @@ export interface ReceivedSpan extends Attributed {
   readonly status: { readonly code: number; readonly message: string } | null
 }
 
-/** A histogram, a sum or a gauge: what there is of it. */
+/** A histogram, a sum or a gauge. Only the matching field is set. */
 export interface ReceivedMetric {
   readonly name: string
   readonly unit: string
@@ -70,21 +70,21 @@ export interface ReceivedRecord extends Attributed {
   readonly body: AnyValue | null
 }
 
-/** What one service says in one request. */
+/** The items of one resource and scope in an export request. */
 export interface Told<What> {
   readonly resource: Attributed
   readonly scope: string
   readonly items: ReadonlyArray<What>
 }
 
-/** What requests to these paths bring. */
+/** The item type of each signal. */
 export interface Signals {
   readonly traces: ReceivedSpan
   readonly metrics: ReceivedMetric
   readonly logs: ReceivedRecord
 }
 
-/** Where the definitions put it. */
+/** The message type and field names of each signal in the .proto files. */
 const PLACES = {
   traces: { type: "trace.v1.TracesData", resources: "resourceSpans", scopes: "scopeSpans", items: "spans" },
   metrics: {
@@ -103,7 +103,7 @@ definitions.loadSync(
   ["trace", "metrics", "logs"].map((name) => `opentelemetry/proto/${name}/v1/${name}.proto`),
 )
 
-/** Reads a request; throws where it is none. What it brings has one shape, whichever way it was written. */
+/** Decodes an export request, to the same shape for protobuf and JSON. Throws if it is invalid. */
 export function readRequest<Signal extends keyof Signals>(
   signal: Signal,
   { contentType, bytes }: { readonly contentType: string; readonly bytes: Uint8Array },
@@ -111,17 +111,17 @@ export function readRequest<Signal extends keyof Signals>(
   const { type, resources, scopes, items } = PLACES[signal]
   const message = definitions.lookupType(`opentelemetry.proto.${type}`)
   const read = message.decode(protobufOf(message, contentType, bytes))
-  const plain = withHexadecimal(message.toObject(read, { longs: String, defaults: true })) as Plain // as it is defined
+  const plain = withHexadecimal(message.toObject(read, { longs: String, defaults: true })) as Plain // per the .proto files
   return listOf(plain, resources).flatMap((of) =>
     listOf(of, scopes).map((within) => ({
-      resource: of["resource"] as Attributed, // as it is defined
-      scope: (within["scope"] as { readonly name: string } | null)?.name ?? "", // as it is defined
-      items: within[items] as ReadonlyArray<Signals[Signal]>, // as it is defined
+      resource: of["resource"] as Attributed, // per the .proto files
+      scope: (within["scope"] as { readonly name: string } | null)?.name ?? "", // per the .proto files
+      items: within[items] as ReadonlyArray<Signals[Signal]>, // per the .proto files
     })),
   )
 }
 
-/** The attributes by name, their values as plain ones. */
+/** Returns the attributes by name, as plain values. */
 export function attributesOf({ attributes }: Attributed): Readonly<Record<string, unknown>> {
   return Object.fromEntries(attributes.map(({ key, value }) => [key, plainly(value)]))
 }
@@ -136,7 +136,7 @@ function plainly(value: AnyValue): unknown {
 type Plain = Readonly<Record<string, unknown>>
 
 function listOf(of: Plain, name: string): ReadonlyArray<Plain> {
-  return of[name] as ReadonlyArray<Plain> // as it is defined
+  return of[name] as ReadonlyArray<Plain> // per the .proto files
 }
 
 function protobufOf(message: protobuf.Type, contentType: string, bytes: Uint8Array): Uint8Array {
@@ -145,12 +145,12 @@ function protobufOf(message: protobuf.Type, contentType: string, bytes: Uint8Arr
       return bytes
     case "application/json":
       return fromJson(message, bytes)
-    default: // OTLP/HTTP knows these two
+    default: // OTLP/HTTP has only these two encodings
       throw new Error(`${contentType} is neither protobuf nor JSON`)
   }
 }
 
-/** In OTLP's JSON ids are hexadecimal; in everybody else's, bytes are base64. */
+/** OTLP's JSON encodes ids in hexadecimal, while standard protobuf JSON uses base64. */
 function fromJson(message: protobuf.Type, bytes: Uint8Array): Uint8Array {
   const object = JSON.parse(Buffer.from(bytes).toString(), (key, value: unknown) =>
     ID.test(key) && typeof value === "string" ? Buffer.from(value, "hex") : value,

@@ -5,7 +5,7 @@ interface Metric {
   readonly attributes: ReadonlyArray<string>
 }
 
-/** The values of one metric, by some of its attributes. */
+/** Returns a metric's values, keyed by its attributes other than group and partition. */
 export async function values(
   meters: Meters,
   { name, attributes }: Metric,
@@ -21,12 +21,12 @@ export function numberOf({ value }: Point): number {
   return typeof value === "number" ? value : value.count
 }
 
-/** Of all that a histogram was told. */
+/** Returns the sum of a histogram's values. */
 export function sumOf(point: Point | undefined): number | undefined {
   return point === undefined || typeof point.value === "number" ? undefined : point.value.sum
 }
 
-/** The first value of a metric. */
+/** Returns a metric's first data point. */
 export async function pointOf(meters: Meters, { name }: Metric): Promise<Point | undefined> {
   return (await meters.collect()).find((point) => point.name === name)
 }

@@ -10,15 +10,18 @@ import {
   type Signals,
 } from "./otlp.ts"
 
-/** Receives OTLP/HTTP, as protobuf and as JSON, on a port of its own, and keeps what it got: by the instance of the service that sent it. */
+/**
+ * An OTLP/HTTP receiver (protobuf and JSON) on a free port. Stores each item with the service instance that
+ * sent it.
+ */
 export class Receiver implements AsyncDisposable {
   readonly spans: Array<{ readonly instance: string; readonly span: ReceivedSpan }> = []
-  /** Names of metrics. */
+  /** Metric names, by service instance. */
   readonly metrics = new Map<string, Set<string>>()
-  /** Each metric as often as it came. */
+  /** Every received metric, including repeats. */
   readonly measured: Array<{ readonly instance: string; readonly metric: ReceivedMetric }> = []
   readonly records: Array<{ readonly instance: string; readonly record: ReceivedRecord }> = []
-  /** How requests were written, and what was wrong with those that could not be read. */
+  /** The content types of requests, and the errors of those that could not be decoded. */
   readonly contentTypes = new Set<string>()
   readonly refused: Array<unknown> = []
   readonly #server = createServer((request, response) => {
@@ -35,7 +38,7 @@ export class Receiver implements AsyncDisposable {
         response.writeHead(400).end()
         return
       }
-      // an answer that says nothing is no bytes in protobuf
+      // An empty protobuf message has no bytes.
       const isJson = contentType === "application/json"
       response.writeHead(200, { "content-type": contentType }).end(isJson ? "{}" : "")
     })
@@ -48,7 +51,7 @@ export class Receiver implements AsyncDisposable {
   }
 
   get url(): string {
-    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}` // it listens on TCP
+    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}` // a TCP server
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -73,8 +76,8 @@ export class Receiver implements AsyncDisposable {
           ...saidIn("logs", request).map(({ instance, item: record }) => ({ instance, record })),
         )
         return
-      default: // nothing of OTLP's
-        throw new Error(`${url} is none of OTLP's paths`)
+      default: // not an OTLP path
+        throw new Error(`${url} is not an OTLP path`)
     }
   }
 }

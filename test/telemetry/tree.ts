@@ -1,35 +1,35 @@
 import { ATTRIBUTES } from "../../framework/runtime/src/telemetry/names.ts"
 import { attributesOf, type ReceivedSpan } from "./otlp.ts"
 
-/** One life of a process: it began, and perhaps was killed. */
+/** One incarnation of a process: when it started and, if so, when it was killed. */
 export interface Started {
   readonly atMs: number
   killedMs: number | undefined
 }
 
-/** What is known of a run beside its spans. */
+/** The spans of a test run, and the facts needed to check them. */
 export interface Run {
   readonly spans: ReadonlyArray<{ readonly instance: string; readonly span: ReceivedSpan }>
-  /** The lives of each replica. Whoever is not in here has exported everything. */
+  /** The incarnations of each replica. Any other instance has exported all its spans. */
   readonly lives: ReadonlyMap<string, ReadonlyArray<Started>>
-  /** Do replicas vote: does each of them execute each call? */
+  /** Whether replicas vote, in which case each one executes every call. */
   readonly isVoted: boolean
-  /** Ids of spans that others made, and did not export here. */
+  /** Ids of parent spans that other services made and did not export here. */
   readonly outside: ReadonlySet<string>
-  /** How often the caller had a call executed once more, by the id of its trace. */
+  /** The number of retries, by trace id. */
   readonly retries: ReadonlyMap<string, number>
 }
 
-/** Kinds of spans, as OTLP counts them. */
+/** Span kinds, as OTLP numbers them. */
 const INTERNAL = 1
 const CLIENT = 3
 const PRODUCER = 4
 const CONSUMER = 5
 
-/** How long before its end a process may have made spans that it had not exported. */
+/** Spans made this long before a kill may not have been exported. */
 const UNEXPORTED_MS = 3000
 
-/** All that is wrong with what was received, in words; docs/reference/telemetry.md draws how it ought to be. */
+/** Describes every deviation from the trace shape in docs/reference/telemetry.md. */
 export function wrongIn(run: Run): ReadonlyArray<string> {
   const forest = new Forest(run)
   return [
@@ -44,7 +44,7 @@ export function wrongIn(run: Run): ReadonlyArray<string> {
 
 type Kind = "call" | "send" | "vote" | "process" | "apply" | "replay" | "other"
 
-/** A span, and what was said of it. */
+/** A span with its parsed fields. */
 interface Node {
   readonly id: string
   readonly parent: string
@@ -55,7 +55,7 @@ interface Node {
   readonly spanKind: number
   readonly startMs: number
   readonly endMs: number
-  /** Ids of spans. */
+  /** Ids of the linked spans. */
   readonly links: ReadonlyArray<string>
   readonly about: Readonly<Record<string, unknown>>
 }
@@ -69,7 +69,7 @@ const NAMES: ReadonlyArray<readonly [RegExp, Kind]> = [
   [/^[\w/]+\/\w+$/, "call"],
 ]
 
-/** Below what each may stand. Of other kinds there may be more, anywhere. */
+/** The required parent of each kind. Spans of other kinds may appear anywhere. */
 const PARENTS: Readonly<
   Record<Exclude<Kind, "replay" | "other" | "call">, { parent: Kind; spanKind: number }>
 > = {
@@ -92,7 +92,7 @@ class Forest {
     this.#below = Map.groupBy(this.#nodes, ({ parent }) => parent)
   }
 
-  /** No span is told twice, and nothing is told twice in two spans. */
+  /** No span is exported twice, and no execution has two spans. */
   *twice(): Iterable<string> {
     for (const [id, same] of Map.groupBy(this.#nodes, (node) => node.id))
       if (same.length > 1) yield `${same.length} spans have the id ${id}: ${same.map(told).join(", ")}`
@@ -103,30 +103,30 @@ class Forest {
       const [first] = same
       const retries = this.#run.isVoted ? 0 : (this.#run.retries.get(first?.trace ?? "") ?? 0)
       if (first !== undefined && same.length > 1 + retries)
-        yield `${first.instance} tells ${same.length} times: ${told(first)}`
+        yield `${first.instance} exported ${same.length} spans for one execution: ${told(first)}`
     }
   }
 
-  /** Every parent that is named is there. */
+  /** Every parent span exists. */
   *orphans(): Iterable<string> {
     for (const node of this.#nodes) {
       if (node.parent === "" || this.#byId.has(node.parent) || this.#run.outside.has(node.parent)) continue
-      // a process span ends last, and may have been lost with its process
+      // A `process` span ends last, so it may have been lost in a kill.
       if (node.kind !== "send" && this.#isLost(node.instance, node.endMs)) continue
-      yield `${told(node)} has a parent that nobody exported`
+      yield `${told(node)} has a parent that was not exported`
     }
   }
 
-  /** Every span that is linked to is there, too. */
+  /** Every linked span exists. */
   *astray(): Iterable<string> {
     const killed = [...this.#run.lives.keys()]
     for (const node of this.#nodes)
       for (const id of node.links)
         if (!this.#byId.has(id) && !killed.some((replica) => this.#isLost(replica, node.startMs)))
-          yield `${told(node)} links to ${id}, which nobody exported`
+          yield `${told(node)} links to ${id}, which was not exported`
   }
 
-  /** The shape of the tree. */
+  /** Every span has the right kind, parent and children. */
   *misplaced(): Iterable<string> {
     for (const node of this.#nodes) {
       const above = this.#byId.get(node.parent)
@@ -158,7 +158,7 @@ class Forest {
     }
   }
 
-  /** Whoever executed a call tells of it: each that votes, or else one that was the primary. */
+  /** Every replica that executed a call exports a span for it: each voter, or else one primary. */
   *missing(): Iterable<string> {
     const replicas = [...this.#run.lives.keys()]
     for (const call of this.#of("call").filter(isAnswered)) {
@@ -166,13 +166,13 @@ class Forest {
       const tellers = new Set(this.#childrenOf(send, "process").map(({ instance }) => instance))
       const isMissed = (replica: string): boolean => !tellers.has(replica) && !this.#isExcused(replica, call)
       const missed = this.#run.isVoted ? replicas.filter(isMissed) : []
-      for (const replica of missed) yield `${replica} says nothing of ${told(call)}`
+      for (const replica of missed) yield `${replica} exported no span for ${told(call)}`
       if (!this.#run.isVoted && tellers.size === 0 && replicas.every(isMissed))
-        yield `nobody says anything of ${told(call)}`
+        yield `no replica exported a span for ${told(call)}`
     }
   }
 
-  /** It executed the call when it had started again, or was killed before it could tell. */
+  /** Whether the replica replayed the call after a restart, or was killed before it could export the span. */
   #isExcused(replica: string, { startMs, endMs, about }: Node): boolean {
     const seq = Number(about[ATTRIBUTES.logSeq])
     const isReplayed = this.#of("replay").some(
@@ -184,7 +184,7 @@ class Forest {
     return isReplayed || this.#isLost(replica, startMs) || this.#isLost(replica, endMs)
   }
 
-  /** What is executed once more is told in one span for each start, and in no other. */
+  /** A replay produces one span per restart, and no spans for the replayed commands. */
   *replayed(): Iterable<string> {
     for (const [replica, lives] of this.#run.lives) {
       const replays = this.#of("replay").filter(({ instance }) => instance === replica)
@@ -193,7 +193,7 @@ class Forest {
         const [replay, ...others] = replays.filter(({ startMs }) => startMs >= atMs && startMs < endMs)
         const wanted = this.#run.isVoted && index > 0 ? 1 : 0
         if (others.length > 0 || (replay === undefined && wanted === 1))
-          yield `${replica} tells of ${others.length + Number(replay !== undefined)} replays in its life ${index}`
+          yield `${replica} exported ${others.length + Number(replay !== undefined)} replay spans in incarnation ${index}`
         if (replay === undefined) continue
         const again = this.#of("process").filter(
           ({ instance, startMs, about }) =>
@@ -202,7 +202,7 @@ class Forest {
             startMs < endMs &&
             Number(about[ATTRIBUTES.logSeq]) <= Number(replay.about[ATTRIBUTES.replayTo]),
         )
-        for (const node of again) yield `${replica} tells of ${told(node)}, which it replayed`
+        for (const node of again) yield `${replica} exported ${told(node)}, which it replayed`
       }
     }
   }
@@ -211,7 +211,7 @@ class Forest {
     const found = this.#childrenOf(node, kind).length
     if (found === wanted) return
     if (found < wanted && this.#isLost(node.instance, node.endMs)) return
-    yield `${told(node)} has ${found} spans below it that are ${kind}`
+    yield `${told(node)} has ${found} child spans of kind ${kind}`
   }
 
   #of(kind: Kind): ReadonlyArray<Node> {
@@ -222,7 +222,7 @@ class Forest {
     return (this.#below.get(node?.id ?? "none") ?? []).filter((child) => child.kind === kind)
   }
 
-  /** Whether what this replica did then may have been lost, because it was killed right after. */
+  /** Whether a span from `atMs` may be lost, because the replica was killed soon after. */
   #isLost(instance: string, atMs: number): boolean {
     const lives = this.#run.lives.get(instance) ?? []
     return lives.some(
@@ -249,5 +249,5 @@ function nodeOf(instance: string, span: ReceivedSpan): Node {
 
 const told = ({ name, instance, id, trace }: Node): string => `"${name}" (${instance}, ${id} in ${trace})`
 
-/** Decided, whatever the actor said. */
+/** Whether the call was decided, with a result or an actor's error. */
 const isAnswered = ({ about }: Node): boolean => about[ATTRIBUTES.logSeq] !== undefined

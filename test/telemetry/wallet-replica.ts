@@ -2,7 +2,7 @@ import { MODES } from "../conformance/modes.ts"
 import { walletIn } from "../conformance/wallet.ts"
 
 const mode = MODES[process.env["MODE"] ?? ""]
-if (mode === undefined) throw new Error("MODE names none of the modes")
+if (mode === undefined) throw new Error("MODE must be a key of MODES.")
 
-/** What a replica process of the tests hosts. */
+/** The classes that a replica process hosts. */
 export const actors = [walletIn(mode)]

@@ -7,7 +7,10 @@ import { findProgram, startProgram, versionOf } from "./program.ts"
 
 const NODES = 3
 
-/** Three nodes on loopback. The client is etcd3, by gRPC: with many calls in flight, the JSON gateway had half its throughput. */
+/**
+ * Three nodes on loopback. Uses the etcd3 gRPC client, which had twice the throughput of the JSON gateway at
+ * high concurrency.
+ */
 class Cluster implements AsyncDisposable {
   readonly client: Etcd3
   readonly version: string
@@ -60,7 +63,7 @@ class Cluster implements AsyncDisposable {
   }
 }
 
-/** Two ways to count with one cluster. */
+/** Starts one cluster, and returns two counter implementations on it. */
 export async function startEtcd(folder: string): Promise<ReadonlyArray<Peer>> {
   const cluster = await Cluster.start(folder)
   const end = (): Promise<void> => cluster[Symbol.asyncDispose]()
@@ -78,7 +81,7 @@ export async function startEtcd(folder: string): Promise<ReadonlyArray<Peer>> {
     {
       name: "etcd: the client combines adds",
       terms: {
-        ...termsOf(cluster, "a transaction for all calls that came for a key meanwhile"),
+        ...termsOf(cluster, "one transaction for all concurrent calls to a key"),
         combines: true,
       },
       counter: (key) => combined(adderOf(cluster.client, `combined/${key}`)),
@@ -87,7 +90,7 @@ export async function startEtcd(folder: string): Promise<ReadonlyArray<Peer>> {
   ]
 }
 
-/** What it put last need not be read again. */
+/** Caches the last written entry, to save a read. */
 function adderOf(client: Etcd3, key: string): (amount: number) => Promise<number> {
   let last: Entry | undefined
   return async (amount) => {
@@ -96,7 +99,7 @@ function adderOf(client: Etcd3, key: string): (amount: number) => Promise<number
   }
 }
 
-/** A key's value, and the revision at which it was written: 0 if never. */
+/** A key's value and its modification revision, which is 0 if the key was never written. */
 interface Entry {
   readonly value: number
   readonly revision: string | number
@@ -106,7 +109,7 @@ async function read(client: Etcd3, key: string): Promise<Entry> {
   return entryOf((await client.get(key).exec()).kvs)
 }
 
-/** Writes if nobody has written since it was read; else it is read in the same transaction, and tried once more. */
+/** Compare-and-swap. On a conflict, the same transaction reads the current entry for the next attempt. */
 async function add(client: Etcd3, key: string, amount: number, before: Entry): Promise<Entry> {
   for (let entry = before; ;) {
     const value = entry.value + amount

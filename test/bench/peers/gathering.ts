@@ -4,7 +4,10 @@ interface Waiting<Call, Answer> {
   readonly reject: (cause: unknown) => void
 }
 
-/** Adds one each time: what is called while an add is under way is added up, and is the next one. `add` resolves with what the counter is then. */
+/**
+ * Returns an increment function that sums the calls made during one `add` into the next. `add` resolves with
+ * the counter's new value.
+ */
 export function combined(add: (amount: number) => Promise<number>): () => Promise<number> {
   const group = new Gathering(Infinity, async (calls: ReadonlyArray<number>) => {
     const value = await add(calls.length)
@@ -14,8 +17,8 @@ export function combined(add: (amount: number) => Promise<number>): () => Promis
 }
 
 /**
- * Gathers the calls that come while a group is under way into the next group, so that they share what a group costs. `carryOut`
- * answers each call of a group, in its order.
+ * Collects the calls that arrive while a batch is in flight into the next batch. `carryOut` returns one
+ * result per call, in order.
  */
 export class Gathering<Call, Answer> {
   readonly #callsMax: number
@@ -33,7 +36,7 @@ export class Gathering<Call, Answer> {
       this.#waiting.push({ call, resolve, reject })
       if (this.#busy) return
       this.#busy = true
-      // what else is called in this turn belongs to the same group
+      // Other calls in this turn join the same batch.
       queueMicrotask(() => void this.#work())
     })
   }
@@ -45,7 +48,7 @@ export class Gathering<Call, Answer> {
         const answers = await this.#carryOut(group.map(({ call }) => call))
         for (const [i, { resolve, reject }] of group.entries()) {
           const answer = answers[i]
-          if (answer === undefined) reject(new Error("a call of a group had no answer"))
+          if (answer === undefined) reject(new Error("The batch returned no result for a call."))
           else resolve(answer)
         }
       } catch (cause) {

@@ -1,6 +1,6 @@
 import { connect } from "@nats-io/transport-node"
 
-/** Answers requests: one number per key, in this process's memory. */
+/** Serves requests from an in-memory counter per key. */
 const [, , servers = ""] = process.argv
 const nats = await connect({ servers })
 const counters = new Map<string, number>()

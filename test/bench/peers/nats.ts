@@ -4,7 +4,7 @@ import { startScript } from "./program.ts"
 
 const TIMEOUT_MS = 60_000
 
-/** The ceiling: a request and its reply, with one process that answers and remembers nothing. */
+/** The upper bound: plain request and reply, with one responder process that persists nothing. */
 export async function startNats(servers: string): Promise<Peer> {
   const responder = await startScript("nats-responder.ts", [servers])
   const nats = await connect({ servers })

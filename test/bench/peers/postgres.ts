@@ -7,13 +7,13 @@ import { findFreePorts } from "@lockstep/nats"
 import { findProgram, startProgram, versionOf } from "./program.ts"
 
 const CONNECTIONS = 32
-/** Nobody: PostgreSQL will not be started by root. */
+/** The uid of `nobody`. PostgreSQL refuses to run as root. */
 const NOBODY = 65_534
 
 const ADD = `insert into counters (key, value) values ($1, 1)
   on conflict (key) do update set value = counters.value + 1 returning value`
 
-/** A row per key, in one server: each add is a transaction, which is on the disk when it is answered. */
+/** One row per key, on one server. Each add is a transaction that is on disk before it is acknowledged. */
 export async function startPostgres(folder: string): Promise<Peer> {
   const command = await realpath(findProgram("postgres"))
   const uid = process.getuid?.() === 0 ? NOBODY : undefined
@@ -40,12 +40,12 @@ export async function startPostgres(folder: string): Promise<Peer> {
     min: CONNECTIONS,
     idleTimeoutMillis: 0,
   })
-  pool.on("error", () => undefined) // a connection that is idle when the server ends
+  pool.on("error", () => undefined) // idle connections fail when the server stops
   const server = await startProgram({
     command,
     args: ["-D", dir, ...Object.entries(settings).flatMap(([name, value]) => ["-c", `${name}=${value}`])],
     ...(uid !== undefined && { uid }),
-    // at once, but it takes its processes with it
+    // Stops immediately, but also stops the server's child processes.
     signal: "SIGQUIT",
     ready: async () => (await pool.query("select 1")).rowCount === 1,
   })

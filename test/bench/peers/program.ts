@@ -6,23 +6,23 @@ import { delimiter, join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { killOnParentExit } from "lockstep/develop"
 
-/** What infra/scripts/get-peers.mjs has put somewhere. */
+/** The directory that infra/scripts/get-peers.mjs installs into. */
 export const PEERS_DIR = join(
   process.env["LOCKSTEP_CACHE_DIR"] ?? join(import.meta.dirname, "../../../.cache"),
   "peers",
 )
 
-/** A program that a peer consists of is not on this machine. Says how to get it. */
+/** A peer's program is not installed. The message says how to get it. */
 export class PeerMissing extends Error {
   readonly _tag = "PeerMissing"
   override readonly name = "PeerMissing"
 
   constructor(program: string) {
-    super(`there is no ${program}: "node infra/scripts/get-peers.mjs ${program}" gets it`)
+    super(`${program} is not installed. Run "node infra/scripts/get-peers.mjs ${program}".`)
   }
 }
 
-/** The path of a peer's program: from the cache, else from PATH or where Debian has it. Throws {@link PeerMissing}. */
+/** Finds a peer's program in the cache, on PATH or in Debian's directories. Throws {@link PeerMissing}. */
 export function findProgram(name: string): string {
   const debian = "/usr/lib/postgresql"
   const postgres = existsSync(debian)
@@ -36,17 +36,17 @@ export function findProgram(name: string): string {
   return found
 }
 
-/** What a program says of its version, as far as the pattern finds it. */
+/** Returns the pattern's first group in the output of `--version`. */
 export function versionOf(program: string, pattern: RegExp): string {
   return (
-    pattern.exec(spawnSync(program, ["--version"], { encoding: "utf8" }).stdout)?.[1] ?? "of unknown version"
+    pattern.exec(spawnSync(program, ["--version"], { encoding: "utf8" }).stdout)?.[1] ?? "unknown version"
   )
 }
 
-/** A temporary folder, which goes when we go, by a signal too. */
+/** Creates a temporary folder that is removed when this process exits, even on a signal. */
 export async function startFolder(): Promise<AsyncDisposable & { readonly path: string }> {
   const path = await mkdtemp(join(tmpdir(), "lockstep-peers-"))
-  await chmod(path, 0o711) // what is not started by root passes through
+  await chmod(path, 0o711) // lets programs that run as another user traverse it
   const remove = (): void => rmSync(path, { recursive: true, force: true, maxRetries: 5, retryDelay: 100 })
   const onSignal = (): never => process.exit(1)
   process.once("exit", remove)
@@ -68,15 +68,15 @@ export interface ProgramOptions {
   readonly args: ReadonlyArray<string>
   readonly env?: Readonly<Record<string, string>>
   readonly cwd?: string
-  /** Some programs will not be started by root. */
+  /** Some programs refuse to run as root. */
   readonly uid?: number
-  /** How it is ended. Default: SIGKILL. */
+  /** The signal that stops the program. Default: SIGKILL. */
   readonly signal?: NodeJS.Signals
-  /** Whether it serves; a rejection means not yet. */
+  /** The readiness probe. A rejection means not ready yet. */
   readonly ready: () => Promise<boolean>
 }
 
-/** Starts a program that ends with us at the latest. Resolves when it serves. */
+/** Starts a program that is killed when this process exits. Resolves when it is ready. */
 export async function startProgram(options: ProgramOptions): Promise<AsyncDisposable> {
   const { command, args, cwd, uid, signal = "SIGKILL", ready } = options
   const child = spawn(command, args, {
@@ -97,12 +97,15 @@ export async function startProgram(options: ProgramOptions): Promise<AsyncDispos
       continue
     }
     await end(child, "SIGKILL")
-    throw new Error(`${command} did not start; the end of what it said:\n${said}`)
+    throw new Error(`${command} did not start. Its last output:\n${said}`)
   }
   return { [Symbol.asyncDispose]: () => end(child, signal) }
 }
 
-/** Starts a program of this folder in a process of its own. Resolves with the first line that it prints: it serves then. */
+/**
+ * Runs a script from this folder in its own process. Resolves with its first output line, which signals
+ * readiness.
+ */
 export async function startScript(
   file: string,
   args: ReadonlyArray<string>,
@@ -113,7 +116,7 @@ export async function startScript(
   killOnParentExit(child)
   const line = await new Promise<string>((resolve, reject) => {
     child.stdout.once("data", (chunk: Buffer) => resolve(chunk.toString().trim()))
-    child.once("exit", () => reject(new Error(`${file} ended before it served`)))
+    child.once("exit", () => reject(new Error(`${file} exited before it was ready.`)))
   })
   return { line, [Symbol.asyncDispose]: () => end(child, "SIGKILL") }
 }

@@ -49,8 +49,9 @@ class Trio implements AsyncDisposable {
       }
       const client = new Redis({ host: "127.0.0.1", port: primary, enableAutoPipelining: true })
       stack.defer(() => client.disconnect())
-      // what is written before both follow would be sent to them as a whole
-      if ((await client.wait(2, WAIT_MS_MAX)) < 2) throw new Error("Redis: the replicas do not follow")
+      // Writes made before both replicas are connected would reach them by a full sync.
+      if ((await client.wait(2, WAIT_MS_MAX)) < 2)
+        throw new Error("Redis: the replicas did not connect to the primary.")
       return new Trio(client, versionOf(command, /v=(\S+)/), stack)
     } catch (cause) {
       await stack.disposeAsync()
@@ -63,7 +64,7 @@ class Trio implements AsyncDisposable {
   }
 }
 
-/** As durable as it can be: each group of pipelined commands waits until one of the replicas has it, too. */
+/** The most durable setup: each pipeline also waits until one replica has it. */
 export async function startRedisAlways(folder: string): Promise<Peer> {
   const trio = await Trio.start(folder, "always")
   const group = new Gathering(GROUP_CALLS_MAX, (keys: ReadonlyArray<string>) => addAll(trio.client, keys))
@@ -80,12 +81,12 @@ export async function startRedisAlways(folder: string): Promise<Peer> {
   }
 }
 
-/** As most use it: an answer waits for no disk, and for no replica. */
+/** The common setup: a write waits for no disk and no replica. */
 export function startRedisEverySecond(folder: string): Promise<Peer> {
   return startRedisUnwaited(folder, "everysec")
 }
 
-/** An answer waits for the disk of the primary, and for no replica. */
+/** A write waits for the primary's disk, but for no replica. */
 export function startRedisFirst(folder: string): Promise<Peer> {
   return startRedisUnwaited(folder, "always")
 }
@@ -115,13 +116,13 @@ async function addAll(client: Redis, keys: ReadonlyArray<string>): Promise<Reado
     if (error !== null) throw error
     return Number(answer)
   })
-  if ((numbers.pop() ?? 0) < 1) throw new Error(`Redis: no replica within ${WAIT_MS_MAX} ms`)
+  if ((numbers.pop() ?? 0) < 1) throw new Error(`Redis: no replica acknowledged within ${WAIT_MS_MAX} ms.`)
   return numbers
 }
 
 async function pings(port: number): Promise<boolean> {
   const client = new Redis({ host: "127.0.0.1", port, lazyConnect: true, retryStrategy: () => null })
-  client.on("error", () => undefined) // connect() rejects with it
+  client.on("error", () => undefined) // connect() rejects with the same error
   try {
     await client.connect()
     return (await client.ping()) === "PONG"

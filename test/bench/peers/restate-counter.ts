@@ -2,7 +2,9 @@ import { createServer, type Http2ServerRequest, type Http2ServerResponse } from 
 import type { AddressInfo } from "node:net"
 import { pathToFileURL } from "node:url"
 
-/** What of the SDK is used here. It comes with the server, not with the workspace's packages. */
+/**
+ * The part of the SDK that is used here. The SDK is installed with the server, not as a workspace dependency.
+ */
 interface Sdk {
   object(definition: { readonly name: string; readonly handlers: Readonly<Record<string, Handler>> }): object
   createEndpointHandler(options: {
@@ -17,10 +19,10 @@ interface Context {
   set(name: string, value: number): void
 }
 
-/** The service of the virtual objects: one number per key. */
+/** The Restate service: one virtual object with a number per key. */
 const [, , sdk = ""] = process.argv
-process.env["RESTATE_LOGGING"] ??= "ERROR" // it warns of requests without a signature
-const restate = (await import(pathToFileURL(sdk).href)) as Sdk // as its documentation has it
+process.env["RESTATE_LOGGING"] ??= "ERROR" // silences warnings about unsigned requests
+const restate = (await import(pathToFileURL(sdk).href)) as Sdk // per the SDK's documentation
 const counter = restate.object({
   name: "Counter",
   handlers: {
@@ -33,5 +35,5 @@ const counter = restate.object({
 })
 const server = createServer(restate.createEndpointHandler({ services: [counter] }))
 await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve))
-const { port } = server.address() as AddressInfo // it listens on TCP
+const { port } = server.address() as AddressInfo // a TCP server
 process.stdout.write(`${port}\n`)

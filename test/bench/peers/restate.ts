@@ -8,7 +8,10 @@ import { findProgram, PeerMissing, PEERS_DIR, startProgram, startScript, version
 const SDK = join(PEERS_DIR, "node_modules/@restatedev/restate-sdk/dist/index.js")
 const SESSIONS = 4
 
-/** A virtual object per key, in a process of its own, called through the ingress of one server with its defaults. */
+/**
+ * One virtual object per key, in its own process, called through the ingress of one server with default
+ * settings.
+ */
 export async function startRestate(folder: string): Promise<Peer> {
   const command = findProgram("restate-server")
   if (!existsSync(SDK)) throw new PeerMissing("restate-server")
@@ -25,8 +28,8 @@ export async function startRestate(folder: string): Promise<Peer> {
         RESTATE_BIND_PORT: String(node),
         RESTATE_INGRESS__BIND_PORT: String(ingress),
         RESTATE_ADMIN__BIND_PORT: String(admin),
-        // it reaches nobody but us: it would tell its makers that it runs, look for its public address at a public
-        // host where it is told none, and ask the machine's cloud for credentials where it calls Lambda
+        // Keeps the server off the network. By default it sends telemetry, asks a public host for its own
+        // address, and queries the cloud metadata service for Lambda credentials.
         RESTATE_DISABLE_TELEMETRY: "true",
         RESTATE_ADVERTISED_HOST: "127.0.0.1",
         AWS_EC2_METADATA_DISABLED: "true",
@@ -59,7 +62,7 @@ export async function startRestate(folder: string): Promise<Peer> {
   }
 }
 
-/** By hand, not by its client: that goes by HTTP/1.1, with a connection for each call in flight. */
+/** Uses HTTP/2 directly, because Restate's client uses HTTP/1.1 with one connection per call in flight. */
 function add(session: ClientHttp2Session | undefined, key: string): Promise<number> {
   return new Promise((resolve, reject) => {
     if (session === undefined) throw new Error("there is no session")
@@ -93,6 +96,6 @@ async function register(admin: string, uri: string): Promise<void> {
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ uri }),
   })
-  if (!response.ok) throw new Error(`Restate refuses its service: ${await response.text()}`)
+  if (!response.ok) throw new Error(`Restate rejected the service: ${await response.text()}`)
   await response.body?.cancel()
 }

@@ -45,5 +45,5 @@ export function rollIn(kind: MergingMode): ActorClass<Roll> {
   return InEitherMode
 }
 
-/** What replicas host. */
+/** The classes that a replica process hosts. */
 export const actors = MERGING_MODES.filter((mode) => mode === process.env["CHAOS_MODE"]).map(rollIn)

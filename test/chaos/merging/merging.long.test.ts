@@ -4,7 +4,7 @@ import { run } from "./run.ts"
 import { violationsIn } from "./workload.ts"
 
 it.concurrent.each(MERGING_MODES)(
-  "%s keeps its writes through a new disk, a server restart and a cut",
+  "%s keeps its writes through a disk replacement, a server restart and a partition",
   async (mode) => {
     const report = await run({
       mode,
@@ -17,7 +17,7 @@ it.concurrent.each(MERGING_MODES)(
   },
 )
 
-it("finds a lost write, a refused one that took effect, and one applied twice", () => {
+it("detects a lost write, a rejected write that took effect, and a duplicated write", () => {
   const lost = { name: "a", site: 0, outcome: "acknowledged" } as const
   const refused = { name: "b", site: 0, outcome: "refused" } as const
   expect(violationsIn({ names: ["b"], count: 2 }, [lost, refused], [lost])).toEqual([

@@ -19,9 +19,9 @@ type Fault = (typeof FAULTS)[number]
 export interface Options {
   readonly mode: MergingMode
   readonly seed: number
-  /** How long random faults come. */
+  /** How long random faults are injected. */
   readonly minutes: number
-  /** Faults that come before those, each as briefly as possible. */
+  /** Faults to inject before the random ones, each as briefly as possible. */
   readonly first?: ReadonlyArray<Fault>
   readonly signal?: AbortSignal
   readonly onProgress?: (line: string) => void
@@ -30,7 +30,7 @@ export interface Options {
 export interface Report {
   readonly mode: MergingMode
   readonly faults: Readonly<Record<string, number>>
-  /** By outcome. */
+  /** The number of writes, by outcome. */
   readonly writes: Readonly<Record<string, number>>
   readonly checks: ReadonlyArray<Check>
   readonly passed: boolean
@@ -44,7 +44,7 @@ interface World {
   readonly workload: Workload
 }
 
-/** Strikes three sites, each with a nats-server, a replica process and a caller, with one fault at a time. */
+/** Injects one fault at a time into three sites, each with a nats-server, a replica process and a caller. */
 export async function run(options: Options): Promise<Report> {
   const { mode } = options
   await using sites = await startSiteCluster()
@@ -91,7 +91,7 @@ export async function run(options: Options): Promise<Report> {
   }
 }
 
-/** The report, for people. */
+/** Formats the report as text. */
 export function table({ mode, faults, writes, checks }: Report): string {
   const skipped = canFillDisks ? [] : ["  skipped: full disks need prlimit"]
   const counts = [`  faults: ${counted(faults)}`, ...skipped, `  writes: ${counted(writes)}`]
@@ -112,7 +112,7 @@ async function strikeAll(world: World, options: Options, done: Array<Fault>): Pr
   }
 }
 
-/** Every kind comes once before any comes again. */
+/** Every kind of fault occurs once before any repeats. */
 function* schedule(random: Random, { first = [], minutes, signal }: Options): Generator<[Fault, number]> {
   for (const fault of first) yield [fault, 0]
   for (const untilMs = performance.now() + minutes * 60_000; ;)
@@ -130,7 +130,8 @@ async function strike(
   ms: number,
 ): Promise<void> {
   const replica = group.replica(`r${site}`)
-  // A multi-master session waits for its writes that only an unreachable replica has, so callers may wait then.
+  // A multi-master session waits for its writes that only an unreachable replica has, so callers may wait
+  // then.
   const last = (maskedBy: MergingMode | "both") =>
     Promise.all([sleep(ms), [mode, "both"].includes(maskedBy) ? workload.served() : undefined])
   switch (fault) {

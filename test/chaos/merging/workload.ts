@@ -13,7 +13,9 @@ const WRITES_PER_ROLL = 100
 const PAUSE_MS = 20
 export const RECOVERY = { timeMsMax: 60_000 }
 
-/** A caller at each site adds unique names to shared rolls, and checks each read against the writes before it. */
+/**
+ * A caller at each site adds unique names to shared rolls, and checks each read against the writes before it.
+ */
 export class Workload implements AsyncDisposable {
   /** By the roll's key. */
   readonly writes = new Map<string, Array<Write>>()
@@ -42,7 +44,10 @@ export class Workload implements AsyncDisposable {
     await within("every caller is served", async () => areServed() || undefined, RECOVERY)
   }
 
-  /** Stops the callers. Rejects unless all sites come to read the same rolls, with every acknowledged write. */
+  /**
+   * Stops the callers. Rejects unless all sites eventually read the same rolls, with every acknowledged
+   * write.
+   */
   async converged(): Promise<void> {
     await this[Symbol.asyncDispose]()
     for (const [key, writes] of this.writes) {
@@ -92,7 +97,10 @@ export class Workload implements AsyncDisposable {
 
 const UNAVAILABLE: ReadonlySet<string> = new Set(["NoQuorum", "OutcomeUnknown", "Overloaded"])
 
-/** What is wrong with a read of a roll that got these `writes`, and must show those that are `due`. */
+/**
+ * Checks a read of a roll that got these `writes`, and must show those that are `due`. Returns the
+ * violations.
+ */
 export function violationsIn(
   { names, count }: ReturnType<Roll["read"]>,
   writes: ReadonlyArray<Write>,

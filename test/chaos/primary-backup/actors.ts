@@ -1,14 +1,16 @@
 import { List as TestedList, Register as TestedRegister } from "@lockstep/testing"
 import { Command, primaryBackup, type PrimaryBackupOptions, Replicated } from "lockstep"
 
-/** The settings of the mode that are struck. */
+/** The replication settings under test. */
 export const REPLICATIONS = ["synchronous", "semi-synchronous", "asynchronous"] as const
 export type Replication = (typeof REPLICATIONS)[number]
 
-/** k of the semi-synchronous setting: so many replicas may fail at a time. */
+/** k of the semi-synchronous setting: the number of replicas that may fail at once. */
 export const ACKNOWLEDGEMENTS = 1
 
-/** The simulator's list and register, in a group with a primary. Whoever executes an `append` says so in its log. */
+/**
+ * The simulator's list and register in primary-backup mode. A replica logs each `append` that it executes.
+ */
 export function actorsOf(replication: Replication) {
   const mode = primaryBackup(optionsOf(replication))
 
@@ -33,15 +35,18 @@ function optionsOf(replication: Replication): PrimaryBackupOptions {
     : { replication }
 }
 
-/** On Linux a pipe is written at once: what was executed is in the log before anybody is answered, also when the process is killed. */
+/**
+ * Pipe writes are synchronous on Linux, so the execution is logged before any reply, even if the process is
+ * killed.
+ */
 function note(item: number): void {
   process.stdout.write(`${JSON.stringify({ event: EXECUTED, item })}\n`)
 }
 
-/** The line of a replica's log that says what it executed. */
+/** The log event for an executed `append`. */
 export const EXECUTED = "executed"
 
 const told = process.env["CHAOS_REPLICATION"]
 
-/** What a replica hosts. */
+/** The classes that a replica process hosts. */
 export const actors = Object.values(actorsOf(REPLICATIONS.find((name) => name === told) ?? "synchronous"))

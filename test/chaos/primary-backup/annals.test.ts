@@ -11,8 +11,8 @@ const term = (epoch: number, primary: string, position = 0, lossWindow = 0) => (
 })
 const executed = (item: number) => ({ time: "", event: "executed", item })
 
-describe("what replicas log of their primaries", () => {
-  it("says in which term, and in which place there, each entry was executed", () => {
+describe("the term history from the replicas' logs", () => {
+  it("gives the term and the index in it of each execution", () => {
     const annals = new Annals(
       new Map([
         ["r0", [term(1, "r0"), executed(10), executed(11), term(2, "r1", 2)]],
@@ -33,7 +33,7 @@ describe("what replicas log of their primaries", () => {
     ])
   })
 
-  it("is wrong where two tell of one epoch's primary", () => {
+  it("reports two different primaries for one epoch", () => {
     const logs = new Map([
       ["r0", [term(1, "r0")]],
       ["r1", [term(1, "r1")]],
@@ -41,7 +41,7 @@ describe("what replicas log of their primaries", () => {
     expect(new Annals(logs).onePrimaryEach().broken).toHaveLength(1)
   })
 
-  it("is wrong where somebody executes who knows of another primary", () => {
+  it("reports a replica that executes while it knows of another primary", () => {
     const logs = new Map([["r0", [term(1, "r1"), executed(10)]]])
     expect(new Annals(logs).onePrimaryEach().broken).toHaveLength(1)
   })

@@ -2,45 +2,47 @@ import type { LogLine } from "@lockstep/replica-service/process"
 import type { Check } from "../verdict.ts"
 import { EXECUTED } from "./actors.ts"
 
-/** A primary's time, as replicas told it. */
+/** A primary's term, as replicas logged it. */
 export interface Term {
   readonly epoch: number
   readonly primary: string
-  /** The last position that it held when it was elected. */
+  /** The last position that the primary held when it was elected. */
   readonly position: number
-  /** How many acknowledged positions may have been lost when it was elected, at most. */
+  /** The maximum number of acknowledged positions that may have been lost at its election. */
   readonly lossWindow: number
 }
 
-/** Where an entry was executed: the how-manieth execution of the term that the replica knew of. */
+/**
+ * One execution of an entry: the term that the replica knew of, and the execution's one-based index in it.
+ */
 export interface Execution {
   readonly epoch: number
   readonly serial: number
 }
 
-/** What replicas' logs say of primaries, and of what those executed. */
+/** The history of primaries and their executions, read from the replicas' log output. */
 export class Annals {
   readonly #terms = new Map<number, Term>()
-  /** By entry; more than one where a call was asked for again. */
+  /** The executions by entry. A retried call can have several. */
   readonly executions = new Map<number, ReadonlyArray<Execution>>()
   readonly #contradictions: Array<string> = []
   readonly #impostors: Array<string> = []
   #executed = 0
 
-  /** Lines by replica, in their order, over all its lives. */
+  /** `logs` holds each replica's log lines in order, across all its incarnations. */
   constructor(logs: ReadonlyMap<string, ReadonlyArray<LogLine>>) {
     for (const [replica, lines] of logs) this.#read(replica, lines)
   }
 
-  /** Ascending. */
+  /** In ascending order. */
   get terms(): ReadonlyArray<Term> {
     return [...this.#terms.values()].toSorted((a, b) => a.epoch - b.epoch)
   }
 
-  /** Nobody tells another story of an epoch, and only its primary executes. */
+  /** Checks that all replicas agree on each epoch, and that only its primary executes. */
   onePrimaryEach(): Check {
     return {
-      rule: "each epoch has one primary, and only that executes",
+      rule: "each epoch has one primary, and only the primary executes",
       judged: `${this.#terms.size} epochs, ${this.#executed} executions`,
       broken: [...this.#contradictions, ...this.#impostors.slice(0, 10)],
     }
@@ -74,7 +76,7 @@ export class Annals {
     if (known === undefined) this.#terms.set(term.epoch, term)
     else if (JSON.stringify(known) !== JSON.stringify(term))
       this.#contradictions.push(
-        `${replica} says ${JSON.stringify(term)}, another one ${JSON.stringify(known)}`,
+        `${replica} logged ${JSON.stringify(term)}, but another replica logged ${JSON.stringify(known)}`,
       )
   }
 }

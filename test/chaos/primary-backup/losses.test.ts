@@ -2,7 +2,7 @@ import { describe, expect, it } from "vitest"
 import type { Execution } from "./annals.ts"
 import { judgeLosses } from "./losses.ts"
 
-/** Entries 1, 2, 3, … of each epoch are 101, 102, 103, … for the first, 201, … for the second. */
+/** Numbers the entries 101, 102, 103, … in the first epoch, 201, … in the second, and so on. */
 function executions(counts: ReadonlyArray<number>): Map<number, ReadonlyArray<Execution>> {
   return new Map(
     counts.flatMap((count, i) =>
@@ -11,7 +11,9 @@ function executions(counts: ReadonlyArray<number>): Map<number, ReadonlyArray<Ex
   )
 }
 
-/** Three entries in each of three terms, of which these are lost; each failover reported what could be lost. */
+/**
+ * Checks three terms of three entries each, given the lost entries and each failover's reported loss window.
+ */
 function judge(
   lost: ReadonlyArray<number>,
   windows: ReadonlyArray<number>,
@@ -30,8 +32,8 @@ function judge(
   return { broken: checks.map((check) => check.broken.length), reported }
 }
 
-describe("losses of an asynchronous group", () => {
-  it("are allowed at the end of a term, as many as the next one reported", () => {
+describe("lost writes in an asynchronous group", () => {
+  it("are allowed at the end of a term, up to the next term's loss window", () => {
     expect(judge([103], [0, 1, 0])).toEqual({
       broken: [0, 0],
       reported: [{ epoch: 2, window: 1, lost: 1 }],
@@ -39,7 +41,7 @@ describe("losses of an asynchronous group", () => {
     expect(judge([102, 103], [0, 1, 0]).broken).toEqual([1, 0])
   })
 
-  it("are not allowed in the middle of what survives", () => {
+  it("are not allowed between surviving writes", () => {
     expect(judge([102], [0, 5, 0]).broken).toEqual([0, 1])
   })
 
@@ -47,16 +49,16 @@ describe("losses of an asynchronous group", () => {
     expect(judge([303], [5, 5, 5]).broken).toEqual([1, 0])
   })
 
-  it("may be those of a failover that was itself lost, but not of one after a write that stands", () => {
+  it("may count towards a later failover only if no write in between survived", () => {
     expect(judge([103, 201, 202, 203], [0, 0, 4]).broken).toEqual([0, 0])
     expect(judge([103, 202, 203], [0, 0, 4]).broken).toEqual([1, 0])
   })
 
-  it("say nothing of the order where an entry was executed again", () => {
+  it("are exempt from the order check if the entry was executed again", () => {
     expect(judge([102], [0, 1, 0], [102]).broken).toEqual([0, 0])
   })
 
-  it("are never of what nobody executed", () => {
+  it("do not excuse an acknowledged write that no replica executed", () => {
     const { checks } = judgeLosses([1], new Set([1]), { executions: new Map(), terms: [] })
     expect(checks[0]?.broken).toHaveLength(1)
   })

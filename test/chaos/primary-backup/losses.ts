@@ -1,10 +1,10 @@
 import type { Check } from "../verdict.ts"
 import type { Annals, Execution, Term } from "./annals.ts"
 
-/** What was acknowledged and is not there at the end. */
+/** Acknowledged writes that are missing at the end. */
 export interface Losses {
   readonly lost: ReadonlySet<number>
-  /** The failovers that reported that something may be lost, and those that lost something. */
+  /** The failovers that reported a loss window, and the number of writes that each lost. */
   readonly windows: ReadonlyArray<{ readonly epoch: number; readonly window: number; readonly lost: number }>
   readonly checks: ReadonlyArray<Check>
 }
@@ -12,13 +12,14 @@ export interface Losses {
 interface Fate extends Execution {
   readonly item: number
   readonly survived: boolean
-  /** It was executed more than once: nobody can tell in which place of the order it was acknowledged. */
+  /** The entry was executed more than once, so its position in the order of acknowledgements is unknown. */
   readonly isAmbiguous: boolean
 }
 
 /**
- * Judges what an asynchronous group lost. In each term, what survives of what was acknowledged is a prefix, in the order in which it was
- * executed; and failovers lost no more than they reported. Each call is a batch and so a position of its own: every client has one caller.
+ * Checks an asynchronous group's losses. In each term, the surviving acknowledged writes must be a prefix of
+ * the execution order, and no failover may lose more than it reported. Each client has one caller, so each
+ * call is a batch with its own position.
  */
 export function judgeLosses(
   acknowledged: ReadonlyArray<number>,
@@ -30,7 +31,7 @@ export function judgeLosses(
     const [first, ...again] = annals.executions.get(item) ?? []
     if (first !== undefined)
       return [{ ...first, item, survived: surviving.has(item), isAmbiguous: again.length > 0 }]
-    unexplained.push(`${item} was acknowledged, and nobody executed it`)
+    unexplained.push(`${item} was acknowledged, but no replica executed it`)
     return []
   })
   const ofEpoch = Map.groupBy(fates, ({ epoch }) => epoch)
@@ -40,13 +41,14 @@ export function judgeLosses(
   for (const [epoch, of] of ofEpoch) {
     const lost = of.filter(({ survived }) => !survived)
     if (lost.length === 0) continue
-    // what a later term has acknowledged for good stands upon all that was not lost before
+    // A surviving write of a later term builds on everything before it, so failovers after that term cannot
+    // explain the loss.
     const until = Math.min(...survivingEpochs.map(([later]) => later).filter((later) => later > epoch))
     const failovers = annals.terms.filter((term) => term.epoch > epoch && term.epoch <= until)
     const excess = share(lost.length, failovers, windows)
     if (excess > 0)
       unexplained.push(
-        `of epoch ${epoch}, ${lost.length} were lost, ${excess} more than ${JSON.stringify(failovers)} reported`,
+        `epoch ${epoch} lost ${lost.length} writes, ${excess} more than ${JSON.stringify(failovers)} reported`,
       )
   }
   const lost = new Set(fates.filter(({ survived }) => !survived).map(({ item }) => item))
@@ -66,7 +68,7 @@ export function judgeLosses(
   }
 }
 
-/** What of each term survives is what was executed first. */
+/** Checks that each term's surviving writes are the ones that it executed first. */
 function prefixes(ofEpoch: ReadonlyMap<number, ReadonlyArray<Fate>>): Check {
   const broken: Array<string> = []
   let ambiguous = 0
@@ -77,18 +79,16 @@ function prefixes(ofEpoch: ReadonlyMap<number, ReadonlyArray<Fate>>): Check {
     const end = ordered.findIndex(({ survived }) => !survived)
     const stray = end < 0 ? undefined : ordered.slice(end).find(({ survived }) => survived)
     if (stray !== undefined)
-      broken.push(
-        `of epoch ${epoch}, ${ordered[end]?.item} is lost, and ${stray.item}, which came later, is not`,
-      )
+      broken.push(`epoch ${epoch} lost ${ordered[end]?.item}, but kept the later ${stray.item}`)
   }
   return {
-    rule: "what survives of each term is a prefix",
-    judged: `${ofEpoch.size} terms; ${ambiguous} entries were executed again, and left out`,
+    rule: "the surviving writes of each term are a prefix",
+    judged: `${ofEpoch.size} terms; ${ambiguous} re-executed entries were excluded`,
     broken,
   }
 }
 
-/** Counts losses towards these failovers, the first one first. Yields how many none of them reported. */
+/** Assigns losses to these failovers, in order. Returns the number that exceeds their loss windows. */
 function share(
   lost: number,
   failovers: ReadonlyArray<Term>,

@@ -3,7 +3,7 @@ import { REPLICATIONS } from "./actors.ts"
 import { run } from "./run.ts"
 import type { Strike } from "./strike.ts"
 
-/** One of each kind, so that none is left to chance. */
+/** One fault of each kind, so that they do not depend on chance. */
 const STRIKES: ReadonlyArray<Strike> = [
   { _tag: "handed over", to: 0 },
   { _tag: "stopped", forMs: 0 },
@@ -12,7 +12,7 @@ const STRIKES: ReadonlyArray<Strike> = [
 ]
 
 describe.concurrent("a group whose primary is killed, paused, stopped and replaced", () => {
-  it.each(REPLICATIONS)("keeps what it has promised, %s", async (replication) => {
+  it.each(REPLICATIONS)("keeps the guarantees of %s replication", async (replication) => {
     const report = await run({ replication, servers: 1, strikes: 2, seed: 7, first: STRIKES })
     const broken = report.checks.filter((check) => check.broken.length > 0)
     expect({ seed: report.seed, broken, evidence: report.evidence }).toMatchObject({ broken: [] })
@@ -23,7 +23,7 @@ describe.concurrent("a group whose primary is killed, paused, stopped and replac
       "stopped",
     ])
     expect(report.operations.acknowledged).toBeGreaterThan(50)
-    // the first one, and one after each strike
+    // The first term, and one after each fault.
     expect(report.terms).toBeGreaterThanOrEqual(5)
   })
 })

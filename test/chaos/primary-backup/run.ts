@@ -20,52 +20,52 @@ import { describe, drawStrike, inflict, isViolent, kindOf, type Strike } from ".
 
 export interface RunOptions {
   readonly replication: Replication
-  /** Kills and pauses of the primary. What happens to it in peace comes on top. */
+  /** The number of kills and pauses of the primary. Graceful stops and hand-overs are additional. */
   readonly strikes: number
   readonly seed: number
   readonly servers: 1 | 3
-  /** What comes first, before anything is drawn. */
+  /** Faults to inject before the random ones. */
   readonly first?: ReadonlyArray<Strike>
-  /** Ends the strikes early; what happened until then is judged. */
+  /** Stops the faults early. The checks still run. */
   readonly signal?: AbortSignal
-  /** Told what happens, a line each. */
+  /** Receives progress lines. */
   readonly onProgress?: (line: string) => void
 }
 
-/** What a run did and what it found. */
+/** The actions and findings of a run. */
 export interface Report {
   readonly replication: Replication
   readonly seed: number
   readonly servers: number
   readonly seconds: number
   readonly strikes: Readonly<Record<string, StrikeFigures>>
-  /** Primaries that the log named. */
+  /** The number of terms in the log. */
   readonly terms: number
   readonly operations: Operations
-  /** What each failover reported to be lost at most, and what was, where it reported anything. */
+  /** The reported loss window and the actual loss of each failover that reported one. */
   readonly windows: Losses["windows"]
-  /** What happened to replicas' stores, and how often. */
+  /** Counts of the replicas' storage events. */
   readonly events: Readonly<Record<string, number>>
   readonly checks: ReadonlyArray<Check>
   readonly passed: boolean
-  /** Where the history and the logs are, if a check failed. */
+  /** The directory with the history and logs, if a check failed. */
   readonly evidence: string | undefined
 }
 
 export interface Operations {
   readonly reads: number
-  /** Writes that were acknowledged, and how many of them are not there. */
+  /** Acknowledged writes, and how many of them were lost. */
   readonly acknowledged: number
   readonly lost: number
-  /** How often a call ended undecided, and how often it was asked for again; calls that stayed undecided. */
+  /** Attempts that ended undecided, retries, and calls that stayed undecided. */
   readonly undecided: number
   readonly retried: number
   readonly unknown: number
-  /** Calls of which the caller was told that they were not executed, by error. */
+  /** Calls that failed with an error that guarantees they were not executed. */
   readonly refused: number
 }
 
-/** The longest times in which no write was answered, of each strike until the group was as good as before. */
+/** Statistics of the longest time without an acknowledged write, from each fault until recovery. */
 export interface StrikeFigures {
   readonly times: number
   readonly medianMs: number
@@ -73,14 +73,14 @@ export interface StrikeFigures {
   readonly maxMs: number
 }
 
-/** One caller each. Some are so short that calls end undecided in most failovers. */
+/** One deadline per caller. Some are short enough that calls end undecided in most failovers. */
 const DEADLINES_MS = [1000, 1000, 5000, 5000, 20_000, 20_000]
-/** Calls of each caller after the last strike, and how long it may take. */
+/** The calls that each caller must complete after the last fault, and their time limit. */
 const TAIL = { calls: 20, msMax: 60_000 }
 const CALM_MS_MAX = 500
 const ANSWER = { timeMsMax: 30_000, everyMs: 5 }
 
-/** One run: the primary is struck, again and again, while callers call; then all that the setting promises is checked. */
+/** Injects faults into the primary repeatedly under load, then checks all guarantees of the setting. */
 export async function run(options: RunOptions): Promise<Report> {
   const { replication, seed, servers, onProgress = () => undefined } = options
   const random = new Random(seed)
@@ -100,10 +100,10 @@ export async function run(options: RunOptions): Promise<Report> {
     say,
   })
   const lastedMs = performance.now() - startMs
-  say("the last strike is over; every caller must be served now")
+  say("the last fault is over; every caller must be served now")
   const tail = everyoneIsServed(await workload.progress(TAIL.calls, TAIL.msMax), TAIL.calls)
   await workload.stop()
-  await workload.readAll().catch((cause: unknown) => broken.push(`the last reading: ${String(cause)}`))
+  await workload.readAll().catch((cause: unknown) => broken.push(`final read: ${String(cause)}`))
   say(`checking ${workload.operations.length} operations`)
   const annals = new Annals(new Map(site.replicas.map(({ replica, log }) => [replica, log])))
   const losses = lossesOf(workload.operations, annals)
@@ -132,7 +132,7 @@ export async function run(options: RunOptions): Promise<Report> {
   }
 }
 
-/** What came of the strikes: by kind, the longest times in which no write was answered, and what did not recover. */
+/** The outcome of the faults: the longest write gaps by kind, and the failed recoveries. */
 interface Struck {
   readonly gaps: ReadonlyMap<string, ReadonlyArray<number>>
   readonly broken: Array<string>
@@ -162,7 +162,7 @@ async function strikeAll(
       })
       gaps.set(kindOf(strike), [...(gaps.get(kindOf(strike)) ?? []), gapMs])
       const lasted = seconds(performance.now() - fromMs)
-      say(`${violent}: ${text}; longest gap ${gapMs.toFixed(0)} ms, ${lasted} in all`)
+      say(`${violent}: ${text}; longest gap ${gapMs.toFixed(0)} ms, ${lasted} in total`)
     } catch (cause) {
       broken.push(`strike ${violent}: ${text}: ${String(cause)}`)
     }
@@ -171,7 +171,10 @@ async function strikeAll(
   return { gaps, broken }
 }
 
-/** The longest time without an answered write, from the beginning of this until writes are answered after it, milliseconds. */
+/**
+ * Returns the longest time without an acknowledged write, in milliseconds, from the start of `disturb` until
+ * writes succeed after it.
+ */
 async function gapOf(workload: Workload, disturb: () => Promise<void>): Promise<number> {
   const from = { atMs: performance.now(), operations: workload.operations.length }
   await disturb()
@@ -180,7 +183,7 @@ async function gapOf(workload: Workload, disturb: () => Promise<void>): Promise<
   return longestGapMs(writesSince(workload, from.operations), from.atMs)
 }
 
-/** What each setting promises of writes that were acknowledged. */
+/** Checks the setting's guarantees for acknowledged writes. */
 function verdict(
   replication: Replication,
   { operations, refused }: Workload,
@@ -194,13 +197,13 @@ function workloadOf(replication: Replication) {
   const isSafe = replication !== "asynchronous"
   return {
     actors: actorsOf(replication),
-    // so that each command is a batch, and has a position of its own
+    // Makes each command a batch with its own position.
     callersPerClient: 1,
     pauseMsMean: 10,
-    // what was lost of a register that was written again cannot be seen
+    // A lost register write is invisible once the register is overwritten.
     listShare: isSafe ? 0.5 : 1,
     retryChance: 0.8,
-    // a primary that was just elected has not heard enough backups yet; a session may be lost like any write
+    // A new primary may not have reached enough backups yet, and a session can be lost like any write.
     plausible: new Set(["Overloaded", "NotEnoughReplicas", ...(isSafe ? [] : ["SessionExpired"])]),
   }
 }
@@ -220,7 +223,7 @@ function operationsOf(workload: Workload, { lost }: Losses): Operations {
   return { reads, acknowledged, lost: lost.size, undecided, retried, unknown, refused: refused.length }
 }
 
-/** When writes were answered, of the operations from this one on. */
+/** Returns the acknowledgement times of writes, starting at operation `from`. */
 function writesSince({ operations }: Workload, from: number): ReadonlyArray<number> {
   return operations
     .slice(from)
@@ -237,7 +240,7 @@ function figuresOf(gapsMs: ReadonlyArray<number>): StrikeFigures {
   return { times: sorted.length, medianMs: at(0.5), p99Ms: at(0.99), maxMs: at(1) }
 }
 
-/** How often replicas told an operator something of their stores. */
+/** Counts the storage events that the replicas logged. */
 function eventsOf({ replicas }: Site): Readonly<Record<string, number>> {
   const counts: Record<string, number> = {}
   for (const { log } of replicas)

@@ -12,36 +12,39 @@ import type { Replication } from "./actors.ts"
 
 export interface SiteOptions {
   readonly replication: Replication
-  /** Servers that hold the log: one, or three with three copies. */
+  /** The number of servers, each with one copy of the log. */
   readonly servers: 1 | 3
-  /** How long a call of each client may take, milliseconds: a client each. */
+  /** The call deadline of each client. One client is created per entry. */
   readonly deadlinesMs: ReadonlyArray<number>
   readonly random: Random
 }
 
-/** A replica that says of itself that it is the primary, and what it says beside. */
+/** A replica that reports itself as the primary, and its term status. */
 export interface Primary {
   readonly process: ReplicaProcess
   readonly term: NonNullable<PartitionStatus["term"]>
 }
 
 export const NAMES = ["r0", "r1", "r2"] as const
-/** How long the group may take until it is as good as before. */
+/** The time limit for the group to recover. */
 const RECOVERY = { timeMsMax: 30_000, everyMs: 25 }
-/** So often that replicas which were away fetch checkpoints, too. */
+/** Frequent enough that replicas which were down also have to fetch checkpoints. */
 const CHECKPOINT_EVERY_BATCHES = 200
 const SINGLE_COPY = "single-copy-log"
 const LOG = { maxBytes: 16 * 1024 ** 2, maxEntryBytes: 128 * 1024 }
 const TRUNCATE_MARGIN_ENTRIES = 200
-/** By how many positions a backup that keeps up may be behind at a moment. One that was not heard of is behind by all. */
+/**
+ * The maximum lag, in positions, of a backup that keeps up. A backup that has not reported yet lags by the
+ * whole log.
+ */
 const LAG_MAX = 100
 
-/** Servers, three replicas with a primary as processes with folders, and clients. */
+/** The servers, three primary-backup replica processes with data directories, and the clients. */
 export class Site implements AsyncDisposable {
   readonly urls: ReadonlyArray<string>
   readonly replicas: ReadonlyArray<ReplicaProcess>
   readonly clients: ReadonlyArray<Client>
-  /** By replica: to each server. */
+  /** Each replica's proxies, one per server. */
   readonly #lines: ReadonlyMap<string, ReadonlyArray<TcpProxy>>
   #stack = new AsyncDisposableStack()
 
@@ -97,7 +100,7 @@ export class Site implements AsyncDisposable {
     return site
   }
 
-  /** Resolves with the primary when all replicas are in sync, in the lives that they live now. */
+  /** Resolves with the primary once the current incarnations of all replicas are in sync. */
   async inSync(): Promise<Primary> {
     return within(
       "all replicas are in sync",
@@ -122,12 +125,12 @@ export class Site implements AsyncDisposable {
     )
   }
 
-  /** From now on this replica hears nobody; it is heard. */
+  /** Blocks this replica's inbound traffic. Its outbound traffic still passes. */
   deafen(replica: string): void {
     for (const line of this.#lines.get(replica) ?? []) line.set("back", { ...OPEN, silent: true })
   }
 
-  /** It hears again, over new connections: what was under way to it is lost. */
+  /** Restores inbound traffic over new connections. The blocked traffic is lost. */
   reconnect(replica: string): void {
     for (const line of this.#lines.get(replica) ?? []) {
       line.reset()
@@ -139,9 +142,9 @@ export class Site implements AsyncDisposable {
     await this.#stack.disposeAsync()
   }
 
-  /** Rejects for good where it ended or stopped by itself. */
+  /** Throws {@link Fatal} if the replica exited, failed or halted by itself. */
   async #status(process: ReplicaProcess) {
-    if (!process.running) throw new Fatal(`${process.replica} ended by itself: ${lastWords(process)}`)
+    if (!process.running) throw new Fatal(`${process.replica} exited unexpectedly: ${lastWords(process)}`)
     const status = process.health === undefined ? undefined : await statusOf(process)
     const failure = process.log.findLast(({ event }) => event === "failed")
     if (failure !== undefined) throw new Fatal(`${process.replica} failed: ${failure.error}`)

@@ -7,13 +7,13 @@ function drawn(seed: number, count: number) {
   return Array.from({ length: count }, () => drawStrike(random))
 }
 
-describe("strikes on a primary", () => {
+describe("faults for a primary", () => {
   it("are the same for the same seed", () => {
     expect(drawn(1, 50)).toEqual(drawn(1, 50))
     expect(drawn(1, 50)).not.toEqual(drawn(2, 50))
   })
 
-  it("are of every kind, and pauses are shorter and longer than a lease", () => {
+  it("cover every kind, with pauses both shorter and longer than a lease", () => {
     const all = drawn(3, 1000)
     const kinds = ["handed over", "killed", "killed ahead", "paused", "paused ahead", "stopped"]
     expect([...new Set(all.map(kindOf))].toSorted()).toEqual(kinds)
@@ -23,7 +23,7 @@ describe("strikes on a primary", () => {
     expect(Math.max(...pauses)).toBeGreaterThan(2500)
   })
 
-  it("are told in words", () => {
+  it("are described in words", () => {
     expect(inWords({ _tag: "killed", forMs: 1234, aheadMs: 0 }, "r0")).toBe("r0 killed for 1.2 s")
     expect(inWords({ _tag: "paused", forMs: 900, aheadMs: 300 }, "r1")).toBe(
       "r1 paused for 0.9 s, 0.3 s ahead",

@@ -4,25 +4,25 @@ import { handOver } from "lockstep"
 import { NAMES, type Primary, type Site } from "./site.ts"
 
 /**
- * What happens to the primary. `aheadMs`: for so long before, the backups are told nothing, and never get what was under way to them: what the
- * primary does then, nobody else has.
+ * A fault for the primary. For `aheadMs` before it, the backups receive nothing, and traffic in flight to
+ * them is lost, so only the primary has the writes from that time.
  */
 export type Strike =
-  /** SIGKILL, and started again after this time. */
+  /** SIGKILL, then a restart after `forMs`. */
   | { readonly _tag: "killed"; readonly forMs: number; readonly aheadMs: number }
-  /** SIGSTOP for this time: shorter or longer than its lease. */
+  /** SIGSTOP for `forMs`, which may be shorter or longer than the lease. */
   | { readonly _tag: "paused"; readonly forMs: number; readonly aheadMs: number }
-  /** SIGTERM, and started again after this time. */
+  /** SIGTERM, then a restart after `forMs`. */
   | { readonly _tag: "stopped"; readonly forMs: number }
-  /** An operator makes another replica the primary: the first or the second of the others. */
+  /** An operator hands over to the first or the second of the other replicas. */
   | { readonly _tag: "handed over"; readonly to: 0 | 1 }
 
-/** Whether it counts as a strike of those that were asked for. The others come on top. */
+/** Whether the fault counts towards `--strikes`. Graceful ones are additional. */
 export function isViolent({ _tag }: Strike): boolean {
   return _tag === "killed" || _tag === "paused"
 }
 
-/** Draws one; the same seed draws the same ones. */
+/** Generates one fault, deterministically for a seed. */
 export function drawStrike(random: Random): Strike {
   const _tag = random.pick([...KILLS, ...PAUSES, "stopped", "handed over"] as const)
   switch (_tag) {
@@ -39,19 +39,19 @@ export function drawStrike(random: Random): Strike {
   }
 }
 
-/** By what strikes are counted: "killed ahead". */
+/** Returns the category under which a fault is counted: "killed ahead". */
 export function kindOf(strike: Strike): string {
   return "aheadMs" in strike && strike.aheadMs > 0 ? `${strike._tag} ahead` : strike._tag
 }
 
-/** In words: "r1 paused for 1.2 s, 0.3 s ahead of all others". */
+/** Describes a fault: "r1 paused for 1.2 s, 0.3 s ahead". */
 export function describe(strike: Strike, primary: string): string {
   if (strike._tag === "handed over") return `${primary} hands over to ${successorOf(primary, strike.to)}`
   const lead = "aheadMs" in strike && strike.aheadMs > 0 ? `, ${inSeconds(strike.aheadMs)} ahead` : ""
   return `${primary} ${strike._tag} for ${inSeconds(strike.forMs)}${lead}`
 }
 
-/** Strikes, lasts, and heals what it did. What the group makes of it is not waited for. */
+/** Injects the fault, waits for its duration, and undoes it. Does not wait for the group to recover. */
 export async function inflict(site: Site, { process }: Primary, strike: Strike): Promise<void> {
   switch (strike._tag) {
     case "killed":
@@ -64,7 +64,7 @@ export async function inflict(site: Site, { process }: Primary, strike: Strike):
       return process.resume()
     case "stopped": {
       const code = await process.stop()
-      if (code !== 0) throw new Error(`${process.replica} ended with ${code} after SIGTERM`)
+      if (code !== 0) throw new Error(`${process.replica} exited with code ${code} after SIGTERM`)
       await sleep(strike.forMs)
       return process.spawn()
     }
@@ -73,7 +73,7 @@ export async function inflict(site: Site, { process }: Primary, strike: Strike):
   }
 }
 
-/** Does it while the others have not heard of the primary for a while. */
+/** Runs `act` after the backups have received nothing for `aheadMs`. */
 async function ahead(
   site: Site,
   primary: Primary["process"],
@@ -102,12 +102,15 @@ function successorOf(primary: string, to: 0 | 1): string {
   return NAMES.filter((name) => name !== primary)[to] ?? primary
 }
 
-/** As often as they are named. */
+/** Repeated entries are proportionally more likely. */
 const KILLS = ["killed", "killed", "killed", "killed", "killed", "killed"] as const
 const PAUSES = ["paused", "paused", "paused", "paused", "paused", "paused"] as const
 const AWAY_MS_MAX = 1500
-/** For less, and for more than a backup may take before it is out. */
+/** Spans the timeout after which a backup is out of sync. */
 const AHEAD_MS = { min: 250, max: 700 }
-/** So short that the log may not say yet what was acknowledged then: a primary that acknowledges too early is saved by nothing else. */
+/**
+ * So short that the log may not record the acknowledged writes yet. Nothing else then hides a primary that
+ * acknowledges too early.
+ */
 const AHEAD_UNSAID_MS = { min: 20, max: 250 }
 const PAUSE_MS = { min: 500, mean: 1000, max: 4000 }

@@ -1,9 +1,9 @@
 import { expect } from "vitest"
 import type { Bank, Register } from "../bank.ts"
 
-/** No other command comes between what a command reads and what it writes. */
+/** No other command runs between a command's reads and its writes. */
 export function isAtomic(bank: Bank, it: Register): void {
-  it("executes the calls of callers at different replicas one after the other", async () => {
+  it("serializes commands that callers send to different replicas", async () => {
     const wallets = await bank.scattered("once")
     const told = await bank.whilePeersLag(() =>
       Promise.all(wallets.flatMap((wallet) => Array.from({ length: 60 }, () => wallet.deposit(1n)))),

@@ -2,10 +2,10 @@ import { expect } from "vitest"
 import type { Bank, Register } from "../bank.ts"
 import { guaranteesOf } from "../modes.ts"
 
-/** Callers are served while a replica is away. What a crash may cost is tried on processes that are killed: `test/chaos`. */
+/** Callers are served while one replica is down. `test/chaos` covers crashes, by killing processes. */
 export function staysAvailable(bank: Bank, it: Register): void {
-  it("goes on while any one of its replicas is away, one after the other, and nothing is lost or done twice", async () => {
-    // callers can share a wallet only where a deposit is atomic
+  it("keeps serving while each replica is stopped in turn, and loses or duplicates no command", async () => {
+    // Callers can share a wallet only if a deposit is atomic.
     const isShared = guaranteesOf(bank.mode)["atomic commands"] === true
     const keys = Array.from({ length: 4 }, (_, i) => (isShared ? "away" : `away ${i}`))
     const balance = async (): Promise<bigint> => {

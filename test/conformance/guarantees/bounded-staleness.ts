@@ -4,9 +4,9 @@ import type { Bank, Register } from "../bank.ts"
 
 const MAX_STALENESS_MS = 100
 
-/** A query that may be stale sees at least everything that was answered so many milliseconds before. */
+/** A stale read sees at least every write acknowledged more than `maxStalenessMs` earlier. */
 export function boundsStaleness(bank: Bank, it: Register): void {
-  it("shows a caller what another one was told, once the bound has passed", async () => {
+  it("shows one caller's acknowledged write to the others once the bound has passed", async () => {
     const isOffered = bank.mode.traits.reads.includes("bounded")
     const readers = await bank.scattered(
       "stale",

@@ -1,9 +1,9 @@
 import { expect } from "vitest"
 import type { Bank, Register } from "../bank.ts"
 
-/** Once nobody writes, all replicas come to the same state. */
+/** Once writes stop, all replicas reach the same state. */
 export function converges(bank: Bank, it: Register): void {
-  it("brings all replicas to one state after callers have written at the same time", async () => {
+  it("brings all replicas to the same state after concurrent writes", async () => {
     const callers = await bank.scattered("both")
     await Promise.all(
       Array.from({ length: 50 }, (_, i) => callers.map((wallet) => wallet.deposit(BigInt(i)))).flat(),

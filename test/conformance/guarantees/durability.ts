@@ -1,9 +1,9 @@
 import { expect } from "vitest"
 import type { Bank, Register } from "../bank.ts"
 
-/** What was answered outlives every process. */
+/** Acknowledged writes survive the restart of every process. */
 export function isDurable(bank: Bank, it: Register): void {
-  it("has everything when all of its replicas come back", async () => {
+  it("keeps every write across a restart of all replicas", async () => {
     const wallet = (i: number) => bank.wallet(`w${i % 5}`)
     await Promise.all(Array.from({ length: 50 }, (_, i) => wallet(i).deposit(BigInt(i))))
     await bank.group.stopAll()

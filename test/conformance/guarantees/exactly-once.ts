@@ -2,9 +2,9 @@ import { type Diverged, LockstepError, type NoQuorum, type OutcomeUnknown } from
 import { expect } from "vitest"
 import { type Bank, errorOf, type Register } from "../bank.ts"
 
-/** A command is executed once, although its caller was in doubt, and asked for it again. */
+/** A command executes once, even if its caller retries it after an unknown outcome. */
 export function executesOnce(bank: Bank, it: Register): void {
-  it("says that nothing was executed, or that nobody knows, while nobody is there; and then finds out, or executes it", async () => {
+  it("fails a command while all replicas are down, and executes it once when it is retried", async () => {
     const wallet = bank.wallet("nobody")
     await wallet.deposit(1n)
     await bank.group.stopAll()
@@ -12,7 +12,7 @@ export function executesOnce(bank: Bank, it: Register): void {
     const failed = await errorOf(hasty.actor(bank.actor, "nobody").deposit(10n))
     expect(failed).toBeInstanceOf(LockstepError)
     expect(failed).toMatchObject({ tookEffect: expect.stringMatching(/^(no|unknown)$/) })
-    const { tookEffect } = failed as LockstepError // as expected above
+    const { tookEffect } = failed as LockstepError // asserted above
     await bank.group.startAll()
     const again = tookEffect === "no" ? await wallet.deposit(10n) : await hasty.retry(failed as Undecided)
     expect(again).toBe(11n)
@@ -20,5 +20,5 @@ export function executesOnce(bank: Bank, it: Register): void {
   })
 }
 
-/** What `retry` takes. */
+/** The errors that `retry` accepts. */
 type Undecided = NoQuorum | OutcomeUnknown | Diverged

@@ -2,16 +2,16 @@ import { ActorError } from "lockstep"
 import { expect } from "vitest"
 import { type Bank, errorOf, type Register } from "../bank.ts"
 
-/** A call reaches the actor that it names, and its caller is told what that returned or threw, however the class is replicated. */
+/** In every mode, a call reaches the actor that it names, and the caller gets its result or error. */
 export function carriesCalls(bank: Bank, it: Register): void {
-  it("keeps actors apart, whatever their keys are", async () => {
+  it("keeps actors with unusual keys apart", async () => {
     const keys = ["a", "A", "a/b", "a b", "*", ">", "ä", "\u0000", "🏦", "x".repeat(200)]
     await Promise.all(keys.map((key, i) => bank.wallet(key).deposit(BigInt(i))))
     const balances = await Promise.all(keys.map((key) => bank.wallet(key).balance()))
     expect(balances).toEqual(keys.map((_, i) => BigInt(i)))
   })
 
-  it("tells a caller what its command threw, and keeps what that did before", async () => {
+  it("returns a command's error to the caller, and keeps the changes made before the throw", async () => {
     const wallet = bank.wallet("thrown")
     await wallet.deposit(5n)
     const overdrawn = await errorOf(wallet.withdraw(8n))
@@ -22,8 +22,8 @@ export function carriesCalls(bank: Bank, it: Register): void {
     expect(await wallet.balance()).toBe(-1n)
   })
 
-  it("refuses arguments that cannot be carried before they are sent", async () => {
-    const noBytes = (() => 1) as unknown as Uint8Array // what a caller without types may pass
+  it("rejects arguments that cannot be encoded before sending them", async () => {
+    const noBytes = (() => 1) as unknown as Uint8Array // an untyped caller could pass this
     const refused = await errorOf(bank.wallet("refused").keep(noBytes))
     expect(refused).toBeInstanceOf(Error)
     expect(refused).not.toHaveProperty("returned")

@@ -6,20 +6,20 @@ import { TYPESCRIPT } from "../../groups/processes.ts"
 import { type Bank, errorOf, type Register } from "../bank.ts"
 import { MODES } from "../modes.ts"
 
-/** A command is executed once, although its caller died, and another one asked for it again. */
+/** A command executes once, even if its caller dies and another caller repeats it. */
 export function remembersKeys(bank: Bank, it: Register): void {
-  it("executes a command once that a caller asks for again under its idempotency key, after the first caller was killed", async () => {
+  it("executes a command once if it is repeated under its idempotency key after the first caller was killed", async () => {
     const again = (key: string, cents = 5n): Promise<bigint> =>
       bank.wallet(key, { idempotencyKey: "order-1" }).deposit(cents)
     expect([await again("twice"), await again("twice")]).toEqual([5n, 5n])
     const killed = await callIn(bank.mode, bank.group.server.url, "killed", "order-1")
-    killed.kill("SIGKILL") // just when it has called: nobody knows how far that came
+    killed.kill("SIGKILL") // right after the call, so its progress is unknown
     expect(await again("killed")).toBe(5n)
     const late = await callIn(bank.mode, bank.group.server.url, "late", "order-1")
     await expect.poll(() => bank.wallet("late").balance(), { timeout: bank.patienceMs }).toBe(5n)
     late.kill("SIGKILL")
     await bank.wallet("late").deposit(1n)
-    const first = bank.group.primary ?? bank.group.names[0] ?? "" // where there is a primary, another one answers then
+    const first = bank.group.primary ?? bank.group.names[0] ?? "" // stopping the primary forces a failover
     await bank.group.stop(first)
     expect(await Promise.all([again("late"), again("late")])).toEqual([5n, 5n])
     expect(await errorOf(again("late", 6n))).toMatchObject({
@@ -32,7 +32,7 @@ export function remembersKeys(bank: Bank, it: Register): void {
   })
 }
 
-/** Another process that has just made a call. */
+/** Starts a client process, and resolves once it has made its call. */
 async function callIn(mode: ReplicationMode, ...args: ReadonlyArray<string>): Promise<ChildProcess> {
   const [name = ""] = Object.entries(MODES).find(([, each]) => each === mode) ?? []
   const [servers = "", ...others] = args

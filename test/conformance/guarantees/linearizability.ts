@@ -1,9 +1,12 @@
 import { expect } from "vitest"
 import type { Bank, Register } from "../bank.ts"
 
-/** Reads and writes seem to happen one after the other, each between its beginning and its answer. (Herlihy and Wing, 1990.) */
+/**
+ * Each read and write appears to take effect atomically, between its call and its return (Herlihy and Wing,
+ * 1990).
+ */
 export function isLinearizable(bank: Bank, it: Register): void {
-  it("shows callers at all replicas what another caller was told, although replication lags", async () => {
+  it("shows an acknowledged write to callers at all replicas, even while replication lags", async () => {
     const isOffered = bank.mode.traits.reads.includes("linearizable")
     const readers = await bank.scattered("shared", isOffered ? { reads: "linearizable" } : {})
     await bank.whilePeersLag(async () => {

@@ -3,9 +3,9 @@ import { HostGroup } from "../../groups/hosts.ts"
 import type { Bank, Register } from "../bank.ts"
 import { walletIn } from "../wallet.ts"
 
-/** No caller is told what only faulty replicas say, and it learns which ones they were. */
+/** No caller gets a result that only faulty replicas returned, and the client identifies those replicas. */
 export function masksWrongAnswers(bank: Bank, it: Register): void {
-  it("tells callers the right result while one replica answers wrongly, and names it", async () => {
+  it("returns correct results while one replica returns wrong ones, and names that replica", async () => {
     const wrong = walletIn(bank.mode, { miscountsBy: 1n })
     await using group = await HostGroup.start([bank.actor], {
       server: bank.group.server,

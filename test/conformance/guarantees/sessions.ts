@@ -1,11 +1,11 @@
 import { expect } from "vitest"
 import type { Bank, Register } from "../bank.ts"
 
-/** What one caller sees agrees with what it did and saw before, whatever others see. (Terry and others, 1994.) */
+/** A caller's reads are consistent with its own earlier writes and reads (Terry et al., 1994). */
 export function keepsSessions(bank: Bank, it: Register): void {
   const loosest = bank.mode.traits.reads.includes("bounded") ? { reads: { maxStalenessMs: 60_000 } } : {}
 
-  it("lets a caller read its own writes, however stale its queries may be", async () => {
+  it("lets a caller read its own writes, even with stale reads", async () => {
     const wallet = bank.wallet("session", loosest)
     for (let cents = 1n; cents <= 20n; cents++) {
       await wallet.deposit(1n)
@@ -13,7 +13,7 @@ export function keepsSessions(bank: Bank, it: Register): void {
     }
   })
 
-  it("never shows a caller an older state than before", async () => {
+  it("never shows a caller an older state than it has already seen", async () => {
     const wallet = bank.wallet("monotonic", loosest)
     const deposits = Promise.all(Array.from({ length: 20 }, () => bank.wallet("monotonic").deposit(1n)))
     const seen: Array<bigint> = []
