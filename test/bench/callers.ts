@@ -1,4 +1,4 @@
-import { percentile } from "./measure.ts"
+import { percentile } from "./statistics.ts"
 
 /**
  * Makes `calls` calls in a closed loop, `open` of them in flight at a time. Returns the elapsed milliseconds.

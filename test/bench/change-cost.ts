@@ -5,7 +5,7 @@ import { Doc } from "yjs"
 import { type Board, boardOf, MODE_VARIABLE } from "./change-board.ts"
 import { cpuMs, writtenBytes } from "./cpu.ts"
 import { BenchGroup } from "./group.ts"
-import { median } from "./measure.ts"
+import { median } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
 import { bytes, count, milliseconds, ratio, type Row, type Table } from "./table.ts"
 

@@ -1,6 +1,6 @@
 import { stateMachine } from "lockstep"
-import { median } from "./measure.ts"
-import { type CheckpointTime, LonePartition } from "./partition.ts"
+import { median } from "./statistics.ts"
+import { type CheckpointTime, LonePartition } from "./standalone-partition.ts"
 import { biography, profileOf } from "./profile.ts"
 import type { Scale } from "./scale.ts"
 import { count, microseconds, milliseconds, ratio, type Row, type Table } from "./table.ts"

@@ -2,7 +2,7 @@ import { type ActorClass, ActorTable, Command, defineActors, Executor, Replicate
 import { ActorError, ByteReader, ByteWriter, decodeOutcomes, encode, invariant } from "@lockstep/core"
 import { z } from "zod"
 import { MODES } from "./counter.ts"
-import { median } from "./measure.ts"
+import { median } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
 import type { Row, Table } from "./table.ts"
 

@@ -5,9 +5,9 @@ import { type Fault, FAULTS, type Site } from "./fault.ts"
 import { BenchGroup } from "./group.ts"
 import { Witness } from "./liar.ts"
 import { LogServers } from "./log-servers.ts"
-import { median, spread } from "./measure.ts"
+import { median, spread } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
-import { callSteadily, type Noticed, noticed } from "./steady.ts"
+import { callSteadily, type Noticed, noticed } from "./open-loop.ts"
 import { count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
 
 const PER_SECOND = 500

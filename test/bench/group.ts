@@ -6,7 +6,7 @@ import { jetstreamManager, type StreamState } from "@nats-io/jetstream"
 import { type Client, type ConnectOptions, createGroup, handOver } from "lockstep"
 import type { Server } from "lockstep/develop"
 import { ProcessGroup, TYPESCRIPT } from "../groups/processes.ts"
-import type { Held } from "./held.ts"
+import type { Held } from "./memory-probe.ts"
 import type { LogServers } from "./log-servers.ts"
 
 /** Effectively no deadline: a slow machine is not an error. */
@@ -61,7 +61,7 @@ export class BenchGroup implements AsyncDisposable {
       ...(servers !== undefined && { servers }),
       settings: { group, ...options.settings },
       env: {
-        NODE_OPTIONS: `--expose-gc ${TYPESCRIPT} --import ${new URL("held.ts", import.meta.url).href}`,
+        NODE_OPTIONS: `--expose-gc ${TYPESCRIPT} --import ${new URL("memory-probe.ts", import.meta.url).href}`,
         ...options.env,
       },
       create: (urls) =>

@@ -4,13 +4,13 @@ import { Audit } from "./audit.ts"
 import { callAll, callFor } from "./callers.ts"
 import type { Contender } from "./contender.ts"
 import { BenchGroup } from "./group.ts"
-import { median, spread } from "./measure.ts"
+import { median, spread } from "./statistics.ts"
 import { MergingCounter } from "./merging-counter.ts"
 import { PeerMissing, startFolder } from "./peers/program.ts"
 import { startRedisAlways, startRedisFirst } from "./peers/redis.ts"
 import type { Scale } from "./scale.ts"
 import { bytes, count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
-import { LoroMap, type Merging, OurMap, weigh, YjsMap } from "./weights.ts"
+import { LoroMap, type Merging, OurMap, weigh, YjsMap } from "./crdt-sizes.ts"
 
 const KEYS = Array.from({ length: 10_000 }, (_, i) => `key-${i}`)
 const COUNTERS = KEYS.slice(0, 1000)

@@ -4,7 +4,7 @@ import { callAll, latencies } from "./callers.ts"
 import { type Counter, counterOf, MODE, type ModeName, MODES } from "./counter.ts"
 import { type Gap, gapOf } from "./gap.ts"
 import { BenchGroup } from "./group.ts"
-import { median, percentile, spread } from "./measure.ts"
+import { median, percentile, spread } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
 import { count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
 

@@ -1,7 +1,7 @@
 import { storeSize } from "./disk.ts"
 import { callAll } from "./callers.ts"
 import { BenchGroup, type Start } from "./group.ts"
-import { median } from "./measure.ts"
+import { median } from "./statistics.ts"
 import { biography, Voted } from "./profile.ts"
 import type { Scale } from "./scale.ts"
 import { bytes, count, milliseconds, type Row, type Table } from "./table.ts"

@@ -1,4 +1,4 @@
-import { draw } from "./picture.ts"
+import { draw } from "./svg.ts"
 import type { Table } from "./table.ts"
 
 /** The results of a benchmark run, as `--json` prints them. */

@@ -2,7 +2,7 @@ import { callAll } from "./callers.ts"
 import { Voted } from "./counter.ts"
 import { processMemory, storeSize } from "./disk.ts"
 import { BenchGroup } from "./group.ts"
-import { median } from "./measure.ts"
+import { median } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
 import { bytes, count, type Row, type Table } from "./table.ts"
 

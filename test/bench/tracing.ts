@@ -16,7 +16,7 @@ import { callAll, latencies } from "./callers.ts"
 import { MODE, Voted } from "./counter.ts"
 import { cpuMs } from "./cpu.ts"
 import { BenchGroup } from "./group.ts"
-import { median, percentile, spread } from "./measure.ts"
+import { median, percentile, spread } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
 import { count, microseconds, milliseconds, plusMinus, type Row, type Table } from "./table.ts"
 

@@ -3,8 +3,8 @@ import { Audit } from "./audit.ts"
 import { type Burst, callFor } from "./callers.ts"
 import type { BarGroup, Chart } from "./chart.ts"
 import { BenchGroup } from "./group.ts"
-import { median, spread } from "./measure.ts"
-import { parcelOf, VARIANT, type VariantName, VARIANTS } from "./parcel.ts"
+import { median, spread } from "./statistics.ts"
+import { parcelOf, VARIANT, type VariantName, VARIANTS } from "./payload-counter.ts"
 import type { Scale } from "./scale.ts"
 import { bytes, count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
 
@@ -31,7 +31,7 @@ export async function measureVariants(scale: Scale): Promise<Table> {
     const group = await BenchGroup.start({
       server,
       group: `v${variants.length}`,
-      module: "parcel.ts",
+      module: "payload-counter.ts",
       replicas: VARIANTS[name].replicas,
       env: { [VARIANT]: name },
       checkpointEveryBatches: CHECKPOINT_EVERY_BATCHES,

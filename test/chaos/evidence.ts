@@ -3,7 +3,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import type { ReplicaProcess } from "@lockstep/replica-service/process"
 import { writeHistory } from "@lockstep/testing"
-import type { History } from "./verdict.ts"
+import type { History } from "./checks.ts"
 
 /** Saves the history and each replica's log output for debugging. Returns the directory. */
 export async function keepEvidence(

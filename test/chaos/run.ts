@@ -20,7 +20,7 @@ import {
   onlyTheLiarDissents,
   stoppedForAReason,
   truncated,
-} from "./verdict.ts"
+} from "./checks.ts"
 import { Workload } from "./workload.ts"
 
 export interface RunOptions {

@@ -10,7 +10,7 @@ import { type Client, handOver, OutcomeUnknown } from "lockstep"
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { Receiver } from "../telemetry/receiver.ts"
-import { OnceLedger } from "./once-ledger.ts"
+import { OnceLedger } from "./primary-ledger.ts"
 
 vi.setConfig({ testTimeout: 240_000 })
 const soon = { timeout: 60_000, interval: 20 }
@@ -41,7 +41,7 @@ class Site implements AsyncDisposable {
   static async start(replication: "synchronous" | "asynchronous"): Promise<Site> {
     const receiver = await Receiver.start()
     const group = await ProcessGroup.start({
-      module: new URL("once-ledger.ts", import.meta.url),
+      module: new URL("primary-ledger.ts", import.meta.url),
       disks: true,
       env: {
         REPLICATION: replication,

@@ -2,14 +2,14 @@ import { changeMembership, NoQuorum, primaryBackup, stateMachine } from "lockste
 import { describe, expect, it } from "vitest"
 import { ProcessGroup } from "../groups/processes.ts"
 import { expectEqual, ledgers, Load } from "./load.ts"
-import { OnceLedger } from "./once-ledger.ts"
+import { OnceLedger } from "./primary-ledger.ts"
 
 const once = primaryBackup({ replication: "synchronous" })
 const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
 
 describe("a primary-backup group that was killed, and of which one replica never returns", () => {
   it("elects no primary until an operator removes that replica, and loses no write", async () => {
-    const module = new URL("once-ledger.ts", import.meta.url)
+    const module = new URL("primary-ledger.ts", import.meta.url)
     await using group = await ProcessGroup.start({ module, disks: true })
     const { names, replicas } = group
     await using client = await group.connect()

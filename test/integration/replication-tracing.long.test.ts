@@ -5,7 +5,7 @@ import { describe, expect, it, vi } from "vitest"
 import { OPEN } from "../chaos/proxy.ts"
 import { walletIn } from "../conformance/wallet.ts"
 import { inMemory, isBelow } from "../telemetry/in-memory.ts"
-import { Lines } from "./lines.ts"
+import { Lines } from "./proxied-group.ts"
 
 vi.setConfig({ testTimeout: 60_000 })
 const soon = { timeout: 60_000 }

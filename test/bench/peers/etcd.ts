@@ -1,7 +1,7 @@
 import { join } from "node:path"
 import { Etcd3, type IKeyValue } from "etcd3"
 import type { Peer } from "../contender.ts"
-import { combined } from "./gathering.ts"
+import { combined } from "./batcher.ts"
 import { findFreePorts } from "@lockstep/nats"
 import { findProgram, startProgram, versionOf } from "./program.ts"
 

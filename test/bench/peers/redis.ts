@@ -2,7 +2,7 @@ import { mkdir } from "node:fs/promises"
 import { join } from "node:path"
 import { Redis } from "ioredis"
 import type { Peer } from "../contender.ts"
-import { Gathering } from "./gathering.ts"
+import { Gathering } from "./batcher.ts"
 import { findFreePorts } from "@lockstep/nats"
 import { findProgram, startProgram, versionOf } from "./program.ts"
 

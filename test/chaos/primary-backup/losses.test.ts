@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest"
-import type { Execution } from "./annals.ts"
+import type { Execution } from "./term-history.ts"
 import { judgeLosses } from "./losses.ts"
 
 /** Numbers the entries 101, 102, 103, … in the first epoch, 201, … in the second, and so on. */

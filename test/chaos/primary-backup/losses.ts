@@ -1,5 +1,5 @@
-import type { Check } from "../verdict.ts"
-import type { Annals, Execution, Term } from "./annals.ts"
+import type { Check } from "../checks.ts"
+import type { Annals, Execution, Term } from "./term-history.ts"
 
 /** Acknowledged writes that are missing at the end. */
 export interface Losses {

@@ -9,11 +9,11 @@ import {
   type History,
   lastLists,
   linearizable,
-} from "../verdict.ts"
+} from "../checks.ts"
 import { within } from "../waiting.ts"
 import { Workload } from "../workload.ts"
 import { actorsOf, type Replication } from "./actors.ts"
-import { Annals } from "./annals.ts"
+import { Annals } from "./term-history.ts"
 import { judgeLosses, type Losses } from "./losses.ts"
 import { Site } from "./site.ts"
 import { describe, drawStrike, inflict, isViolent, kindOf, type Strike } from "./strike.ts"

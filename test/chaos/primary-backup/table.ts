@@ -1,4 +1,4 @@
-import type { Check } from "../verdict.ts"
+import type { Check } from "../checks.ts"
 import type { Report } from "./run.ts"
 
 /** Formats the report as text. */

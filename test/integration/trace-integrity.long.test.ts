@@ -10,9 +10,9 @@ import { afterEach, describe, expect, it } from "vitest"
 import { MODES } from "../conformance/modes.ts"
 import { walletIn } from "../conformance/wallet.ts"
 import { ProcessGroup } from "../groups/processes.ts"
-import { Lives } from "../telemetry/lives.ts"
+import { Lives } from "../telemetry/incarnations.ts"
 import { Receiver } from "../telemetry/receiver.ts"
-import { wrongIn } from "../telemetry/tree.ts"
+import { wrongIn } from "../telemetry/trace-checker.ts"
 
 const soon = { timeout: 60_000 }
 

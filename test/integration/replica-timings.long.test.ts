@@ -10,7 +10,7 @@ import { walletIn } from "../conformance/wallet.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { Meters } from "../telemetry/meters.ts"
 import { pointOf, sumOf, values } from "../telemetry/points.ts"
-import { Lines } from "./lines.ts"
+import { Lines } from "./proxied-group.ts"
 import { Tab } from "./tab.ts"
 
 const actor = walletIn(stateMachine({ faults: 1, faultModel: "byzantine" }))

@@ -1,5 +1,5 @@
 import type { ReplicaProcess } from "lockstep/replica"
-import type { Started } from "./tree.ts"
+import type { Started } from "./trace-checker.ts"
 
 /**
  * Records when replicas were started and killed. A killed replica loses the spans that it had not exported.

@@ -1,5 +1,5 @@
 import type { LogLine } from "@lockstep/replica-service/process"
-import type { Check } from "../verdict.ts"
+import type { Check } from "../checks.ts"
 import { EXECUTED } from "./actors.ts"
 
 /** A primary's term, as replicas logged it. */

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises"
-import { percentile } from "./measure.ts"
+import { percentile } from "./statistics.ts"
 
 /** One call of a constant-rate load. */
 export interface Sent {

@@ -7,7 +7,7 @@ import {
   linearizable,
   stoppedForAReason,
   truncated,
-} from "./verdict.ts"
+} from "./checks.ts"
 import type { Act } from "./workload.ts"
 
 let clock = 0

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest"
-import { Gathering } from "./bench/peers/gathering.ts"
+import { Gathering } from "./batcher.ts"
 
 describe("the call batcher", () => {
   it("batches the calls that arrive while a batch is in flight, and gives each its own result", async () => {

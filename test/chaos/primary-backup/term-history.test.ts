@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest"
-import { Annals } from "./annals.ts"
+import { Annals } from "./term-history.ts"
 
 const term = (epoch: number, primary: string, position = 0, lossWindow = 0) => ({
   time: "",

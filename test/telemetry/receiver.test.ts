@@ -21,8 +21,8 @@ import {
   TracerProvider,
 } from "@opentelemetry/sdk-trace"
 import { afterEach, describe, expect, it, vi } from "vitest"
-import { attributesOf } from "./telemetry/otlp.ts"
-import { Receiver } from "./telemetry/receiver.ts"
+import { attributesOf } from "./otlp.ts"
+import { Receiver } from "./receiver.ts"
 
 const resource = resourceFromAttributes({ "service.name": "test", "service.instance.id": "r1" })
 const attributes = {

@@ -6,7 +6,7 @@ import { connect, createInbox, type NatsConnection } from "@nats-io/transport-no
 import { killOnParentExit } from "lockstep/develop"
 import type { Contender } from "./contender.ts"
 
-const PROGRAM = new URL("floor-replica.ts", import.meta.url).pathname
+const PROGRAM = new URL("baseline-replica.ts", import.meta.url).pathname
 /** Lockstep's default batch size. */
 const BATCH_COMMANDS_MAX = CLIENT_LIMITS.batchCommandsMax
 
