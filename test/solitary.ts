@@ -46,7 +46,7 @@ export function solitary() {
 }
 
 /** A call on the wire. `number` identifies it among its client's calls. */
-type Question = readonly [
+type Request = readonly [
   client: ClientId,
   number: number,
   kind: "command" | "query",
@@ -56,7 +56,7 @@ type Question = readonly [
   args: Uint8Array,
   trace: string | undefined,
 ]
-type Answer = readonly [number: number, outcomes: Uint8Array]
+type Reply = readonly [number: number, outcomes: Uint8Array]
 
 class SolitaryReplica implements ReplicaProtocol {
   readonly #options: ReplicaOptions
@@ -77,7 +77,7 @@ class SolitaryReplica implements ReplicaProtocol {
   }
 
   step(input: ReplicaInput): ReadonlyArray<ReplicaOutput> {
-    if (input._tag === "Message") return this.#execute(decode(input.bytes) as unknown as Question) // sent by SolitaryClient
+    if (input._tag === "Message") return this.#execute(decode(input.bytes) as unknown as Request) // sent by SolitaryClient
     if (input._tag !== "Executed") return []
     const { token, outcomes, rows } = input.executed
     const asked = this.#asked[token]
@@ -89,7 +89,7 @@ class SolitaryReplica implements ReplicaProtocol {
     return answer
   }
 
-  #execute([client, number, kind, type, key, member, args, trace]: Question): ReadonlyArray<ReplicaOutput> {
+  #execute([client, number, kind, type, key, member, args, trace]: Request): ReadonlyArray<ReplicaOutput> {
     const known = this.#answers.get(`${client} ${number}`)
     if (known !== undefined) return known
     this.#answers.set(`${client} ${number}`, [])
@@ -135,7 +135,7 @@ class SolitaryClient<Call extends SubmittedCall> implements ClientProtocol<Call>
       case "Tick":
         return [...this.#waiting.values()] // resends, since a reply may be lost
       case "Reply":
-        return this.#answered(decode(input.bytes) as unknown as Answer) // sent by SolitaryReplica
+        return this.#answered(decode(input.bytes) as unknown as Reply) // sent by SolitaryReplica
       case "Close":
         return [...this.#waiting.values()].map(({ call }) => ({
           _tag: "Fail",
@@ -156,7 +156,7 @@ class SolitaryClient<Call extends SubmittedCall> implements ClientProtocol<Call>
     return asked
   }
 
-  #answered([number, outcomes]: Answer): ReadonlyArray<ClientOutput<Call>> {
+  #answered([number, outcomes]: Reply): ReadonlyArray<ClientOutput<Call>> {
     const asked = this.#waiting.get(number)
     this.#waiting.delete(number)
     return asked === undefined

@@ -29,7 +29,7 @@ class Note {
 const { named, records } = inMemory()
 
 /** Starts a group of one replica, and a client. */
-async function begun() {
+async function setUp() {
   const stack = new AsyncDisposableStack()
   const meters = stack.use(new Meters())
   const server = await startServer()
@@ -45,7 +45,7 @@ async function begun() {
 
 describe("a custom mode", () => {
   it("is hosted, called and monitored like a built-in mode, without using the log", async () => {
-    await using run = await begun()
+    await using run = await setUp()
     const note = run.client.actor(Note, "a")
     expect(await note.write("hello")).toBe(5)
     await expect(note.write("")).rejects.toThrow(ActorError)
@@ -60,7 +60,7 @@ describe("a custom mode", () => {
   })
 
   it("reports its calls in traces and metrics", async () => {
-    await using run = await begun()
+    await using run = await setUp()
     await run.client.actor(Note, "a").write("hello")
     const [[call], [send], [process]] = [
       named("test/Note/write"),
@@ -76,7 +76,7 @@ describe("a custom mode", () => {
   })
 
   it("rejects a read consistency that it does not offer", async () => {
-    await using run = await begun()
+    await using run = await setUp()
     expect(() => run.client.actor(Note, "a", { reads: "linearizable" })).toThrow(
       /Note does not support linearizable reads: its solitary mode offers only eventual reads/,
     )

@@ -6,7 +6,7 @@ import { type Burst, callAll, callFor } from "./callers.ts"
 import type { Chart } from "./chart.ts"
 import { Voted } from "./counter.ts"
 import { BenchGroup } from "./group.ts"
-import type { Held } from "./memory-probe.ts"
+import type { MemoryUse } from "./memory-probe.ts"
 import { median, spread } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
 import { bytes, count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
@@ -16,7 +16,7 @@ const FILLING_OPEN = 4096
 /** Large enough to keep all actors in memory. The `idle-actors` benchmark covers eviction. */
 const ACTOR_BYTES_MAX = 4 * 1024 ** 3
 /** With fewer actors, their memory is smaller than the noise in a process's memory use. */
-const WEIGHED_FROM = 10_000
+const MEMORY_ACTORS_MIN = 10_000
 /** Coprime to every actor count, so that calls visit all actors, and not in key order. */
 const STRIDE = 611_953
 /** A checkpoint is due after this many commands, regardless of the number of batches. */
@@ -106,8 +106,8 @@ class Population {
   readonly #group: BenchGroup
   readonly #audit: Audit
   #calls = 0
-  #before: ReadonlyArray<Held> = []
-  #after: ReadonlyArray<Held> = []
+  #before: ReadonlyArray<MemoryUse> = []
+  #after: ReadonlyArray<MemoryUse> = []
 
   constructor(size: number, group: BenchGroup, client: Client) {
     this.size = size
@@ -148,7 +148,7 @@ class Population {
 
   row(): Row {
     const of = (bursts: ReadonlyArray<Burst>, figure: keyof Burst) => bursts.map((burst) => burst[figure])
-    const perActor = (figure: keyof Held): number =>
+    const perActor = (figure: keyof MemoryUse): number =>
       median(this.#after.map((held, i) => held[figure] - (this.#before[i]?.[figure] ?? Number.NaN))) /
       this.size
     return {
@@ -165,7 +165,7 @@ class Population {
         changed: median(this.checkpoints.map(({ changed }) => changed)),
         heapBytes: median(this.#after.map(({ heapBytes }) => heapBytes)),
         rssBytes: median(this.#after.map(({ rssBytes }) => rssBytes)),
-        ...(this.size >= WEIGHED_FROM && {
+        ...(this.size >= MEMORY_ACTORS_MIN && {
           beyondStateBytes: perActor("heapBytes") - STATE_BYTES,
           rssPerActorBytes: perActor("rssBytes"),
         }),
@@ -189,7 +189,7 @@ class Population {
     return longestMs
   }
 
-  async #held(): Promise<ReadonlyArray<Held>> {
+  async #held(): Promise<ReadonlyArray<MemoryUse>> {
     await this.#checkpointed(() => this.#audit.add(0))
     return Promise.all(this.#group.names.map((name) => this.#group.held(name)))
   }

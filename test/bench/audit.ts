@@ -2,7 +2,7 @@ import { callAll } from "./callers.ts"
 
 /** Increments one counter per key, and checks that no acknowledged call was lost or applied twice. */
 export class Audit {
-  readonly #counters: ReadonlyArray<Tallied>
+  readonly #counters: ReadonlyArray<AuditedCounter>
 
   /**
    * Each function in `adds` increments one key's counter, and resolves with its new value. No other caller
@@ -50,7 +50,7 @@ export class Audit {
 /** The number of counters that are checked concurrently. */
 const OPEN = 1000
 
-interface Tallied {
+interface AuditedCounter {
   readonly add: () => Promise<number>
   acknowledged: number
   /** Failed calls, which may or may not have taken effect. */

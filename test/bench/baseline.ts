@@ -11,7 +11,7 @@ const PROGRAM = new URL("baseline-replica.ts", import.meta.url).pathname
 const BATCH_COMMANDS_MAX = CLIENT_LIMITS.batchCommandsMax
 
 /** The stream that the baseline publishes to. */
-export const FLOOR_STREAM = "FLOOR"
+export const BASELINE_STREAM = "FLOOR"
 
 /**
  * Starts the baseline ("plain code"), the fastest that this design can be: one publish to a stream, three
@@ -19,16 +19,16 @@ export const FLOOR_STREAM = "FLOOR"
  * result. There is no validation, digest, hash chain or deduplication. With three servers, each replica uses
  * its own, and the caller uses the last.
  */
-export async function startFloor(
+export async function startBaseline(
   servers: string | ReadonlyArray<string>,
   copies: number,
 ): Promise<Contender> {
   const urls = [servers].flat()
   const nats = await connect({ servers: urls.at(-1) ?? "" })
   const { streams } = await jetstreamManager(nats)
-  await streams.add({ name: FLOOR_STREAM, subjects: ["floor.in"], storage: "file", num_replicas: copies })
+  await streams.add({ name: BASELINE_STREAM, subjects: ["floor.in"], storage: "file", num_replicas: copies })
   const replicas = await Promise.all([0, 1, 2].map((i) => startReplica(urls[i % urls.length] ?? "")))
-  const floor = new Floor(nats)
+  const floor = new BaselineClient(nats)
   return {
     name: "plain code: one publish, three consumers, two replies",
     counter: (key) => () => floor.add(key),
@@ -46,7 +46,7 @@ interface Batch {
 }
 
 /** Gathers calls into batches, and resolves each batch at its second equal reply. */
-class Floor {
+class BaselineClient {
   readonly #nats: NatsConnection
   readonly #inbox = createInbox()
   readonly #ackInbox = createInbox()
@@ -109,7 +109,7 @@ class Floor {
 }
 
 async function startReplica(servers: string): Promise<ChildProcess> {
-  const child = spawn(process.execPath, [...process.execArgv, PROGRAM, servers, FLOOR_STREAM], {
+  const child = spawn(process.execPath, [...process.execArgv, PROGRAM, servers, BASELINE_STREAM], {
     stdio: ["ignore", "pipe", "inherit"],
   })
   killOnParentExit(child)

@@ -8,9 +8,9 @@ import { Audit } from "./audit.ts"
 import type { Chart } from "./chart.ts"
 import { cpuMs } from "./cpu.ts"
 import { draw } from "./svg.ts"
-import { Scribe } from "./log-writer.ts"
+import { LogWriter } from "./log-writer.ts"
 import { Solo } from "./solo.ts"
-import { callSteadily, noticed, type Sent } from "./open-loop.ts"
+import { callSteadily, summarizePhase, type TimedCall } from "./open-loop.ts"
 
 // Tests the building blocks that the figures of `npm run bench` depend on.
 
@@ -59,18 +59,18 @@ describe("a log written directly, without a client", () => {
     const log = { copies: 1, maxBytes: 1024 ** 3, maxEntryBytes: 1024 ** 2 } as const
     await createGroup({ servers, replicas: ["r0"], log, accept: ["single-copy-log", "sync-interval"] })
     const keys = ["a", "b", "c", "d"]
-    await using scribe = await Scribe.open([servers], "main", {
+    await using logWriter = await LogWriter.open([servers], "main", {
       type: defineActor(Solo).type,
       member: "visit",
       keys,
     })
-    await scribe.write(2000, 3)
-    await scribe.write(5, 7)
-    expect(keys.map((_, key) => scribe.writtenOf(key))).toEqual([1509, 1509, 1509, 1508])
+    await logWriter.write(2000, 3)
+    await logWriter.write(5, 7)
+    expect(keys.map((_, key) => logWriter.writtenOf(key))).toEqual([1509, 1509, 1509, 1508])
     await using replica = await host({ servers, replica: "r0", actors: [Solo], determinism: "guarded" })
     await using client = await connect({ servers })
     const visits = keys.map((key) => client.actor(Solo, key)).map((actor) => () => actor.visit())
-    await new Audit(visits, (key) => scribe.writtenOf(key)).check("the log")
+    await new Audit(visits, (key) => logWriter.writtenOf(key)).check("the log")
     expect(replica.status[0]).toMatchObject({ repeated: 0, malformed: 0 })
   })
 })
@@ -118,16 +118,16 @@ describe("the constant-rate load generator", () => {
   })
 
   it("assigns a gap to the phase that holds most of it, and includes failed calls in the latencies", () => {
-    const answered = (dueMs: number, endedMs: number): Sent => ({ dueMs, endedMs, failed: false })
+    const answered = (dueMs: number, endedMs: number): TimedCall => ({ dueMs, endedMs, failed: false })
     const sent = [answered(5, 6), answered(8, 9), { dueMs: 12, endedMs: 90, failed: true }, answered(20, 30)]
-    expect(noticed(sent, { fromMs: 0, toMs: 10 })).toEqual({
+    expect(summarizePhase(sent, { fromMs: 0, toMs: 10 })).toEqual({
       calls: 2,
       p50Ms: 1,
       p99Ms: 1,
       gapMs: 3,
       failed: 0,
     })
-    expect(noticed(sent, { fromMs: 10, toMs: 40 })).toMatchObject({
+    expect(summarizePhase(sent, { fromMs: 10, toMs: 40 })).toMatchObject({
       calls: 2,
       p99Ms: 78,
       gapMs: 21,

@@ -1,6 +1,6 @@
 import { stateMachine } from "lockstep"
 import { median } from "./statistics.ts"
-import { type CheckpointTime, LonePartition } from "./standalone-partition.ts"
+import { type CheckpointTime, StandalonePartition } from "./standalone-partition.ts"
 import { biography, profileOf } from "./profile.ts"
 import type { Scale } from "./scale.ts"
 import { count, microseconds, milliseconds, ratio, type Row, type Table } from "./table.ts"
@@ -39,7 +39,7 @@ export async function measureCheckpointCost(scale: Scale): Promise<Table> {
 
 function row(actors: number, rounds: number): Row {
   const mode = stateMachine({ faults: 1, faultModel: "byzantine" })
-  using partition = new LonePartition(profileOf(mode), mode, ACTOR_BYTES_MAX)
+  using partition = new StandalonePartition(profileOf(mode), mode, ACTOR_BYTES_MAX)
   for (let from = 0; from < actors; from += FILLED_AT_ONCE)
     partition.change("write", fill(from, Math.min(actors, from + FILLED_AT_ONCE)))
   const times: Array<CheckpointTime> = []

@@ -2,7 +2,7 @@ import { Audit } from "./audit.ts"
 import { type Burst, callAll, callFor } from "./callers.ts"
 import { type Bar, type BarGroup, type Chart, LOCKSTEP, PLAIN } from "./chart.ts"
 import type { Contender } from "./contender.ts"
-import { FLOOR_STREAM, startFloor } from "./baseline.ts"
+import { BASELINE_STREAM, startBaseline } from "./baseline.ts"
 import { FRAMEWORK_STREAM, startFramework } from "./framework.ts"
 import { LogServers } from "./log-servers.ts"
 import { KEYS, type Load, MATRIX, type MatrixRow } from "./matrix.ts"
@@ -33,7 +33,7 @@ export async function measureComparison(scale: Scale): Promise<Table> {
     notes: [
       "Medians of rounds (spread). × is lockstep / plain code: the median of the per-round ratios, because a machine's speed drifts.",
       "The load is closed-loop, and at most 64 callers are timed. With many open calls, latency only reflects throughput.",
-      ...quotable(cells),
+      ...summaryOf(cells),
     ],
     charts: chartsOf(cells),
   }
@@ -70,9 +70,9 @@ async function measureRow(
 ): Promise<ReadonlyArray<Cell>> {
   await using log = await LogServers.start(setup)
   await using lockstep = await startFramework(log.urls, log.copies)
-  await using plain = await startFloor(log.urls, log.copies)
+  await using plain = await startBaseline(log.urls, log.copies)
   await log.leadFromFirst(FRAMEWORK_STREAM)
-  await log.leadFromFirst(FLOOR_STREAM)
+  await log.leadFromFirst(BASELINE_STREAM)
   const audits = { plain: auditOf(plain), lockstep: auditOf(lockstep) }
   const cells = loads.map((load): Cell => ({ log: name, load, plain: [], lockstep: [] }))
   for (const contender of TURNS)
@@ -183,7 +183,7 @@ function barOf(name: string, bursts: ReadonlyArray<Burst>, figure: keyof Burst):
  * The headline figures, on the first log setup: latency of one caller, and throughput at the highest
  * concurrency.
  */
-function quotable(cells: ReadonlyArray<Cell>): ReadonlyArray<string> {
+function summaryOf(cells: ReadonlyArray<Cell>): ReadonlyArray<string> {
   const [{ name: log }] = MATRIX
   const of = cells.filter((cell) => cell.log === log && cell.load.keys === KEYS.length)
   const [alone, most] = [of[0], of.at(-1)]

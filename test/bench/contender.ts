@@ -6,7 +6,7 @@ export interface Contender extends AsyncDisposable {
 }
 
 /** The guarantees behind an acknowledgement, so that only similar setups are compared. */
-export interface Terms {
+export interface Guarantees {
   /** When an acknowledged write is fsynced. */
   readonly synced: "each write" | "every second" | "never"
   /** The number of copies that hold an acknowledged write. */
@@ -23,5 +23,5 @@ export interface Terms {
 
 /** An alternative to Lockstep, with its own servers and guarantees. */
 export interface Peer extends Contender {
-  readonly terms: Terms
+  readonly terms: Guarantees
 }

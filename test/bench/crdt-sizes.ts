@@ -10,14 +10,14 @@ export interface Merging {
   /** Sets all these keys to the value in one change. */
   write(keys: ReadonlyArray<string>, value: number): Uint8Array
   remove(keys: ReadonlyArray<string>): Uint8Array
-  hear(update: Uint8Array): void
+  receive(update: Uint8Array): void
   read(key: string): unknown
   /** Returns the encoded state that the replica must persist. */
   state(): Uint8Array
 }
 
 /** The sizes for a map that three replicas write. */
-export interface Weights {
+export interface CrdtSizes {
   /** The size of the update when a tenth of the keys change. */
   readonly changedBytes: number
   /** The state per key after ten overwrites. */
@@ -29,14 +29,14 @@ export interface Weights {
 const OVERWRITES = 10
 
 /** Measures the sizes. Throws if a replica does not read the last write. */
-export function weigh(keys: ReadonlyArray<string>, replicas: ReadonlyArray<Merging>): Weights {
+export function measureSize(keys: ReadonlyArray<string>, replicas: ReadonlyArray<Merging>): CrdtSizes {
   let turn = 0
   /** Makes a change at the next replica in turn, and delivers it to the others. */
   const change = (make: (replica: Merging) => Uint8Array): number => {
     const writer = replicas[turn++ % replicas.length]
     if (writer === undefined) throw new Error("there are no replicas")
     const update = make(writer)
-    for (const replica of replicas) if (replica !== writer) replica.hear(update)
+    for (const replica of replicas) if (replica !== writer) replica.receive(update)
     return update.length
   }
   const check = (key: string, value: number | undefined): void => {
@@ -78,7 +78,7 @@ class Registers {
 const definition = defineActor(Registers)
 
 /** Handles an actor as a `multiMaster` replica does, except that updates omit the caller and the outcome. */
-export class OurMap implements Merging {
+export class LockstepMap implements Merging {
   readonly #document = CrdtDocument.empty()
   readonly #seen = new VersionVector()
   readonly #writer: WriterId
@@ -97,7 +97,7 @@ export class OurMap implements Merging {
     return this.#run((actor) => actor.remove(keys))
   }
 
-  hear(update: Uint8Array): void {
+  receive(update: Uint8Array): void {
     const reader = new ByteReader(update)
     const dot = { writer: reader.string() as WriterId, seq: reader.varint() } // written by #run
     const stamp = { writer: dot.writer, ms: reader.varint(), count: reader.varint() }
@@ -133,7 +133,7 @@ export class OurMap implements Merging {
     this.#seen.encode(writer)
     writer.raw(operations)
     const update = writer.take()
-    this.hear(update)
+    this.receive(update)
     return update
   }
 }
@@ -151,7 +151,7 @@ export class YjsMap implements Merging {
     return this.#run(() => keys.forEach((key) => this.#map.delete(key)))
   }
 
-  hear(update: Uint8Array): void {
+  receive(update: Uint8Array): void {
     Yjs.applyUpdateV2(this.#doc, update)
   }
 
@@ -183,7 +183,7 @@ export class LoroMap implements Merging {
     return this.#run(() => keys.forEach((key) => this.#map.delete(key)))
   }
 
-  hear(update: Uint8Array): void {
+  receive(update: Uint8Array): void {
     this.#doc.import(update)
   }
 

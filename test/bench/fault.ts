@@ -3,7 +3,7 @@ import { GroupName, Partition } from "@lockstep/core"
 import { streamName } from "@lockstep/nats"
 import type { Client } from "lockstep"
 import type { BenchGroup } from "./group.ts"
-import { Witness } from "./liar.ts"
+import { LyingCounter } from "./liar.ts"
 import type { LogServers } from "./log-servers.ts"
 
 /** A fault to inject, and the number of log copies that it needs. */
@@ -22,25 +22,25 @@ export interface Site {
 }
 
 /** The replica that gets the fault. */
-const STRUCK = "r0"
+const FAULTY_REPLICA = "r0"
 
 export const FAULTS: ReadonlyArray<Fault> = [
   {
     name: "a replica is killed",
     copies: 1,
     async strike({ group }, forMs) {
-      await group.replica(STRUCK).kill()
+      await group.replica(FAULTY_REPLICA).kill()
       await sleep(forMs)
-      await group.replica(STRUCK).start()
+      await group.replica(FAULTY_REPLICA).start()
     },
   },
   {
     name: "a replica is paused",
     copies: 1,
     async strike({ group }, forMs) {
-      group.replica(STRUCK).pause()
+      group.replica(FAULTY_REPLICA).pause()
       await sleep(forMs)
-      group.replica(STRUCK).resume()
+      group.replica(FAULTY_REPLICA).resume()
       await group.settled()
     },
   },
@@ -48,17 +48,17 @@ export const FAULTS: ReadonlyArray<Fault> = [
     name: "a replica lies",
     copies: 1,
     async strike({ group, client }, forMs) {
-      const witness = client.actor(Witness, "the one that is told")
+      const witness = client.actor(LyingCounter, "the one that is told")
       const dissents = (): number =>
         [...client.counts.dissents.values()].reduce((sum, votes) => sum + votes, 0)
       const before = dissents()
-      await witness.liesIn(group.replica(STRUCK).pid)
+      await witness.liesIn(group.replica(FAULTY_REPLICA).pid)
       await sleep(forMs)
       await witness.liesIn(0)
       if (dissents() === before)
-        throw new Error(`${STRUCK} was set to return wrong results, but no dissent was counted.`)
+        throw new Error(`${FAULTY_REPLICA} was set to return wrong results, but no dissent was counted.`)
       // An outvoted replica has halted or is rejoining, so replace it.
-      await group.restart(STRUCK, { store: "emptied" })
+      await group.restart(FAULTY_REPLICA, { store: "emptied" })
     },
   },
   {
@@ -69,7 +69,7 @@ export const FAULTS: ReadonlyArray<Fault> = [
       await leader.kill("SIGKILL")
       await sleep(forMs)
       await leader.restart()
-      const witness = client.actor(Witness, "the one that is asked")
+      const witness = client.actor(LyingCounter, "the one that is asked")
       while (!(await isAnswered(() => witness.add(0))));
       await group.settled()
     },

@@ -3,11 +3,11 @@ import { Audit } from "./audit.ts"
 import type { Bar, Chart } from "./chart.ts"
 import { type Fault, FAULTS, type Site } from "./fault.ts"
 import { BenchGroup } from "./group.ts"
-import { Witness } from "./liar.ts"
+import { LyingCounter } from "./liar.ts"
 import { LogServers } from "./log-servers.ts"
 import { median, spread } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
-import { callSteadily, type Noticed, noticed } from "./open-loop.ts"
+import { callSteadily, type PhaseStats, summarizePhase } from "./open-loop.ts"
 import { count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
 
 const PER_SECOND = 500
@@ -109,7 +109,7 @@ async function measureOn(
   const site = { group, log, client }
   const audit = new Audit(
     KEYS.map((key) => {
-      const witness = client.actor(Witness, key)
+      const witness = client.actor(LyingCounter, key)
       return () => witness.add(1)
     }),
   )
@@ -125,7 +125,7 @@ async function measureOn(
 
 const PHASES = ["before", "fault", "recovery", "after"] as const
 
-type Round = Readonly<Record<(typeof PHASES)[number], Noticed>>
+type Round = Readonly<Record<(typeof PHASES)[number], PhaseStats>>
 
 async function strike(fault: Fault, site: Site, audit: Audit, times: Times): Promise<Round> {
   const over = new AbortController()
@@ -145,10 +145,10 @@ async function strike(fault: Fault, site: Site, audit: Audit, times: Times): Pro
   over.abort()
   const sent = await calls
   return {
-    before: noticed(sent, { fromMs: beforeMs, toMs: faultAtMs }),
-    fault: noticed(sent, { fromMs: faultAtMs, toMs: faultEndMs }),
-    recovery: noticed(sent, { fromMs: faultEndMs, toMs: recoveredAtMs }),
-    after: noticed(sent, { fromMs: recoveredAtMs, toMs: endMs }),
+    before: summarizePhase(sent, { fromMs: beforeMs, toMs: faultAtMs }),
+    fault: summarizePhase(sent, { fromMs: faultAtMs, toMs: faultEndMs }),
+    recovery: summarizePhase(sent, { fromMs: faultEndMs, toMs: recoveredAtMs }),
+    after: summarizePhase(sent, { fromMs: recoveredAtMs, toMs: endMs }),
   }
 }
 
@@ -157,7 +157,7 @@ function rowName(fault: string, phase: keyof Round): string {
 }
 
 function rowOf(fault: string, rounds: ReadonlyArray<Round>, phase: keyof Round): Row {
-  const of = (figure: keyof Noticed): ReadonlyArray<number> => rounds.map((round) => round[phase][figure])
+  const of = (figure: keyof PhaseStats): ReadonlyArray<number> => rounds.map((round) => round[phase][figure])
   const sum = (values: ReadonlyArray<number>): number => values.reduce((total, value) => total + value, 0)
   const name = rowName(fault, phase)
   // An immediate recovery leaves no calls in its phase.

@@ -6,7 +6,7 @@ import { jetstreamManager, type StreamState } from "@nats-io/jetstream"
 import { type Client, type ConnectOptions, createGroup, handOver } from "lockstep"
 import type { Server } from "lockstep/develop"
 import { ProcessGroup, TYPESCRIPT } from "../groups/processes.ts"
-import type { Held } from "./memory-probe.ts"
+import type { MemoryUse } from "./memory-probe.ts"
 import type { LogServers } from "./log-servers.ts"
 
 /** Effectively no deadline: a slow machine is not an error. */
@@ -131,13 +131,13 @@ export class BenchGroup implements AsyncDisposable {
   }
 
   /** Returns a replica's memory use after garbage collection. */
-  async held(name: string): Promise<Held> {
+  async held(name: string): Promise<MemoryUse> {
     const { log, pid } = this.replica(name)
     const before = log.length
     process.kill(pid, "SIGUSR2")
     for (;;) {
       const line = log.slice(before).find(({ event }) => event === "held")
-      if (line !== undefined) return line as LogLine & Held // written by the SIGUSR2 handler
+      if (line !== undefined) return line as LogLine & MemoryUse // written by the SIGUSR2 handler
       if (!this.replica(name).running) throw new Error(`Replica ${name} exited.`)
       await sleep(5)
     }

@@ -8,7 +8,7 @@ import { connect, createGroup } from "lockstep"
 import { startServer } from "lockstep/develop"
 import { callAll, latencies } from "./callers.ts"
 import { processMemory, storeSize } from "./disk.ts"
-import type { Held } from "./idle-host.ts"
+import type { MemoryUse } from "./idle-host.ts"
 import { median } from "./statistics.ts"
 import { biography } from "./profile.ts"
 import type { Scale } from "./scale.ts"
@@ -94,7 +94,7 @@ async function row(
   await callAll({ calls: WARM_UP_CALLS, open: OPEN }, () => visit(0))
   const warm = await replica.held({ collected: true })
   await callAll({ calls: actors, open: OPEN }, (i) => client.actor(Solo, `key-${i}`).write(biography(i)))
-  if (dataDir !== undefined) await shelved(replica, () => visit(actors - 1))
+  if (dataDir !== undefined) await checkpointed(replica, () => visit(actors - 1))
   const full = await replica.held({ collected: true })
   // The last actors were used most recently and are resident. The first ones are evicted, if eviction is on.
   const took = await latencies(2 * calls, (i) => visit(i % 2 === 0 ? i / 2 : actors - (i + 1) / 2))
@@ -119,7 +119,7 @@ async function row(
 }
 
 /** Makes sequential calls until the whole log is in a checkpoint on disk. */
-async function shelved(replica: IdleHost, call: () => Promise<unknown>): Promise<void> {
+async function checkpointed(replica: IdleHost, call: () => Promise<unknown>): Promise<void> {
   const { applied } = await replica.held({ collected: false })
   while ((await replica.held({ collected: false })).durable < applied) {
     await call()
@@ -138,9 +138,9 @@ class IdleHost implements AsyncDisposable {
   static async start(servers: string, dataDir: string | undefined): Promise<IdleHost> {
     const settings = dataDir === undefined ? [] : [dataDir, String(ACTOR_BYTES_MAX)]
     const child = fork(PROGRAM, [servers, ...settings], { execArgv: [...process.execArgv, "--expose-gc"] })
-    const endWithUs = (): void => void child.kill("SIGKILL")
-    process.once("exit", endWithUs)
-    child.once("exit", () => process.off("exit", endWithUs))
+    const killChild = (): void => void child.kill("SIGKILL")
+    process.once("exit", killChild)
+    child.once("exit", () => process.off("exit", killChild))
     const running = new IdleHost(child)
     await running.#answer()
     return running
@@ -150,9 +150,9 @@ class IdleHost implements AsyncDisposable {
     return this.#child.pid ?? 0
   }
 
-  async held(options: { readonly collected: boolean }): Promise<Held> {
+  async held(options: { readonly collected: boolean }): Promise<MemoryUse> {
     this.#child.send(options)
-    return (await this.#answer()) as Held // sent by idle-host.ts
+    return (await this.#answer()) as MemoryUse // sent by idle-host.ts
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -22,7 +22,7 @@ const replica = await host({
 })
 
 /** The replica's progress and memory use. */
-export interface Held {
+export interface MemoryUse {
   readonly applied: number
   readonly durable: number
   readonly actors: number
@@ -32,7 +32,7 @@ export interface Held {
   readonly externalBytes: number
 }
 
-async function held(options: { readonly collected: boolean }): Promise<Held> {
+async function held(options: { readonly collected: boolean }): Promise<MemoryUse> {
   // Memory freed by the first collection is returned to the system only gradually.
   for (let i = 0; options.collected && i < 3; i++) {
     globalThis.gc?.()

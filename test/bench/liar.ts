@@ -6,7 +6,7 @@ import { Command, Replicated, stateMachine } from "lockstep"
   version: 1,
   mode: stateMachine({ faults: 1, faultModel: "byzantine" }),
 })
-export class Witness {
+export class LyingCounter {
   value = 0
 
   @Command()
@@ -28,4 +28,4 @@ export class Witness {
 const OWN_PID = process.pid
 let liar = 0
 
-export const actors = [Witness]
+export const actors = [LyingCounter]

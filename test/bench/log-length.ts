@@ -7,7 +7,7 @@ import { BenchGroup, type Start } from "./group.ts"
 import { LogServers } from "./log-servers.ts"
 import { median, spread } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
-import { Scribe } from "./log-writer.ts"
+import { LogWriter } from "./log-writer.ts"
 import { Solo } from "./solo.ts"
 import { bytes, count, milliseconds, plusMinus, type Row, type Table } from "./table.ts"
 
@@ -23,7 +23,7 @@ const BEHIND_ENTRIES = 5000
 const KEEPING_MS = 500
 const LOG_BYTES_MAX = 32 * 1024 ** 3
 /** A measurement that takes longer than this runs only once. */
-const AGAIN_MS_MAX = 10_000
+const REPEAT_MS_MAX = 10_000
 /** The time budget of a full run. Measurements that would exceed it are skipped and listed. */
 const BUDGET_MS = 480_000
 
@@ -86,7 +86,7 @@ export async function measureLogLength(scale: Scale): Promise<Table> {
       checkpoints: `every ${count(EVERY_BATCHES.usual)} batches, or every ${count(RARELY_COMMANDS)} commands if rare; also taken during the replay`,
       replica:
         "one process with a data directory, in a single-replica group (f = 0); replicas of larger groups do the same work",
-      rounds: `${rounds}, or one if it takes more than ${count(AGAIN_MS_MAX / 1000)} s; measurements that would exceed ${count(BUDGET_MS / 1000)} s in total are skipped`,
+      rounds: `${rounds}, or one if it takes more than ${count(REPEAT_MS_MAX / 1000)} s; measurements that would exceed ${count(BUDGET_MS / 1000)} s in total are skipped`,
       "checked at the end": "every actor has executed all of its commands, once",
     },
     columns: [
@@ -121,7 +121,7 @@ class LongLog implements AsyncDisposable {
   readonly #kind: Kind
   readonly #log: LogServers
   readonly #group: BenchGroup
-  readonly #scribe: Scribe
+  readonly #logWriter: LogWriter
   /** The startup time with an empty log. */
   readonly #startMs: number
   #length = 0
@@ -132,14 +132,14 @@ class LongLog implements AsyncDisposable {
     parts: {
       readonly log: LogServers
       readonly group: BenchGroup
-      readonly scribe: Scribe
+      readonly logWriter: LogWriter
       readonly startMs: number
     },
   ) {
     this.#kind = kind
     this.#log = parts.log
     this.#group = parts.group
-    this.#scribe = parts.scribe
+    this.#logWriter = parts.logWriter
     this.#startMs = parts.startMs
   }
 
@@ -157,9 +157,9 @@ class LongLog implements AsyncDisposable {
     )
     const { caughtUpMs: startMs } = await group.restart(REPLICA, { store: "emptied" })
     const script = { type: defineActor(Solo).type, member: "visit", keys: KEYS }
-    const scribe = await Scribe.open(log.urls, "main", script)
+    const logWriter = await LogWriter.open(log.urls, "main", script)
     stack.move()
-    return new LongLog(kind, { log, group, scribe, startMs })
+    return new LongLog(kind, { log, group, logWriter, startMs })
   }
 
   /** Estimates the duration of `measure` from its last run. */
@@ -173,7 +173,7 @@ class LongLog implements AsyncDisposable {
     this.#length = length + TAIL_ENTRIES
     process.stderr.write("o")
     const [whole, kept]: [Array<Recovery>, Array<Recovery>] = [[], []]
-    for (let round = 0; round < rounds && (whole[0]?.recoveryMs ?? 0) < AGAIN_MS_MAX; round++) {
+    for (let round = 0; round < rounds && (whole[0]?.recoveryMs ?? 0) < REPEAT_MS_MAX; round++) {
       whole.push(await this.#recovery("first entry"))
       if (this.#hasCheckpoint) kept.push(await this.#recovery("own checkpoint"))
       process.stderr.write(".")
@@ -196,11 +196,11 @@ class LongLog implements AsyncDisposable {
   async check(): Promise<void> {
     const client = await this.#group.connect()
     const visits = KEYS.map((key) => client.actor(Solo, key)).map((actor) => () => actor.visit())
-    await new Audit(visits, (key) => this.#scribe.writtenOf(key)).check("a long log")
+    await new Audit(visits, (key) => this.#logWriter.writtenOf(key)).check("a long log")
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#scribe[Symbol.asyncDispose]()
+    await this.#logWriter[Symbol.asyncDispose]()
     await this.#group[Symbol.asyncDispose]()
     await this.#log[Symbol.asyncDispose]()
   }
@@ -218,11 +218,11 @@ class LongLog implements AsyncDisposable {
     const { commandsEach, checkpoints } = this.#kind
     if (checkpoints === "rare") {
       await this.#group.replica(REPLICA).kill()
-      return this.#scribe.write(entries, commandsEach)
+      return this.#logWriter.write(entries, commandsEach)
     }
     for (let left = entries; left > 0; left -= BEHIND_ENTRIES)
       await Promise.all([
-        this.#scribe.write(Math.min(left, BEHIND_ENTRIES), commandsEach),
+        this.#logWriter.write(Math.min(left, BEHIND_ENTRIES), commandsEach),
         this.#group.settled(),
       ])
   }

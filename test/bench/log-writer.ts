@@ -29,7 +29,7 @@ export interface Script {
  * Writes a log as one client would, but without waiting for replicas, so only the server limits its speed.
  * Every command has a unique number, so none is dropped as a duplicate.
  */
-export class Scribe implements AsyncDisposable {
+export class LogWriter implements AsyncDisposable {
   readonly #connection: Connection
   readonly #appender: LogAppender
   readonly #script: Script
@@ -52,12 +52,12 @@ export class Scribe implements AsyncDisposable {
     )
   }
 
-  static async open(servers: ReadonlyArray<string>, group: string, script: Script): Promise<Scribe> {
+  static async open(servers: ReadonlyArray<string>, group: string, script: Script): Promise<LogWriter> {
     const connection = await openConnection({ servers, name: "lockstep-bench-scribe" })
-    const scribe = new Scribe(connection, GroupName(group), script)
-    scribe.#append(encodeSessionOpening({ client: CLIENT, number: 0 }))
-    await scribe.#until(0)
-    return scribe
+    const logWriter = new LogWriter(connection, GroupName(group), script)
+    logWriter.#append(encodeSessionOpening({ client: CLIENT, number: 0 }))
+    await logWriter.#until(0)
+    return logWriter
   }
 
   /** Returns the number of commands in the log for this key. */

@@ -10,7 +10,7 @@ import { PeerMissing, startFolder } from "./peers/program.ts"
 import { startRedisAlways, startRedisFirst } from "./peers/redis.ts"
 import type { Scale } from "./scale.ts"
 import { bytes, count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
-import { LoroMap, type Merging, OurMap, weigh, YjsMap } from "./crdt-sizes.ts"
+import { LoroMap, type Merging, LockstepMap, measureSize, YjsMap } from "./crdt-sizes.ts"
 
 const KEYS = Array.from({ length: 10_000 }, (_, i) => `key-${i}`)
 const COUNTERS = KEYS.slice(0, 1000)
@@ -33,9 +33,9 @@ export async function measureMerging(scale: Scale): Promise<Table> {
   for (const subject of subjects) await subject.check()
   const writes = subjects.map((subject) => subject.row())
   const weights = [
-    weighed("lockstep", (name) => new OurMap(name)),
-    weighed("Yjs", () => new YjsMap()),
-    weighed("Loro", () => new LoroMap()),
+    sizeRowOf("lockstep", (name) => new LockstepMap(name)),
+    sizeRowOf("Yjs", () => new YjsMap()),
+    sizeRowOf("Loro", () => new LoroMap()),
   ]
   return {
     title: "Multi-master writes",
@@ -145,8 +145,8 @@ class Subject {
   }
 }
 
-function weighed(name: string, start: (replica: string) => Merging): Row {
-  return { name: `${name}: a map`, figures: { ...weigh(KEYS, ["r0", "r1", "r2"].map(start)) } }
+function sizeRowOf(name: string, start: (replica: string) => Merging): Row {
+  return { name: `${name}: a map`, figures: { ...measureSize(KEYS, ["r0", "r1", "r2"].map(start)) } }
 }
 
 /** The first row divided by each other one: ratios carry over to other machines. */

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { percentile } from "./statistics.ts"
 
 /** One call of a constant-rate load. */
-export interface Sent {
+export interface TimedCall {
   /** When the call was scheduled, even if this process made it later. */
   readonly dueMs: number
   /** When the call succeeded or failed. */
@@ -17,8 +17,8 @@ export interface Sent {
 export async function callSteadily(
   options: { readonly perSecond: number; readonly signal: AbortSignal },
   call: (index: number) => Promise<unknown>,
-): Promise<ReadonlyArray<Sent>> {
-  const sent: Array<Sent> = []
+): Promise<ReadonlyArray<TimedCall>> {
+  const sent: Array<TimedCall> = []
   const underWay: Array<Promise<void>> = []
   const startMs = performance.now()
   const dueMs = (index: number): number => startMs + (index * 1000) / options.perSecond
@@ -44,7 +44,7 @@ export interface Phase {
 }
 
 /** The measurements of one phase. */
-export interface Noticed {
+export interface PhaseStats {
   readonly calls: number
   /** From a call's due time to its end, including failed calls. */
   readonly p50Ms: number
@@ -57,7 +57,7 @@ export interface Noticed {
 /**
  * Summarizes the calls that were due in this phase. A gap belongs to the phase that contains its midpoint.
  */
-export function noticed(sent: ReadonlyArray<Sent>, { fromMs, toMs }: Phase): Noticed {
+export function summarizePhase(sent: ReadonlyArray<TimedCall>, { fromMs, toMs }: Phase): PhaseStats {
   const isWithin = (timeMs: number): boolean => timeMs >= fromMs && timeMs < toMs
   const due = sent.filter(({ dueMs }) => isWithin(dueMs))
   const sorted = due.map(({ dueMs, endedMs }) => endedMs - dueMs).toSorted((a, b) => a - b)

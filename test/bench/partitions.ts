@@ -6,7 +6,7 @@ import type { Chart } from "./chart.ts"
 import { Voted } from "./counter.ts"
 import { cpuMs } from "./cpu.ts"
 import { BenchGroup } from "./group.ts"
-import type { Held } from "./memory-probe.ts"
+import type { MemoryUse } from "./memory-probe.ts"
 import { median, spread } from "./statistics.ts"
 import type { Scale } from "./scale.ts"
 import { bytes, count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
@@ -41,7 +41,7 @@ export async function measurePartitions(scale: Scale): Promise<Table> {
   const forMs = scale === "quick" ? 100 : 1000
   const idleMs = scale === "quick" ? 1000 : 10_000
   await using stack = new AsyncDisposableStack()
-  const divisions: Array<Division> = []
+  const divisions: Array<PartitionedGroup> = []
   for (const size of sizes) {
     const server = stack.use(await startServer())
     const group = stack.use(
@@ -53,9 +53,9 @@ export async function measurePartitions(scale: Scale): Promise<Table> {
         logBytesMax: LOG_BYTES_MAX,
       }),
     )
-    divisions.push(await Division.of(size, group, server))
+    divisions.push(await PartitionedGroup.of(size, group, server))
   }
-  for (const division of divisions) await division.weigh()
+  for (const division of divisions) await division.measureSize()
   await Promise.all(divisions.map((division) => division.rest(idleMs)))
   // Round 0 is a warm-up, and is discarded.
   for (let round = 0; round <= rounds; round++) {
@@ -88,7 +88,7 @@ export async function measurePartitions(scale: Scale): Promise<Table> {
 }
 
 /** A group with a given number of partitions. */
-class Division {
+class PartitionedGroup {
   readonly size: number
   readonly bursts: Readonly<Record<(typeof OPEN)[number], Array<Burst>>> = { 1: [], 1000: [], 4096: [] }
   readonly #group: BenchGroup
@@ -96,7 +96,7 @@ class Division {
   readonly #audit: Audit
   readonly #callsPerEntry: Array<number> = []
   #calls = 0
-  #held: ReadonlyArray<Held> = []
+  #held: ReadonlyArray<MemoryUse> = []
   #idle: { readonly replica: number | undefined; readonly server: number | undefined } | undefined
 
   private constructor(size: number, group: BenchGroup, server: Server, audit: Audit) {
@@ -106,15 +106,15 @@ class Division {
     this.#audit = audit
   }
 
-  static async of(size: number, group: BenchGroup, server: Server): Promise<Division> {
+  static async of(size: number, group: BenchGroup, server: Server): Promise<PartitionedGroup> {
     const client = await group.connect()
     const counters = Array.from({ length: KEYS }, (_, i) => client.actor(Voted, `key-${i}`))
     const audit = new Audit(counters.map((counter) => () => counter.add(1)))
-    return new Division(size, group, server, audit)
+    return new PartitionedGroup(size, group, server, audit)
   }
 
   /** Measures each replica's memory after it has executed commands in every partition. */
-  async weigh(): Promise<void> {
+  async measureSize(): Promise<void> {
     await callAll({ calls: KEYS, open: KEYS }, (i) => this.#audit.add(i))
     await this.#group.settled()
     this.#held = await Promise.all(this.#group.names.map((name) => this.#group.held(name)))
@@ -178,7 +178,8 @@ class Division {
   }
 }
 
-const nameOf = ({ size }: Division): string => `${count(size)} ${size === 1 ? "partition" : "partitions"}`
+const nameOf = ({ size }: PartitionedGroup): string =>
+  `${count(size)} ${size === 1 ? "partition" : "partitions"}`
 
 /** Formats a share of one core: `2.3 %`. */
 function ofOneCore(share: number): string {
@@ -186,7 +187,7 @@ function ofOneCore(share: number): string {
 }
 
 /** Compares with one partition, round by round. Ratios carry over to other machines. */
-function comparison(division: Division, first: Division | undefined): ReadonlyArray<string> {
+function comparison(division: PartitionedGroup, first: PartitionedGroup | undefined): ReadonlyArray<string> {
   const times = (open: (typeof OPEN)[number], figure: keyof Burst): string => {
     const alone = first?.bursts[open] ?? []
     const ratios = division.bursts[open].map((burst, i) => burst[figure] / (alone[i]?.[figure] ?? Number.NaN))
@@ -215,7 +216,7 @@ function further(rows: ReadonlyArray<Row>): ReadonlyArray<string> {
   return [`Each additional partition takes ${bytes(heap)} of a replica's heap${idle}.`]
 }
 
-function chartsOf(divisions: ReadonlyArray<Division>): ReadonlyArray<Chart> {
+function chartsOf(divisions: ReadonlyArray<PartitionedGroup>): ReadonlyArray<Chart> {
   const bars = (open: (typeof OPEN)[number], figure: keyof Burst): Chart["groups"] => [
     {
       bars: divisions.map((division) => {

@@ -2,7 +2,7 @@ import { type ActorClass, Command, Replicated, stateMachine } from "lockstep"
 import type { ReplicationMode } from "@lockstep/replication"
 
 /** An actor that only counts the payloads it receives, so that the benchmark measures their transport. */
-export interface Parcel {
+export interface PayloadCounter {
   /** Returns the new count. */
   send(content: string): number
 }
@@ -18,9 +18,9 @@ export const VARIANTS = {
 export type VariantName = keyof typeof VARIANTS
 
 /** Returns the actor class in this mode. */
-export function parcelOf(mode: ReplicationMode): ActorClass<Parcel> {
+export function payloadCounterOf(mode: ReplicationMode): ActorClass<PayloadCounter> {
   @Replicated({ name: "bench/Parcel", version: 1, mode })
-  class ReplicatedParcel implements Parcel {
+  class ReplicatedPayloadCounter implements PayloadCounter {
     sent = 0
 
     @Command()
@@ -29,7 +29,7 @@ export function parcelOf(mode: ReplicationMode): ActorClass<Parcel> {
       return this.sent
     }
   }
-  return ReplicatedParcel
+  return ReplicatedPayloadCounter
 }
 
 /** The environment variable that selects a replica process's variant. */
@@ -38,4 +38,4 @@ export const VARIANT = "BENCH_VARIANT"
 const [, mode = VARIANTS["f = 1, any fault"]] =
   Object.entries(VARIANTS).find(([name]) => name === process.env[VARIANT]) ?? []
 
-export const actors = [parcelOf(mode)]
+export const actors = [payloadCounterOf(mode)]

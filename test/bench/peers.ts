@@ -5,8 +5,8 @@ import { startServer } from "lockstep/develop"
 import { Audit } from "./audit.ts"
 import { callFor } from "./callers.ts"
 import type { Bar, BarGroup } from "./chart.ts"
-import type { Contender, Peer, Terms } from "./contender.ts"
-import { startFloor } from "./baseline.ts"
+import type { Contender, Peer, Guarantees } from "./contender.ts"
+import { startBaseline } from "./baseline.ts"
 import { startFramework } from "./framework.ts"
 import { median, spread } from "./statistics.ts"
 import { startEtcd } from "./peers/etcd.ts"
@@ -109,7 +109,7 @@ const COLUMNS: Table["columns"] = [
 ]
 
 /** Indexed by rank, because table cells are numbers. */
-const SYNCED: ReadonlyArray<Terms["synced"]> = ["never", "every second", "each write"]
+const SYNCED: ReadonlyArray<Guarantees["synced"]> = ["never", "every second", "each write"]
 
 const LOCKSTEP = "lockstep: "
 
@@ -144,7 +144,7 @@ async function startAll(
       ]
     },
     async "plain code"() {
-      const floor = await startFloor(server.url, 1)
+      const floor = await startBaseline(server.url, 1)
       const about = "one nats-server, three replica processes, two equal replies, nothing checked"
       return [named("plain code", floor, { ...log, copies: 1, about })]
     },
@@ -168,7 +168,7 @@ async function startAll(
   return { subjects, skipped }
 }
 
-function named(name: string, contender: Contender, terms: Terms): Peer {
+function named(name: string, contender: Contender, terms: Guarantees): Peer {
   return {
     name,
     terms,

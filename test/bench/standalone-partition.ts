@@ -28,7 +28,7 @@ export interface CheckpointTime {
  * One replica of one partition in this process, without servers: the protocol and the host's checkpoint
  * store. A checkpoint is due after every second batch, so that a small batch can trigger it.
  */
-export class LonePartition implements Disposable {
+export class StandalonePartition implements Disposable {
   readonly #directory = mkdtempSync(join(tmpdir(), "lockstep-bench-"))
   readonly #store: CheckpointStore
   readonly #replica: ReplicaProtocol

@@ -25,7 +25,7 @@ export function draw(
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${WIDTH} ${height}" width="${WIDTH}" height="${height}" role="img" aria-labelledby="title description">`,
     `<title id="title">${escape(title)}</title>`,
-    `<desc id="description">${escape(charts.map(inWords).join(" "))}</desc>`,
+    `<desc id="description">${escape(charts.map(describeChart).join(" "))}</desc>`,
     `<style>${STYLE}</style>`,
     `<rect class="paper" x="0.5" y="0.5" width="${WIDTH - 1}" height="${height - 1}" rx="8"/>`,
     ...parts,
@@ -44,8 +44,8 @@ function drawChart(chart: Chart, top: number): { readonly svg: string; readonly 
   let y = top + 34
   parts.push(text(PADDING, y, "h2", title))
   y += 18
-  const scaleSaid = scale === "logarithmic" ? ", on a logarithmic axis" : ""
-  parts.push(text(PADDING, y, "quiet", `${better} is better${scaleSaid}`))
+  const scaleNote = scale === "logarithmic" ? ", on a logarithmic axis" : ""
+  parts.push(text(PADDING, y, "quiet", `${better} is better${scaleNote}`))
   y += 10
   const gridTop = y
   for (const group of groups) {
@@ -98,7 +98,7 @@ function drawBar(
     text(at.left - 8, middle + 4.5, "name", name),
     `<rect class="${at.colour}" x="${at.left}" y="${at.y}" width="${Math.max(1, end - at.left).toFixed(1)}" height="${BAR}" rx="2"/>`,
     whisker,
-    text(Math.max(end, high) + 7, middle + 4.5, "value", said(bar, at.unit)),
+    text(Math.max(end, high) + 7, middle + 4.5, "value", labelOf(bar, at.unit)),
   ].join("")
 }
 
@@ -111,17 +111,17 @@ function colourOf({ name }: Bar, index: number, group: BarGroup): string {
   return `c${2 + (index % (COLOURS.length - 2))}`
 }
 
-function said({ value, spread = 0 }: Bar, unit: Chart["unit"]): string {
+function labelOf({ value, spread = 0 }: Bar, unit: Chart["unit"]): string {
   return spread > 0 ? `${written(value, unit)} ${plusMinus(spread)}` : written(value, unit)
 }
 
 /** Describes a chart for screen readers. */
-function inWords({ title, groups, unit, better }: Chart): string {
-  const told = groups.map(
+function describeChart({ title, groups, unit, better }: Chart): string {
+  const descriptions = groups.map(
     ({ name, bars }) =>
-      `${name === undefined ? "" : `${name}: `}${bars.map((bar) => `${bar.name}: ${said(bar, unit)}`).join(", ")}.`,
+      `${name === undefined ? "" : `${name}: `}${bars.map((bar) => `${bar.name}: ${labelOf(bar, unit)}`).join(", ")}.`,
   )
-  return `${title} (${better} is better). ${told.join(" ")}`
+  return `${title} (${better} is better). ${descriptions.join(" ")}`
 }
 
 function text(x: number, y: number, kind: string, content: string): string {

@@ -137,7 +137,7 @@ interface Work extends Readonly<Record<typeof FEW | typeof MANY, number>> {
 }
 
 /** One round's figures at one concurrency. CPU is in microseconds per call, and undefined without /proc. */
-interface Found {
+interface RoundFigures {
   readonly perSecond: number
   readonly callerUs: number | undefined
   readonly replicaUs: number | undefined
@@ -149,7 +149,7 @@ class Subject {
   readonly variant: Variant
   readonly #server: Server
   readonly #p50Ms: Array<number> = []
-  readonly #found: Readonly<Record<typeof FEW | typeof MANY, Array<Found>>> = { [FEW]: [], [MANY]: [] }
+  readonly #found: Readonly<Record<typeof FEW | typeof MANY, Array<RoundFigures>>> = { [FEW]: [], [MANY]: [] }
 
   constructor(variant: Variant, server: Server) {
     this.variant = variant

@@ -4,7 +4,7 @@ import { type Burst, callFor } from "./callers.ts"
 import type { BarGroup, Chart } from "./chart.ts"
 import { BenchGroup } from "./group.ts"
 import { median, spread } from "./statistics.ts"
-import { parcelOf, VARIANT, type VariantName, VARIANTS } from "./payload-counter.ts"
+import { payloadCounterOf, VARIANT, type VariantName, VARIANTS } from "./payload-counter.ts"
 import type { Scale } from "./scale.ts"
 import { bytes, count, milliseconds, plusMinus, ratio, type Row, type Table } from "./table.ts"
 
@@ -136,7 +136,7 @@ class Variant {
 
   static async connect(name: VariantName, group: BenchGroup): Promise<Variant> {
     const client = await group.connect()
-    const parcels = KEYS.map((key) => client.actor(parcelOf(VARIANTS[name]), key))
+    const parcels = KEYS.map((key) => client.actor(payloadCounterOf(VARIANTS[name]), key))
     return new Variant(name, (content) => parcels.map((parcel) => () => parcel.send(content())))
   }
 

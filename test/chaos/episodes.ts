@@ -22,12 +22,12 @@ export class Episodes {
   count = 0
   readonly #site: Site
   readonly #workload: Workload
-  readonly #say: (line: string) => void
+  readonly #report: (line: string) => void
 
-  constructor(site: Site, workload: Workload, say: (line: string) => void) {
+  constructor(site: Site, workload: Workload, report: (line: string) => void) {
     this.#site = site
     this.#workload = workload
-    this.#say = say
+    this.#report = report
   }
 
   /** Runs an episode. Resolves when everything has recovered, or recovery has failed. */
@@ -39,7 +39,7 @@ export class Episodes {
       byClient: workload.byClient,
     }
     const text = episode.map(describe).join(" + ")
-    this.#say(text)
+    this.#report(text)
     await strike(this.#site, episode).catch((cause: unknown) =>
       this.broken.push(`after ${text}: ${String(cause)}`),
     )
@@ -47,7 +47,7 @@ export class Episodes {
     const answers = workload.answeredAtMs.length - before.answers
     const longestGapMs = workload.longestGapMs(before.atMs, nowMs)
     const lasted = `recovered after ${seconds(nowMs - before.atMs)}`
-    this.#say(`  ${lasted}, ${answers} calls answered, longest gap ${seconds(longestGapMs)}`)
+    this.#report(`  ${lasted}, ${answers} calls answered, longest gap ${seconds(longestGapMs)}`)
     this.count++
     for (const [client, answered] of workload.byClient)
       this.answered.set(

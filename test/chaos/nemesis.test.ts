@@ -2,7 +2,7 @@ import { Random } from "@lockstep/testing"
 import { describe, expect, it } from "vitest"
 import {
   describe as inWords,
-  drawEpisode,
+  generateEpisode,
   type Episode,
   kindOf,
   replicasMax,
@@ -17,7 +17,7 @@ const VICTIMS: Victims = {
 
 function drawn(seed: number, victims: Victims, count: number): ReadonlyArray<Episode> {
   const random = new Random(seed)
-  return Array.from({ length: count }, () => drawEpisode(random, victims))
+  return Array.from({ length: count }, () => generateEpisode(random, victims))
 }
 
 describe("the nemesis", () => {

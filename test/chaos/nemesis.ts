@@ -71,7 +71,7 @@ export function replicasMax({ liar }: Pick<Victims, "liar">): number {
 }
 
 /** Generates one episode, deterministically for a seed. */
-export function drawEpisode(random: Random, victims: Victims): Episode {
+export function generateEpisode(random: Random, victims: Victims): Episode {
   const struck = victims.replicas.flatMap(({ replica }, index) => (replica === victims.liar ? [] : [index]))
   const replicas = random.shuffle(struck).slice(0, random.integer(0, replicasMax(victims)))
   const hasServer = replicas.length === 0 || random.chance(0.35)
@@ -108,12 +108,12 @@ export function nameOf(target: Target): string {
 
 function draw(random: Random, target: Target): Fault {
   const durationMs = Math.round(500 + Math.min(9500, random.exponential(3000)))
-  const harm = drawHarm(random, target)
+  const harm = generateHarm(random, target)
   // A full disk must last long enough for a checkpoint to fail.
   return { target, harm, durationMs: harm._tag === "Full" ? durationMs + 1500 : durationMs }
 }
 
-function drawHarm(random: Random, target: Target): Harm {
+function generateHarm(random: Random, target: Target): Harm {
   const scope: Scope =
     target._tag === "Server" ? random.pick(["all", "all", "servers", "others"] as const) : "all"
   const kind = random.pick(HARMS[target._tag])

@@ -1,6 +1,6 @@
 import { findFreePorts } from "@lockstep/nats"
 import type { Random } from "@lockstep/testing"
-import { type Direction, OPEN, type Passage, TcpProxy } from "./proxy.ts"
+import { type Direction, OPEN, type LinkConditions, TcpProxy } from "./proxy.ts"
 
 /**
  * Which links a fault affects: all of a node's, or only a server's links to other servers, or only those to
@@ -9,7 +9,7 @@ import { type Direction, OPEN, type Passage, TcpProxy } from "./proxy.ts"
 export type Scope = "all" | "servers" | "others"
 
 /** One link of a node. */
-interface Line {
+interface Link {
   readonly proxy: TcpProxy
   /** The direction in which the node itself sends. */
   readonly out: Direction
@@ -83,8 +83,8 @@ export class Network implements AsyncDisposable {
   }
 
   /** Applies `passage` to the node's outbound traffic, inbound traffic, or both. */
-  set(node: string | number, scope: Scope, ways: "out" | "in" | "both", passage: Passage): void {
-    for (const { proxy, out } of this.#linesOf(node, scope)) {
+  set(node: string | number, scope: Scope, ways: "out" | "in" | "both", passage: LinkConditions): void {
+    for (const { proxy, out } of this.#linksOf(node, scope)) {
       const into = out === "forth" ? "back" : "forth"
       if (ways !== "in") proxy.set(out, passage)
       if (ways !== "out") proxy.set(into, passage)
@@ -96,7 +96,7 @@ export class Network implements AsyncDisposable {
   }
 
   reset(node: string | number, scope: Scope): void {
-    for (const { proxy } of this.#linesOf(node, scope)) proxy.reset()
+    for (const { proxy } of this.#linksOf(node, scope)) proxy.reset()
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -104,7 +104,7 @@ export class Network implements AsyncDisposable {
     await Promise.all(all.map(async (proxy) => proxy?.[Symbol.asyncDispose]()))
   }
 
-  #linesOf(node: string | number, scope: Scope): ReadonlyArray<Line> {
+  #linksOf(node: string | number, scope: Scope): ReadonlyArray<Link> {
     if (typeof node === "string")
       return (this.#parties.get(node) ?? []).map((proxy) => ({ proxy, out: "forth" }))
     const others = [...this.#parties.values()].map((proxies) => ({ proxy: proxies[node], out: "back" }))
@@ -113,6 +113,6 @@ export class Network implements AsyncDisposable {
       ...this.#routes.map((proxies) => ({ proxy: proxies[node], out: "back" })),
     ]
     const lines = [...(scope === "servers" ? [] : others), ...(scope === "others" ? [] : servers)]
-    return lines.filter((line): line is Line => line.proxy !== undefined)
+    return lines.filter((line): line is Link => line.proxy !== undefined)
   }
 }

@@ -2,7 +2,7 @@ import { type AddressInfo, connect, createServer, type Server, type Socket } fro
 import type { Random } from "@lockstep/testing"
 
 /** The conditions for traffic in one direction. */
-export interface Passage {
+export interface LinkConditions {
   /** Holds all traffic, as on a cut link, until the link is restored or the connection is closed. */
   readonly silent: boolean
   /** The added latency. */
@@ -17,7 +17,7 @@ export interface Passage {
 /** Towards the proxy's target, or back to its clients. */
 export type Direction = "forth" | "back"
 
-export const OPEN: Passage = { silent: false, delayMs: 0, loss: 0 }
+export const OPEN: LinkConditions = { silent: false, delayMs: 0, loss: 0 }
 
 const RETRANSMISSION_MS = 200
 const HELD_BYTES_MAX = 1024 ** 2
@@ -27,8 +27,8 @@ export class TcpProxy implements AsyncDisposable {
   readonly #server: Server
   readonly #targetPort: number
   readonly #random: Random
-  readonly #passages: Record<Direction, Passage> = { forth: OPEN, back: OPEN }
-  readonly #lines = new Set<Line>()
+  readonly #passages: Record<Direction, LinkConditions> = { forth: OPEN, back: OPEN }
+  readonly #lines = new Set<ProxiedConnection>()
   /** Connections accepted while the link was cut. The target sees them only once the link is restored. */
   readonly #held = new Set<Socket>()
 
@@ -57,7 +57,7 @@ export class TcpProxy implements AsyncDisposable {
   }
 
   /** Applies to open and future connections. */
-  set(direction: Direction, passage: Passage): void {
+  set(direction: Direction, passage: LinkConditions): void {
     this.#passages[direction] = passage
     for (const line of this.#lines) line.flush()
     if (this.#isCut) return
@@ -91,7 +91,7 @@ export class TcpProxy implements AsyncDisposable {
   #dial(near: Socket): void {
     const far = connect({ port: this.#targetPort, host: "127.0.0.1", noDelay: true })
     far.on("error", ignore)
-    const line = new Line(near, far, this.#passages, this.#random)
+    const line = new ProxiedConnection(near, far, this.#passages, this.#random)
     this.#lines.add(line)
     const leave = (): void => void (near.destroyed && far.destroyed && this.#lines.delete(line))
     near.once("close", leave)
@@ -100,17 +100,22 @@ export class TcpProxy implements AsyncDisposable {
 }
 
 /** One connection through the proxy. */
-class Line {
+class ProxiedConnection {
   readonly #near: Socket
   readonly #far: Socket
-  readonly #forth: Course
-  readonly #back: Course
+  readonly #forth: Pipe
+  readonly #back: Pipe
 
-  constructor(near: Socket, far: Socket, passages: Readonly<Record<Direction, Passage>>, random: Random) {
+  constructor(
+    near: Socket,
+    far: Socket,
+    passages: Readonly<Record<Direction, LinkConditions>>,
+    random: Random,
+  ) {
     this.#near = near
     this.#far = far
-    this.#forth = new Course(near, far, () => passages.forth, random)
-    this.#back = new Course(far, near, () => passages.back, random)
+    this.#forth = new Pipe(near, far, () => passages.forth, random)
+    this.#back = new Pipe(far, near, () => passages.back, random)
   }
 
   flush(): void {
@@ -125,17 +130,17 @@ class Line {
 }
 
 /** One direction of one connection. A close travels like data, so it does not cross a cut link. */
-class Course {
+class Pipe {
   readonly #from: Socket
   readonly #to: Socket
-  readonly #passage: () => Passage
+  readonly #passage: () => LinkConditions
   readonly #random: Random
   readonly #queue: Array<{ readonly piece: Buffer | undefined; readonly dueMs: number }> = []
   #heldBytes = 0
   #lastDueMs = 0
   #timer: NodeJS.Timeout | undefined
 
-  constructor(from: Socket, to: Socket, passage: () => Passage, random: Random) {
+  constructor(from: Socket, to: Socket, passage: () => LinkConditions, random: Random) {
     this.#from = from
     this.#to = to
     this.#passage = passage

@@ -5,7 +5,7 @@ import { Random } from "@lockstep/testing"
 import { faultsMax, type Lie, List, Register } from "./actors.ts"
 import { keepEvidence } from "./evidence.ts"
 import { Episodes, type FaultFigures } from "./episodes.ts"
-import { drawEpisode, type Episode } from "./nemesis.ts"
+import { generateEpisode, type Episode } from "./nemesis.ts"
 import { canFillDisks } from "./replica-store.ts"
 import { Site } from "./site.ts"
 import {
@@ -89,8 +89,8 @@ export async function run(options: RunOptions): Promise<Report> {
   await workload.progress(5, TAIL.msMax)
   const startMs = performance.now()
   const endMs = startMs + minutes * 60_000
-  const say = (line: string): void => onProgress(`${clock(performance.now() - startMs)}  ${line}`)
-  const episodes = new Episodes(site, workload, say)
+  const report = (line: string): void => onProgress(`${clock(performance.now() - startMs)}  ${line}`)
+  const episodes = new Episodes(site, workload, report)
   const nemesis = random.fork("nemesis")
   const copying = random.fork("copying")
   const first = [...(options.first ?? [])]
@@ -99,14 +99,14 @@ export async function run(options: RunOptions): Promise<Report> {
     await sleep(nemesis.integer(CALM_MS.min, CALM_MS.max))
     if (first.length > 0 || copying.chance(COPY_CHANCE))
       await site.keepCopy(copying.pick(site.correct), copying.pick(["whole", "torn"] as const))
-    await episodes.add(first.shift() ?? drawEpisode(nemesis, site))
+    await episodes.add(first.shift() ?? generateEpisode(nemesis, site))
   }
-  say("the last fault is over; every caller must be served now")
+  report("the last fault is over; every caller must be served now")
   const tail = everyoneIsServed(await workload.progress(TAIL.calls, TAIL.msMax), TAIL.calls)
   await workload.stop()
   await workload.readAll().catch((cause: unknown) => episodes.broken.push(`final read: ${String(cause)}`))
   await site.logWatch.look().catch(() => undefined)
-  say(`checking ${workload.operations.length} operations`)
+  report(`checking ${workload.operations.length} operations`)
   const checks = await judge(site, workload, episodes, tail)
   const passed = checks.every((check) => check.broken.length === 0)
   const { entries, entriesMax, bytesMax, firstSeq, truncations } = site.logWatch

@@ -164,7 +164,7 @@ export class Site implements AsyncDisposable {
   get events(): Readonly<Record<string, number>> {
     const counts: Record<string, number> = {}
     for (const { log: lines } of this.correct)
-      for (const { event } of lines) if (TOLD.has(event)) counts[event] = (counts[event] ?? 0) + 1
+      for (const { event } of lines) if (STORAGE_EVENTS.has(event)) counts[event] = (counts[event] ?? 0) + 1
     return counts
   }
 
@@ -333,7 +333,7 @@ function connectReferee(
 }
 
 /** The log events about stores and state. */
-const TOLD: ReadonlySet<string> = new Set([
+const STORAGE_EVENTS: ReadonlySet<string> = new Set([
   "restored",
   "installed",
   "checkpoint-damaged",

@@ -10,7 +10,7 @@ export type Register = (title: string, test: () => Promise<void>) => void
 
 export interface BankOptions {
   /** Timeout for conditions that must eventually hold. */
-  readonly patienceMs?: number
+  readonly timeoutMs?: number
   /** The longest time for which `whilePeersLag` holds messages back. */
   readonly lagMs?: number
   readonly drainMs?: number
@@ -20,7 +20,7 @@ export interface BankOptions {
 export class Bank {
   readonly mode: ReplicationMode
   readonly actor: ActorClass<Wallet>
-  readonly patienceMs: number
+  readonly timeoutMs: number
   readonly #options: BankOptions
   readonly #stack = new AsyncDisposableStack()
   #opened: { readonly group: HostGroup; readonly client: Client } | undefined
@@ -28,7 +28,7 @@ export class Bank {
 
   constructor(mode: ReplicationMode, options: BankOptions = {}) {
     this.mode = mode
-    this.patienceMs = options.patienceMs ?? 60_000
+    this.timeoutMs = options.timeoutMs ?? 60_000
     this.#options = options
     const lagging = withReplicaInputs(mode, () => {
       const held: Array<ReplicaInput> = []

@@ -37,9 +37,9 @@ const skipsJournal: ReplicationMode = {
 }
 const ignoresPeers = withReplicaInputs(sites, () => (input) => (input._tag === "Peer" ? [] : [input]))
 
-type Lacking = readonly [name: string, mode: ReplicationMode, failure: RegExp, options?: BankOptions]
+type Counterexample = readonly [name: string, mode: ReplicationMode, failure: RegExp, options?: BankOptions]
 
-const LACKING: Readonly<Record<Guarantee, ReadonlyArray<Lacking>>> = {
+const COUNTEREXAMPLES: Readonly<Record<Guarantee, ReadonlyArray<Counterexample>>> = {
   "atomic commands": [
     ["multiMaster", sites, /expected \[ 1n, 1n/, lagging],
     ["leaderless", leaderless({ n: 3, r: 2, w: 2, conflicts }), /expected \[ 1n, .* to deeply equal/],
@@ -57,18 +57,18 @@ const LACKING: Readonly<Record<Guarantee, ReadonlyArray<Lacking>>> = {
   "idempotency keys": [["multiMaster", sites, /idempotency/]],
   "masking of wrong answers": [["one replica", single, /expected 2n to be 1n/]],
   availability: [
-    ["w = n", leaderless({ n: 2, r: 1, w: 2, conflicts }), /to be greater than/, { patienceMs: 1000 }],
+    ["w = n", leaderless({ n: 2, r: 1, w: 2, conflicts }), /to be greater than/, { timeoutMs: 1000 }],
   ],
   "faithful calls": [["a mode that folds keys", foldsKeys, /Array\(10\) \] to deeply equal/]],
   "exactly once": [["a mode that submits twice", submitsTwice, /expected \d+n to be 11n/]],
   "session guarantees": [["a mode that caches queries", cachesQueries, /expected 1n to be 2n/]],
   durability: [["a mode that skips its journal", skipsJournal, /expected \[ 0n/]],
-  convergence: [["a mode that ignores peers", ignoresPeers, /expected 2 to be 1/, { patienceMs: 500 }]],
+  convergence: [["a mode that ignores peers", ignoresPeers, /expected 2 to be 1/, { timeoutMs: 500 }]],
 }
 
-const guarantees = Object.keys(LACKING) as Array<Guarantee> // the record's keys
+const guarantees = Object.keys(COUNTEREXAMPLES) as Array<Guarantee> // the record's keys
 for (const guarantee of guarantees)
-  for (const [name, mode, failure, options] of LACKING[guarantee])
+  for (const [name, mode, failure, options] of COUNTEREXAMPLES[guarantee])
     it(`the test of ${guarantee} fails on ${name}`, async () => {
       const bank = new Bank(mode, { ...options, drainMs: 0 })
       await bank.open()

@@ -100,7 +100,7 @@ const inTrace = <Result>(traceFlags: TraceFlags, run: () => Result): Result => {
 }
 
 /** Starts a development group, which runs every command twice. */
-async function begun(mode: ReplicationMode) {
+async function setUp(mode: ReplicationMode) {
   const stack = new AsyncDisposableStack()
   const actor = auditedIn(mode)
   const group = stack.use(await develop([actor]))
@@ -112,7 +112,7 @@ async function begun(mode: ReplicationMode) {
 
 describe("an instrumented state machine command", () => {
   it("exports its spans once per replica, under the apply span, with the caller's baggage and tracestate", async () => {
-    await using run = await begun(voted)
+    await using run = await setUp(voted)
     const before = await recorded()
     expect(await inTrace(TraceFlags.SAMPLED, () => run.audited.record("one"))).toBe(0)
     await expect.poll(() => named("audit").length, { timeout: 60_000 }).toBe(3)
@@ -137,7 +137,7 @@ describe("an instrumented state machine command", () => {
   })
 
   it("exports no spans if the call is not sampled, but still records metrics and logs", async () => {
-    await using run = await begun(voted)
+    await using run = await setUp(voted)
     const before = await recorded()
     await inTrace(TraceFlags.NONE, () => run.audited.record("one"))
     await expect.poll(recorded, { timeout: 60_000 }).toBe(before + 3)
@@ -147,7 +147,7 @@ describe("an instrumented state machine command", () => {
 
   it("does not modify the span in which its replica was started", async () => {
     const startup = provider.getTracer("test").startSpan("startup")
-    await using run = await context.with(trace.setSpan(ROOT_CONTEXT, startup), () => begun(voted))
+    await using run = await context.with(trace.setSpan(ROOT_CONTEXT, startup), () => setUp(voted))
     expect(await inTrace(TraceFlags.NONE, () => run.audited.record("one"))).toBe(0)
     await expect.poll(() => records.getFinishedLogRecords().length, { timeout: 60_000 }).toBe(3)
     startup.end()
@@ -160,7 +160,7 @@ describe("an instrumented state machine command", () => {
 
   it("gets the right parent spans without a context manager", async () => {
     context.disable()
-    await using run = await begun(voted)
+    await using run = await setUp(voted)
     expect(await run.audited.record("one")).toBe(0)
     await expect.poll(() => named("audit").length, { timeout: 60_000 }).toBe(3)
     expect(below("audit", "apply test/Audited/record")).toBe(3)
@@ -168,12 +168,12 @@ describe("an instrumented state machine command", () => {
   })
 
   it("stays under the determinism guard inside its own spans", async () => {
-    await using run = await begun(voted)
+    await using run = await setUp(voted)
     await expect(run.audited.clock()).rejects.toMatchObject({ _tag: "ActorError", code: "Nondeterminism" })
   })
 
   it("fails as nondeterministic if its result depends on a span id, before any replica dissents", async () => {
-    await using run = await begun(voted)
+    await using run = await setUp(voted)
     await expect(run.audited.decide("x")).rejects.toMatchObject({
       _tag: "ActorError",
       code: "Nondeterminism",
@@ -181,7 +181,7 @@ describe("an instrumented state machine command", () => {
   })
 
   it("succeeds even if a span processor throws", async () => {
-    await using run = await begun(voted)
+    await using run = await setUp(voted)
     fragile = "audit"
     expect(await run.audited.record("one")).toBe(0)
     expect(await run.audited.all()).toEqual(["one"])
@@ -203,7 +203,7 @@ describe("an instrumented state machine command", () => {
 
 describe("an instrumented primary-backup command", () => {
   it("exports its spans under the primary's apply span, with the caller's baggage and tracestate", async () => {
-    await using run = await begun(once)
+    await using run = await setUp(once)
     await inTrace(TraceFlags.SAMPLED, () => run.audited.record("one"))
     expect(below("audit", "apply test/Audited/record")).toBe(1)
     expect(named("audit")[0]?.attributes["tenant"]).toBe("acme")
@@ -212,7 +212,7 @@ describe("an instrumented primary-backup command", () => {
   })
 
   it("exports no spans if the call is not sampled", async () => {
-    await using run = await begun(once)
+    await using run = await setUp(once)
     await inTrace(TraceFlags.NONE, () => run.audited.record("one"))
     await inTrace(TraceFlags.NONE, () => run.audited.all())
     expect(spans()).toEqual([])

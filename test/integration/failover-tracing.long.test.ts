@@ -55,7 +55,7 @@ class Site implements AsyncDisposable {
     return new Site(receiver, group)
   }
 
-  named(name: string): ReadonlyArray<Told> {
+  named(name: string): ReadonlyArray<ExportedSpan> {
     return this.receiver.spans
       .filter(({ span }) => span.name === name)
       .map(({ instance, span }) => ({
@@ -75,7 +75,7 @@ class Site implements AsyncDisposable {
 
 const compare = (a: string, b: string): number => a.localeCompare(b)
 
-interface Told {
+interface ExportedSpan {
   readonly instance: string
   readonly trace: string
   readonly id: string
@@ -123,7 +123,7 @@ const sentBy = (): ReadonlyMap<string, ReadableSpan> =>
  * Checks that no span is duplicated and each has the right parent. Returns the `process` spans by `send`
  * span.
  */
-function checkTree(site: Site): ReadonlyMap<string, ReadonlyArray<Told>> {
+function checkTree(site: Site): ReadonlyMap<string, ReadonlyArray<ExportedSpan>> {
   const all = site.receiver.spans.map(({ span }) => span.spanId)
   expect(new Set(all).size).toBe(all.length)
   const sent = sentBy()

@@ -1,13 +1,13 @@
 import { Random } from "@lockstep/testing"
 import type { ActorClass } from "lockstep"
 import { startServer } from "lockstep/develop"
-import { OPEN, type Passage, TcpProxy } from "../chaos/proxy.ts"
+import { OPEN, type LinkConditions, TcpProxy } from "../chaos/proxy.ts"
 import { HostGroup } from "../groups/hosts.ts"
 
 const NAMES = ["r0", "r1", "r2"]
 
 /** An in-process group whose replicas each reach the server through a proxy that can be cut or slowed. */
-export class Lines implements AsyncDisposable {
+export class ProxiedGroup implements AsyncDisposable {
   readonly group: HostGroup
   readonly #proxies: ReadonlyMap<string, TcpProxy>
   readonly #rest: AsyncDisposable
@@ -19,7 +19,7 @@ export class Lines implements AsyncDisposable {
   }
 
   /** Resolves when all replicas are in sync with a primary. */
-  static async start(actor: ActorClass): Promise<Lines> {
+  static async start(actor: ActorClass): Promise<ProxiedGroup> {
     await using stack = new AsyncDisposableStack()
     const server = stack.use(await startServer())
     const proxies = new Map<string, TcpProxy>()
@@ -28,7 +28,7 @@ export class Lines implements AsyncDisposable {
     const hosting = (replica: string) => ({ servers: `nats://127.0.0.1:${proxies.get(replica)?.port}` })
     const group = stack.use(await HostGroup.start([actor], { server, hosting }))
     await group.abreast()
-    return new Lines(group, proxies, stack.move())
+    return new ProxiedGroup(group, proxies, stack.move())
   }
 
   /** Holds back all traffic to and from this replica. */
@@ -36,7 +36,7 @@ export class Lines implements AsyncDisposable {
     this.slow(replica, { ...OPEN, silent: true })
   }
 
-  slow(replica: string, passage: Passage): void {
+  slow(replica: string, passage: LinkConditions): void {
     for (const direction of ["forth", "back"] as const) this.#proxies.get(replica)?.set(direction, passage)
   }
 

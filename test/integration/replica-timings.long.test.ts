@@ -10,14 +10,14 @@ import { walletIn } from "../conformance/wallet.ts"
 import { HostGroup } from "../groups/hosts.ts"
 import { Meters } from "../telemetry/meters.ts"
 import { pointOf, sumOf, values } from "../telemetry/points.ts"
-import { Lines } from "./proxied-group.ts"
+import { ProxiedGroup } from "./proxied-group.ts"
 import { Tab } from "./tab.ts"
 
 const actor = walletIn(stateMachine({ faults: 1, faultModel: "byzantine" }))
 const soon = { timeout: 60_000 }
 const replicas = ["r0", "r1", "r2"]
 
-async function begun(checkpointEveryBatches: number, disks = true) {
+async function setUp(checkpointEveryBatches: number, disks = true) {
   const stack = new AsyncDisposableStack()
   const meters = stack.use(new Meters())
   const group = stack.use(await HostGroup.start([actor], { disks, create: { checkpointEveryBatches } }))
@@ -32,7 +32,7 @@ describe("the server-side call duration", () => {
     Object.fromEntries(replicas.map((replica) => [label.replace("?", replica), value]))
 
   it("is recorded by each replica for each command, with its error type", async () => {
-    await using run = await begun(100)
+    await using run = await setUp(100)
     const startMs = performance.now()
     await Promise.all(Array.from({ length: 50 }, () => run.wallet.deposit(1n)))
     await expect(run.wallet.withdraw(100n)).rejects.toThrow("Overdrawn")
@@ -48,7 +48,7 @@ describe("the server-side call duration", () => {
   })
 
   it("is not recorded again when a replica replays the log", async () => {
-    await using run = await begun(100)
+    await using run = await setUp(100)
     for (let i = 0; i < 3; i++) await run.wallet.deposit(1n)
     const durations = () => values(run.meters, METRICS.serverDuration)
     await expect.poll(durations, soon).toEqual(each(3, `${deposit} ? `))
@@ -75,7 +75,7 @@ describe("the server-side call duration", () => {
 
 describe("applying the log", () => {
   it("is measured for new entries, with its duration and lag", async () => {
-    await using run = await begun(100)
+    await using run = await setUp(100)
     const startMs = performance.now()
     await run.wallet.deposit(1n)
     const counts = async () => Object.values(await values(run.meters, METRICS.applyDuration))
@@ -97,7 +97,7 @@ describe("applying the log", () => {
   })
 
   it("does not count as lag during a replay", async () => {
-    await using run = await begun(100, false)
+    await using run = await setUp(100, false)
     await run.wallet.deposit(1n)
     await expect.poll(() => values(run.meters, METRICS.applied), soon).toMatchObject({ r1: 2 })
     const { r1: before = 0 } = await values(run.meters, METRICS.applyLag)
@@ -112,7 +112,7 @@ describe("applying the log", () => {
 
 describe("checkpoints", () => {
   it("are measured once on disk: duration, size and age", async () => {
-    await using run = await begun(2)
+    await using run = await setUp(2)
     const of = async (metric: Parameters<typeof values>[1]) => (await values(run.meters, metric))["r0"]
     // The first checkpoint is taken once all replicas have announced their build.
     await expect.poll(() => of(METRICS.checkpointDuration), soon).toBeGreaterThan(0)
@@ -157,15 +157,15 @@ describe("a primary's fault margin", () => {
 describe("a failover", () => {
   it("is counted by each replica that saw it, unlike a hand-over", async () => {
     await using meters = new Meters()
-    await using lines = await Lines.start(Tab)
-    const { group } = lines
+    await using proxied = await ProxiedGroup.start(Tab)
+    const { group } = proxied
     await using client = await group.connect()
     await client.actor(Tab, "t").add(1)
     const failovers = () => values(meters, METRICS.termFailovers)
     await handOver({ servers: group.server.url, to: "r1" })
     await handOver({ servers: group.server.url, to: "r0" })
     expect(await failovers()).toEqual({ r0: 0, r1: 0, r2: 0 })
-    lines.cut("r0")
+    proxied.cut("r0")
     await expect.poll(failovers, soon).toMatchObject({ r1: 1, r2: 1 })
   })
 })

@@ -5,7 +5,7 @@ import { describe, expect, it, vi } from "vitest"
 import { OPEN } from "../chaos/proxy.ts"
 import { walletIn } from "../conformance/wallet.ts"
 import { inMemory, isBelow } from "../telemetry/in-memory.ts"
-import { Lines } from "./proxied-group.ts"
+import { ProxiedGroup } from "./proxied-group.ts"
 
 vi.setConfig({ testTimeout: 60_000 })
 const soon = { timeout: 60_000 }
@@ -20,16 +20,16 @@ const degrading = primaryBackup({
   below: "degrade",
 })
 
-async function begun(mode: typeof synchronous) {
+async function setUp(mode: typeof synchronous) {
   const stack = new AsyncDisposableStack()
   const actor = walletIn(mode)
-  const lines = stack.use(await Lines.start(actor))
-  const client = stack.use(await lines.group.connect())
+  const proxied = stack.use(await ProxiedGroup.start(actor))
+  const client = stack.use(await proxied.group.connect())
   const wallet = client.actor(actor, "w")
   await context.with(UNSEEN, () => wallet.deposit(0n)) // opens the session
   exporter.reset()
   records.reset()
-  return { lines, wallet, [Symbol.asyncDispose]: () => stack.disposeAsync() }
+  return { proxied, wallet, [Symbol.asyncDispose]: () => stack.disposeAsync() }
 }
 
 const UNSEEN = trace.setSpanContext(context.active(), {
@@ -41,14 +41,14 @@ const UNSEEN = trace.setSpanContext(context.active(), {
 const backupsOf = (spans: ReadonlyArray<ReadableSpan>) =>
   spans.map(({ attributes }) => String(attributes["lockstep.backup"])).toSorted((a, b) => a.localeCompare(b))
 const atMs = ([seconds, nanoseconds]: ReadableSpan["endTime"]): number => seconds * 1e3 + nanoseconds / 1e6
-const told = (...events: ReadonlyArray<string>) =>
+const logged = (...events: ReadonlyArray<string>) =>
   records
     .getFinishedLogRecords()
     .filter(({ eventName }) => eventName !== undefined && events.includes(eventName))
 
 describe("a call with synchronous replication", () => {
   it("produces one trace: call, send, process, apply and one replicate span per backup", async () => {
-    await using run = await begun(synchronous)
+    await using run = await setUp(synchronous)
     await run.wallet.deposit(5n)
     const [call] = named("conformance/Wallet/deposit")
     const [send] = named("send ask.main.0")
@@ -60,14 +60,14 @@ describe("a call with synchronous replication", () => {
     expect(processed !== undefined && isBelow(processed, send)).toBe(true)
     expect(applied !== undefined && isBelow(applied, processed)).toBe(true)
     expect(replicated.map((span) => isBelow(span, processed))).toEqual([true, true])
-    expect(backupsOf(replicated)).toEqual(run.lines.group.backups)
+    expect(backupsOf(replicated)).toEqual(run.proxied.group.backups)
     for (const span of replicated) {
       expect(span.kind).toBe(SpanKind.INTERNAL)
       expect(span.status.code).toBe(SpanStatusCode.UNSET)
       expect(span.attributes).toEqual({
         "lockstep.group": "main",
         "lockstep.partition": 0,
-        "lockstep.replica": run.lines.group.primary,
+        "lockstep.replica": run.proxied.group.primary,
         "lockstep.backup": span.attributes["lockstep.backup"],
         "lockstep.log.seq": call?.attributes["lockstep.log.seq"],
       })
@@ -76,7 +76,7 @@ describe("a call with synchronous replication", () => {
   })
 
   it("has no replicate spans if it is a query", async () => {
-    await using run = await begun(synchronous)
+    await using run = await setUp(synchronous)
     expect(await run.wallet.balance()).toBe(0n)
     expect(exporter.getFinishedSpans().map(({ name }) => name)).toEqual([
       "send ask.main.0",
@@ -89,9 +89,9 @@ describe("a call with synchronous replication", () => {
 
 describe("a call with asynchronous replication", () => {
   it("produces the same trace, but ends before a slow backup has the write", async () => {
-    await using run = await begun(asynchronous)
-    const [near = "", far = ""] = run.lines.group.backups
-    run.lines.slow(far, { ...OPEN, delayMs: 60 })
+    await using run = await setUp(asynchronous)
+    const [near = "", far = ""] = run.proxied.group.backups
+    run.proxied.slow(far, { ...OPEN, delayMs: 60 })
     await run.wallet.deposit(5n)
     expect(backupsOf(named("replicate"))).not.toContain(far)
     await expect.poll(() => backupsOf(named("replicate")), soon).toEqual([near, far].toSorted())
@@ -107,10 +107,10 @@ describe("a call with asynchronous replication", () => {
 
 describe("an unreachable backup", () => {
   it("is reported when it falls out of sync, in the span that waited for it, and when it is back in sync", async () => {
-    await using run = await begun(synchronous)
-    const [near = "", far = ""] = run.lines.group.backups
-    const primary = await run.lines.group.abreast()
-    run.lines.cut(far)
+    await using run = await setUp(synchronous)
+    const [near = "", far = ""] = run.proxied.group.backups
+    const primary = await run.proxied.group.abreast()
+    run.proxied.cut(far)
     await run.wallet.deposit(5n)
     await expect.poll(() => named("replicate").length, soon).toBe(2)
     const statuses = Object.fromEntries(
@@ -123,9 +123,9 @@ describe("an unreachable backup", () => {
       [near]: [SpanStatusCode.UNSET, undefined, undefined],
       [far]: [SpanStatusCode.ERROR, "late", "late"],
     })
-    run.lines.mend(far)
-    await run.lines.group.abreast()
-    const changes = told("lockstep.backup.out_of_sync", "lockstep.backup.in_sync")
+    run.proxied.mend(far)
+    await run.proxied.group.abreast()
+    const changes = logged("lockstep.backup.out_of_sync", "lockstep.backup.in_sync")
     const about = { "lockstep.replica": primary, "lockstep.backup": far, "lockstep.epoch": 1 }
     expect(
       changes.map(({ eventName, severityNumber, attributes }) => [eventName, severityNumber, attributes]),
@@ -148,40 +148,40 @@ describe("an unreachable backup", () => {
 
 describe("a primary that may degrade", () => {
   it("reports when it acknowledges writes with too few backups, and when replication is restored", async () => {
-    await using run = await begun(degrading)
-    const { backups } = run.lines.group
-    const primary = await run.lines.group.abreast()
+    await using run = await setUp(degrading)
+    const { backups } = run.proxied.group
+    const primary = await run.proxied.group.abreast()
     const events = () =>
-      told("lockstep.replication.degraded", "lockstep.replication.restored").map(
+      logged("lockstep.replication.degraded", "lockstep.replication.restored").map(
         ({ eventName, severityNumber, attributes }) => [
           eventName,
           severityNumber,
           attributes["lockstep.replica"],
         ],
       )
-    for (const backup of backups) run.lines.cut(backup)
+    for (const backup of backups) run.proxied.cut(backup)
     await run.wallet.deposit(5n)
     const degraded = ["lockstep.replication.degraded", SeverityNumber.WARN, primary]
     expect(events()).toEqual([degraded])
-    for (const backup of backups) run.lines.mend(backup)
-    await run.lines.group.abreast()
+    for (const backup of backups) run.proxied.mend(backup)
+    await run.proxied.group.abreast()
     expect(events()).toEqual([degraded, ["lockstep.replication.restored", SeverityNumber.INFO, primary]])
   })
 })
 
 describe("an unreachable primary", () => {
   it("is reported once by its successor, and ends its pending replicate spans when it learns of the failover", async () => {
-    await using run = await begun(synchronous)
-    const before = await run.lines.group.abreast()
+    await using run = await setUp(synchronous)
+    const before = await run.proxied.group.abreast()
     // The primary executes the command, but its backups do not receive the result.
-    for (const backup of run.lines.group.backups) run.lines.slow(backup, { ...OPEN, delayMs: 5000 })
+    for (const backup of run.proxied.group.backups) run.proxied.slow(backup, { ...OPEN, delayMs: 5000 })
     const undecided = run.wallet.deposit(5n).then(String, String)
     await expect.poll(() => named("process ask.main.0").length, soon).toBe(1)
-    run.lines.cut(before)
-    const [first = "", second = ""] = run.lines.group.backups
-    for (const backup of [first, second]) run.lines.mend(backup)
-    await expect.poll(() => told("lockstep.failover").length, soon).toBe(1)
-    const [failover] = told("lockstep.failover")
+    run.proxied.cut(before)
+    const [first = "", second = ""] = run.proxied.group.backups
+    for (const backup of [first, second]) run.proxied.mend(backup)
+    await expect.poll(() => logged("lockstep.failover").length, soon).toBe(1)
+    const [failover] = logged("lockstep.failover")
     const next = String(failover?.attributes["lockstep.replica"])
     expect(failover?.severityNumber).toBe(SeverityNumber.WARN)
     expect(failover?.attributes).toMatchObject({
@@ -191,8 +191,8 @@ describe("an unreachable primary", () => {
     })
     await undecided
     await expect.poll(() => named("failover").length, soon).toBe(1)
-    run.lines.mend(before)
-    await run.lines.group.abreast()
+    run.proxied.mend(before)
+    await run.proxied.group.abreast()
     await expect.poll(() => named("replicate").length, soon).toBeGreaterThan(1)
     const [span] = named("failover")
     expect(span?.parentSpanContext).toBeUndefined()
@@ -211,24 +211,24 @@ describe("an unreachable primary", () => {
       expect([status.code, attributes["error.type"]]).toEqual([SpanStatusCode.ERROR, "failover"])
       expect(rest.parentSpanContext?.spanId).toBe(processed?.spanContext().spanId)
     }
-    expect(told("lockstep.failover")).toHaveLength(1)
+    expect(logged("lockstep.failover")).toHaveLength(1)
   })
 })
 
 describe("a primary that hands over", () => {
   it("is reported by its successor as a hand-over, and every call is executed and traced once", async () => {
-    await using run = await begun(synchronous)
-    const before = await run.lines.group.abreast()
-    const [next = ""] = run.lines.group.backups
+    await using run = await setUp(synchronous)
+    const before = await run.proxied.group.abreast()
+    const [next = ""] = run.proxied.group.backups
     const calls = Array.from({ length: 20 }, () => run.wallet.deposit(1n))
-    run.lines.group.host(before).handOver({ to: next })
+    run.proxied.group.host(before).handOver({ to: next })
     calls.push(...Array.from({ length: 20 }, () => run.wallet.deposit(1n)))
     await Promise.all(calls)
-    await expect.poll(() => run.lines.group.primary, soon).toBe(next)
+    await expect.poll(() => run.proxied.group.primary, soon).toBe(next)
     await run.wallet.deposit(1n)
-    await run.lines.group.abreast()
+    await run.proxied.group.abreast()
     expect(await run.wallet.balance()).toBe(41n)
-    const [handOver, ...others] = told("lockstep.hand_over", "lockstep.failover")
+    const [handOver, ...others] = logged("lockstep.hand_over", "lockstep.failover")
     expect(others).toEqual([])
     expect([handOver?.eventName, handOver?.severityNumber]).toEqual([
       "lockstep.hand_over",
@@ -246,18 +246,18 @@ describe("a primary that hands over", () => {
   })
 
   it("is not reported again when a replica replays the hand-over", async () => {
-    await using run = await begun(asynchronous)
-    const before = await run.lines.group.abreast()
-    const [next = ""] = run.lines.group.backups
-    run.lines.group.host(before).handOver({ to: next })
-    await expect.poll(() => run.lines.group.primary, soon).toBe(next)
-    await run.lines.group.abreast()
-    await run.lines.group.stop(before)
-    await run.lines.group.start(before)
-    await run.lines.group.abreast()
-    expect(told("lockstep.hand_over")).toHaveLength(1)
-    expect(told("lockstep.failover")).toEqual([])
-    const left = told("lockstep.backup.out_of_sync").filter(
+    await using run = await setUp(asynchronous)
+    const before = await run.proxied.group.abreast()
+    const [next = ""] = run.proxied.group.backups
+    run.proxied.group.host(before).handOver({ to: next })
+    await expect.poll(() => run.proxied.group.primary, soon).toBe(next)
+    await run.proxied.group.abreast()
+    await run.proxied.group.stop(before)
+    await run.proxied.group.start(before)
+    await run.proxied.group.abreast()
+    expect(logged("lockstep.hand_over")).toHaveLength(1)
+    expect(logged("lockstep.failover")).toEqual([])
+    const left = logged("lockstep.backup.out_of_sync").filter(
       ({ attributes }) => attributes["lockstep.backup"] === before,
     )
     expect(

@@ -7,24 +7,24 @@ import { Purse } from "./purse.ts"
 /** Callers that each deposit one cent at a time into their own purse, and record the returned balances. */
 export class Savers {
   readonly errors: Array<unknown> = []
-  readonly told: ReadonlyArray<Array<number>>
+  readonly returned: ReadonlyArray<Array<number>>
   readonly #client: Client
   readonly #callers: ReadonlyArray<Promise<void>>
   #stopped = false
 
   constructor(client: Client, count = 4) {
     this.#client = client
-    this.told = Array.from({ length: count }, () => [])
-    this.#callers = this.told.map((told, i) => this.#save(`purse-${i}`, told))
+    this.returned = Array.from({ length: count }, () => [])
+    this.#callers = this.returned.map((returned, i) => this.#save(`purse-${i}`, returned))
   }
 
-  async #save(key: string, told: Array<number>): Promise<void> {
+  async #save(key: string, returned: Array<number>): Promise<void> {
     while (!this.#stopped) {
       await this.#client
         .actor(Purse, key)
         .deposit(1)
         .then(
-          (balance) => told.push(balance),
+          (balance) => returned.push(balance),
           (error) => this.errors.push(error),
         )
       await sleep(10)
@@ -33,7 +33,8 @@ export class Savers {
 
   /** Resolves when a deposit has raised a balance by `cents`, which shows which build is executing. */
   async raisedBy(cents: number): Promise<void> {
-    const isRaised = () => this.told.some((told) => (told.at(-1) ?? 0) - (told.at(-2) ?? 0) === cents)
+    const isRaised = () =>
+      this.returned.some((returned) => (returned.at(-1) ?? 0) - (returned.at(-2) ?? 0) === cents)
     await vi.waitFor(() => expect(isRaised()).toBe(true), { timeout: 60_000 })
   }
 
@@ -46,10 +47,12 @@ export class Savers {
     await Promise.all(this.#callers)
     expect(this.errors.map(String)).toEqual([])
     const balances = await Promise.all(
-      this.told.map((_, i) => this.#client.actor(Purse, `purse-${i}`).balance()),
+      this.returned.map((_, i) => this.#client.actor(Purse, `purse-${i}`).balance()),
     )
-    expect(balances).toEqual(this.told.map((told) => told.at(-1)))
-    return this.told.map((told) => told.map((balance, i) => balance - (told[i - 1] ?? 0)).join(""))
+    expect(balances).toEqual(this.returned.map((returned) => returned.at(-1)))
+    return this.returned.map((returned) =>
+      returned.map((balance, i) => balance - (returned[i - 1] ?? 0)).join(""),
+    )
   }
 }
 

@@ -10,9 +10,9 @@ import { afterEach, describe, expect, it } from "vitest"
 import { MODES } from "../conformance/modes.ts"
 import { walletIn } from "../conformance/wallet.ts"
 import { ProcessGroup } from "../groups/processes.ts"
-import { Lives } from "../telemetry/incarnations.ts"
+import { Incarnations } from "../telemetry/incarnations.ts"
 import { Receiver } from "../telemetry/receiver.ts"
-import { wrongIn } from "../telemetry/trace-checker.ts"
+import { findTraceProblems } from "../telemetry/trace-checker.ts"
 
 const soon = { timeout: 60_000 }
 
@@ -95,7 +95,7 @@ afterEach(() => {
 })
 
 /** Exporter settings by replica. r1 uses the defaults. */
-const DIALECTS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+const EXPORTER_SETTINGS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   r0: { OTEL_EXPORTER_OTLP_PROTOCOL: "http/json" },
   r2: { OTEL_EXPORTER_OTLP_COMPRESSION: "gzip" },
 }
@@ -111,7 +111,7 @@ const SETTINGS = Object.entries(MODES).filter(
 describe.each(SETTINGS)("%s", (name, mode) => {
   it("produces one trace per call, without duplicate spans, across kills, replays and retries", async () => {
     await using receiver = await Receiver.start()
-    const lives = new Lives(["r0", "r1", "r2"])
+    const incarnations = new Incarnations(["r0", "r1", "r2"])
     await using group = await ProcessGroup.start({
       module: new URL("../telemetry/wallet-replica.ts", import.meta.url),
       disks: true,
@@ -123,7 +123,7 @@ describe.each(SETTINGS)("%s", (name, mode) => {
         OTEL_METRICS_EXPORTER: "none",
         OTEL_LOGS_EXPORTER: "none",
       },
-      each: (replica) => ({ env: DIALECTS[replica] ?? {} }),
+      each: (replica) => ({ env: EXPORTER_SETTINGS[replica] ?? {} }),
     })
     const hasPrimary = mode.traits.executes === "primary"
     const primary = hasPrimary ? await group.inSync() : undefined
@@ -145,9 +145,9 @@ describe.each(SETTINGS)("%s", (name, mode) => {
     // The primary goes first, if there is one. The last replica is stopped gracefully.
     const victims = group.replicas.toSorted((a, b) => Number(b === primary) - Number(a === primary))
     for (const [index, victim] of victims.entries()) {
-      await (index === 2 ? victim.stop() : lives.kill(victim))
+      await (index === 2 ? victim.stop() : incarnations.kill(victim))
       await traced.progress(30)
-      await lives.begin(victim)
+      await incarnations.begin(victim)
       await Promise.all(open) // a leaderless call that meets two faults may stay unknown forever
       if (hasPrimary) await group.inSync()
     }
@@ -170,9 +170,9 @@ describe.each(SETTINGS)("%s", (name, mode) => {
     await provider.shutdown()
 
     const { outside, retries } = traced
-    const wrong = wrongIn({
+    const wrong = findTraceProblems({
       spans: receiver.spans,
-      lives: lives.of,
+      incarnations: incarnations.of,
       outside,
       retries,
       isVoted: mode.traits.decides === "votes",

@@ -15,7 +15,7 @@ const { named, records, spans } = inMemory()
 
 const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
 
-async function begun(mode: ReplicationMode, disks = true) {
+async function setUp(mode: ReplicationMode, disks = true) {
   const stack = new AsyncDisposableStack()
   const actor = walletIn(mode)
   const group = stack.use(await HostGroup.start([actor], { disks }))
@@ -25,7 +25,7 @@ async function begun(mode: ReplicationMode, disks = true) {
 
 describe("a traced state machine call", () => {
   it("is a child of the active span, and an ActorError does not set its error status", async () => {
-    await using run = await begun(voted)
+    await using run = await setUp(voted)
     const root = trace.getTracer("test").startSpan("a request")
     const failed = context.with(trace.setSpan(context.active(), root), () => run.wallet.withdraw(1n))
     await expect(failed).rejects.toThrow(ActorError)
@@ -37,7 +37,7 @@ describe("a traced state machine call", () => {
   })
 
   it("produces no spans on any replica if its root is not sampled", async () => {
-    await using run = await begun(voted)
+    await using run = await setUp(voted)
     const unsampled = {
       traceId: "0af7651916cd43dd8448eb211c80319c",
       spanId: "b7ad6b7169203331",
@@ -49,7 +49,7 @@ describe("a traced state machine call", () => {
   })
 
   it("is not traced again when a replica replays the log", async () => {
-    await using run = await begun(voted, false)
+    await using run = await setUp(voted, false)
     for (let i = 0; i < 5; i++) await run.wallet.deposit(1n)
     await expect.poll(() => named("process cmd.main.0"), { timeout: 60_000 }).toHaveLength(15)
     await run.group.stop("r1")

@@ -10,7 +10,7 @@ const { named, spans } = inMemory()
 const voted = stateMachine({ faults: 1, faultModel: "byzantine" })
 const once = primaryBackup({ replication: "synchronous" })
 
-async function begun(mode: ReplicationMode) {
+async function setUp(mode: ReplicationMode) {
   const stack = new AsyncDisposableStack()
   const actor = walletIn(mode)
   const group = stack.use(await HostGroup.start([actor]))
@@ -20,7 +20,7 @@ async function begun(mode: ReplicationMode) {
 
 describe("a traced state machine call", () => {
   it("produces one trace: call, send, vote, and process and apply on each replica", async () => {
-    await using run = await begun(voted)
+    await using run = await setUp(voted)
     await run.wallet.deposit(5n)
     await expect.poll(() => named("apply conformance/Wallet/deposit"), { timeout: 60_000 }).toHaveLength(3)
     await expect.poll(() => named("vote conformance/Wallet/deposit"), { timeout: 60_000 }).toHaveLength(1)
@@ -102,7 +102,7 @@ describe.each([
   })
 
   it("sets the messaging operation attributes to the first word of the span name", async () => {
-    await using run = await begun(mode)
+    await using run = await setUp(mode)
     await run.wallet.deposit(5n)
     for (const operation of ["send", "process"]) {
       const [span] = named(`${operation} ${destination}`)
@@ -116,7 +116,7 @@ describe.each([
 
 describe("a traced primary-backup call", () => {
   it("produces one trace: call, send, and process and apply on the primary", async () => {
-    await using run = await begun(once)
+    await using run = await setUp(once)
     await run.wallet.deposit(5n)
     const [call] = named("conformance/Wallet/deposit")
     const [send] = named("send ask.main.0")

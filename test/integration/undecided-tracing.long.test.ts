@@ -10,7 +10,7 @@ vi.setConfig({ testTimeout: 60_000 })
 const limits = { deadlineMs: 1000 }
 const { records, spans } = inMemory()
 
-const told = () =>
+const logged = () =>
   records.getFinishedLogRecords().filter(({ eventName }) => eventName === "lockstep.no_quorum")
 const unseen = trace.setSpanContext(context.active(), {
   traceId: "0af7651916cd43dd8448eb211c80319c",
@@ -28,7 +28,7 @@ describe("a call without a quorum of equal votes", () => {
     await group.replica("r1").kill()
     await expect(ledger.record("traced")).rejects.toThrow(NoQuorum)
     const call = spans().find(({ status }) => status.code === SpanStatusCode.ERROR)
-    const [traced, ...others] = told()
+    const [traced, ...others] = logged()
     expect(others).toEqual([])
     expect(traced?.severityNumber).toBe(SeverityNumber.WARN)
     expect(traced?.spanContext?.spanId).toBe(call?.spanContext().spanId)
@@ -48,7 +48,7 @@ describe("a call without a quorum of equal votes", () => {
     const ended = await Promise.allSettled(calls)
     expect(ended.map(({ status }) => status)).toEqual(Array(10).fill("rejected"))
     // Eight records carry their call's trace id; the summary of the rest has none.
-    expect(told().map(({ spanContext }) => spanContext?.traceId)).toEqual([
+    expect(logged().map(({ spanContext }) => spanContext?.traceId)).toEqual([
       ...Array<string>(8).fill(trace.getSpanContext(unseen)?.traceId ?? ""),
       undefined,
     ])
@@ -59,9 +59,9 @@ describe("a call without a quorum of equal votes", () => {
     await using client = await group.connect({ limits })
     const ledger = client.actor(Ledger, "key")
     for (let i = 0; i < 100; i++) await ledger.record(`entry ${i}`)
-    expect(told()).toEqual([])
+    expect(logged()).toEqual([])
     await expect(ledger.record("entry 100")).rejects.toThrow(Diverged)
-    const [{ severityNumber, attributes } = {}, ...others] = told()
+    const [{ severityNumber, attributes } = {}, ...others] = logged()
     expect(others).toEqual([])
     expect(severityNumber).toBe(SeverityNumber.ERROR)
     expect(attributes).toMatchObject({

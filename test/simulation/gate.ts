@@ -3,11 +3,11 @@ import { readFile } from "node:fs/promises"
 import { fileURLToPath } from "node:url"
 import { Worker } from "node:worker_threads"
 import { rolldown } from "rolldown"
-import type { Trial, Verdict } from "./mutant.ts"
+import type { MutantJob, Verdict } from "./mutant.ts"
 import type { Mutant } from "./mutant-list.ts"
 
 /** The result of testing one mutant. */
-export interface Autopsy {
+export interface MutantResult {
   readonly mutant: Mutant
   /** The seed that killed the mutant, or undefined if it survived `seedsMax` worlds. */
   readonly seed: number | undefined
@@ -19,9 +19,9 @@ export interface Autopsy {
 const PROGRAM = fileURLToPath(new URL("mutant.ts", import.meta.url))
 
 /** Runs the mutated simulator in a worker thread, on one world after another, until a rule breaks. */
-export async function autopsy(mutant: Mutant, firstSeed: number): Promise<Autopsy> {
+export async function testMutant(mutant: Mutant, firstSeed: number): Promise<MutantResult> {
   const { mode = "state-machine", seedsMax } = mutant
-  const trial: Trial = { limits: { mode }, firstSeed, seedsMax }
+  const trial: MutantJob = { limits: { mode }, firstSeed, seedsMax }
   const worker = new Worker(await programWith(mutant), { eval: true, workerData: trial })
   const [verdict] = (await once(worker, "message")) as [Verdict] // posted by mutant.ts
   await worker.terminate()
@@ -29,15 +29,15 @@ export async function autopsy(mutant: Mutant, firstSeed: number): Promise<Autops
 }
 
 /** Tests the mutants from seed 0, two at a time. */
-export async function autopsies(
+export async function testMutants(
   mutants: ReadonlyArray<Mutant>,
-  onDone: (found: Autopsy) => void,
-): Promise<ReadonlyArray<Autopsy>> {
-  const results = new Map<Mutant, Autopsy>()
+  onDone: (found: MutantResult) => void,
+): Promise<ReadonlyArray<MutantResult>> {
+  const results = new Map<Mutant, MutantResult>()
   const queue = [...mutants]
   const work = async (): Promise<void> => {
     for (let mutant = queue.shift(); mutant !== undefined; mutant = queue.shift()) {
-      const found = await autopsy(mutant, 0)
+      const found = await testMutant(mutant, 0)
       results.set(mutant, found)
       onDone(found)
     }

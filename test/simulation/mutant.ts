@@ -3,7 +3,7 @@ import type { ScenarioConstraints } from "@lockstep/testing"
 import { attempt } from "./worker.ts"
 
 /** The worlds in which a mutant is tested. */
-export interface Trial {
+export interface MutantJob {
   readonly limits: ScenarioConstraints
   readonly firstSeed: number
   readonly seedsMax: number
@@ -17,7 +17,7 @@ export interface Verdict {
 }
 
 /** Runs in a worker thread of the mutation gate, on mutated sources. */
-function judge({ limits, firstSeed, seedsMax }: Trial): Verdict {
+function judge({ limits, firstSeed, seedsMax }: MutantJob): Verdict {
   for (let seed = firstSeed; seed < firstSeed + seedsMax; seed++) {
     const run = attempt(seed, limits)
     const failures = "rule" in run ? [run] : run.failures
@@ -28,4 +28,4 @@ function judge({ limits, firstSeed, seedsMax }: Trial): Verdict {
   return { seed: undefined, rules: [], detail: "" }
 }
 
-parentPort?.postMessage(judge(workerData as Trial)) // passed by gate.ts
+parentPort?.postMessage(judge(workerData as MutantJob)) // passed by gate.ts

@@ -1,5 +1,5 @@
 import { commandLine, misuse } from "../command-line.ts"
-import { autopsies } from "./gate.ts"
+import { testMutants } from "./gate.ts"
 import { MUTANTS } from "./mutants.ts"
 
 const USAGE = `
@@ -16,7 +16,7 @@ const { positionals: names } = commandLine(USAGE, { allowPositionals: true })
 const unknown = names.find((wanted) => MUTANTS.every(({ name }) => name !== wanted))
 if (unknown !== undefined) misuse(`Unknown mutant ${unknown}. See test/simulation/*mutants.ts for the names.`)
 const chosen = names.length === 0 ? MUTANTS : MUTANTS.filter(({ name }) => names.includes(name))
-const all = await autopsies(chosen, ({ mutant, seed, rules, detail }) =>
+const all = await testMutants(chosen, ({ mutant, seed, rules, detail }) =>
   process.stderr.write(
     `${mutant.name.padEnd(32)}${seed === undefined ? "SURVIVED" : `seed: ${seed}${seed === mutant.seed ? "" : ` instead of ${mutant.seed}`}, ${rules.join("; ")} (${detail.slice(0, 160)})`}\n`,
   ),

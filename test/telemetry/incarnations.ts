@@ -1,11 +1,11 @@
 import type { ReplicaProcess } from "lockstep/replica"
-import type { Started } from "./trace-checker.ts"
+import type { Incarnation } from "./trace-checker.ts"
 
 /**
  * Records when replicas were started and killed. A killed replica loses the spans that it had not exported.
  */
-export class Lives {
-  readonly of: ReadonlyMap<string, Array<Started>>
+export class Incarnations {
+  readonly of: ReadonlyMap<string, Array<Incarnation>>
 
   /** Call this just before the replicas' first start. */
   constructor(replicas: ReadonlyArray<string>) {
@@ -19,8 +19,8 @@ export class Lives {
 
   async kill(replica: ReplicaProcess): Promise<void> {
     await replica.kill()
-    const life = this.of.get(replica.replica)?.at(-1)
+    const incarnation = this.of.get(replica.replica)?.at(-1)
     // Recorded after the exit: on a busy machine the process outlives the signal for a while.
-    if (life !== undefined) life.killedMs = Date.now()
+    if (incarnation !== undefined) incarnation.killedMs = Date.now()
   }
 }

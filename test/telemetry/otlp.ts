@@ -71,7 +71,7 @@ export interface ReceivedRecord extends Attributed {
 }
 
 /** The items of one resource and scope in an export request. */
-export interface Told<What> {
+export interface ScopedItems<What> {
   readonly resource: Attributed
   readonly scope: string
   readonly items: ReadonlyArray<What>
@@ -107,7 +107,7 @@ definitions.loadSync(
 export function readRequest<Signal extends keyof Signals>(
   signal: Signal,
   { contentType, bytes }: { readonly contentType: string; readonly bytes: Uint8Array },
-): ReadonlyArray<Told<Signals[Signal]>> {
+): ReadonlyArray<ScopedItems<Signals[Signal]>> {
   const { type, resources, scopes, items } = PLACES[signal]
   const message = definitions.lookupType(`opentelemetry.proto.${type}`)
   const read = message.decode(protobufOf(message, contentType, bytes))

@@ -63,17 +63,17 @@ export class Receiver implements AsyncDisposable {
     this.contentTypes.add(request.contentType)
     switch (url) {
       case "/v1/traces":
-        this.spans.push(...saidIn("traces", request).map(({ instance, item: span }) => ({ instance, span })))
+        this.spans.push(...itemsIn("traces", request).map(({ instance, item: span }) => ({ instance, span })))
         return
       case "/v1/metrics":
-        for (const { instance, item: metric } of saidIn("metrics", request)) {
+        for (const { instance, item: metric } of itemsIn("metrics", request)) {
           this.measured.push({ instance, metric })
           this.metrics.set(instance, (this.metrics.get(instance) ?? new Set()).add(metric.name))
         }
         return
       case "/v1/logs":
         this.records.push(
-          ...saidIn("logs", request).map(({ instance, item: record }) => ({ instance, record })),
+          ...itemsIn("logs", request).map(({ instance, item: record }) => ({ instance, record })),
         )
         return
       default: // not an OTLP path
@@ -82,7 +82,7 @@ export class Receiver implements AsyncDisposable {
   }
 }
 
-function saidIn<Signal extends keyof Signals>(
+function itemsIn<Signal extends keyof Signals>(
   signal: Signal,
   request: { readonly contentType: string; readonly bytes: Uint8Array },
 ): ReadonlyArray<{ readonly instance: string; readonly item: Signals[Signal] }> {

@@ -2,7 +2,7 @@ import { ATTRIBUTES } from "../../framework/runtime/src/telemetry/names.ts"
 import { attributesOf, type ReceivedSpan } from "./otlp.ts"
 
 /** One incarnation of a process: when it started and, if so, when it was killed. */
-export interface Started {
+export interface Incarnation {
   readonly atMs: number
   killedMs: number | undefined
 }
@@ -11,7 +11,7 @@ export interface Started {
 export interface Run {
   readonly spans: ReadonlyArray<{ readonly instance: string; readonly span: ReceivedSpan }>
   /** The incarnations of each replica. Any other instance has exported all its spans. */
-  readonly lives: ReadonlyMap<string, ReadonlyArray<Started>>
+  readonly incarnations: ReadonlyMap<string, ReadonlyArray<Incarnation>>
   /** Whether replicas vote, in which case each one executes every call. */
   readonly isVoted: boolean
   /** Ids of parent spans that other services made and did not export here. */
@@ -30,7 +30,7 @@ const CONSUMER = 5
 const UNEXPORTED_MS = 3000
 
 /** Describes every deviation from the trace shape in docs/reference/telemetry.md. */
-export function wrongIn(run: Run): ReadonlyArray<string> {
+export function findTraceProblems(run: Run): ReadonlyArray<string> {
   const forest = new Forest(run)
   return [
     ...forest.twice(),
@@ -95,7 +95,8 @@ class Forest {
   /** No span is exported twice, and no execution has two spans. */
   *twice(): Iterable<string> {
     for (const [id, same] of Map.groupBy(this.#nodes, (node) => node.id))
-      if (same.length > 1) yield `${same.length} spans have the id ${id}: ${same.map(told).join(", ")}`
+      if (same.length > 1)
+        yield `${same.length} spans have the id ${id}: ${same.map(describeSpan).join(", ")}`
     const processes = Map.groupBy(this.#of("process"), ({ instance, trace, parent, about }) =>
       [instance, trace, parent, about[ATTRIBUTES.logSeq]].join(),
     )
@@ -103,7 +104,7 @@ class Forest {
       const [first] = same
       const retries = this.#run.isVoted ? 0 : (this.#run.retries.get(first?.trace ?? "") ?? 0)
       if (first !== undefined && same.length > 1 + retries)
-        yield `${first.instance} exported ${same.length} spans for one execution: ${told(first)}`
+        yield `${first.instance} exported ${same.length} spans for one execution: ${describeSpan(first)}`
     }
   }
 
@@ -113,17 +114,17 @@ class Forest {
       if (node.parent === "" || this.#byId.has(node.parent) || this.#run.outside.has(node.parent)) continue
       // A `process` span ends last, so it may have been lost in a kill.
       if (node.kind !== "send" && this.#isLost(node.instance, node.endMs)) continue
-      yield `${told(node)} has a parent that was not exported`
+      yield `${describeSpan(node)} has a parent that was not exported`
     }
   }
 
   /** Every linked span exists. */
   *astray(): Iterable<string> {
-    const killed = [...this.#run.lives.keys()]
+    const killed = [...this.#run.incarnations.keys()]
     for (const node of this.#nodes)
       for (const id of node.links)
         if (!this.#byId.has(id) && !killed.some((replica) => this.#isLost(replica, node.startMs)))
-          yield `${told(node)} links to ${id}, which was not exported`
+          yield `${describeSpan(node)} links to ${id}, which was not exported`
   }
 
   /** Every span has the right kind, parent and children. */
@@ -131,10 +132,10 @@ class Forest {
     for (const node of this.#nodes) {
       const above = this.#byId.get(node.parent)
       if (above !== undefined && above.trace !== node.trace)
-        yield `${told(node)} is in another trace than its parent`
+        yield `${describeSpan(node)} is in another trace than its parent`
       switch (node.kind) {
         case "call":
-          if (node.spanKind !== CLIENT) yield `${told(node)} is of kind ${node.spanKind}`
+          if (node.spanKind !== CLIENT) yield `${describeSpan(node)} is of kind ${node.spanKind}`
           yield* this.#amiss(node, "send", 1)
           if (isAnswered(node)) yield* this.#amiss(node, "vote", this.#run.isVoted ? 1 : 0)
           break
@@ -143,14 +144,15 @@ class Forest {
         case "process":
         case "apply": {
           const { parent, spanKind } = PARENTS[node.kind]
-          if (node.spanKind !== spanKind) yield `${told(node)} is of kind ${node.spanKind}`
-          if (above !== undefined && above.kind !== parent) yield `${told(node)} is below ${told(above)}`
-          if (node.parent === "") yield `${told(node)} has no parent`
+          if (node.spanKind !== spanKind) yield `${describeSpan(node)} is of kind ${node.spanKind}`
+          if (above !== undefined && above.kind !== parent)
+            yield `${describeSpan(node)} is below ${describeSpan(above)}`
+          if (node.parent === "") yield `${describeSpan(node)} has no parent`
           if (node.kind === "process") yield* this.#amiss(node, "apply", 1)
           break
         }
         case "replay":
-          if (node.parent !== "") yield `${told(node)} is not the root of its trace`
+          if (node.parent !== "") yield `${describeSpan(node)} is not the root of its trace`
           break
         case "other":
           break
@@ -160,15 +162,16 @@ class Forest {
 
   /** Every replica that executed a call exports a span for it: each voter, or else one primary. */
   *missing(): Iterable<string> {
-    const replicas = [...this.#run.lives.keys()]
+    const replicas = [...this.#run.incarnations.keys()]
     for (const call of this.#of("call").filter(isAnswered)) {
       const [send] = this.#childrenOf(call, "send")
-      const tellers = new Set(this.#childrenOf(send, "process").map(({ instance }) => instance))
-      const isMissed = (replica: string): boolean => !tellers.has(replica) && !this.#isExcused(replica, call)
+      const exporters = new Set(this.#childrenOf(send, "process").map(({ instance }) => instance))
+      const isMissed = (replica: string): boolean =>
+        !exporters.has(replica) && !this.#isExcused(replica, call)
       const missed = this.#run.isVoted ? replicas.filter(isMissed) : []
-      for (const replica of missed) yield `${replica} exported no span for ${told(call)}`
-      if (!this.#run.isVoted && tellers.size === 0 && replicas.every(isMissed))
-        yield `no replica exported a span for ${told(call)}`
+      for (const replica of missed) yield `${replica} exported no span for ${describeSpan(call)}`
+      if (!this.#run.isVoted && exporters.size === 0 && replicas.every(isMissed))
+        yield `no replica exported a span for ${describeSpan(call)}`
     }
   }
 
@@ -186,10 +189,10 @@ class Forest {
 
   /** A replay produces one span per restart, and no spans for the replayed commands. */
   *replayed(): Iterable<string> {
-    for (const [replica, lives] of this.#run.lives) {
+    for (const [replica, incarnations] of this.#run.incarnations) {
       const replays = this.#of("replay").filter(({ instance }) => instance === replica)
-      for (const [index, { atMs }] of lives.entries()) {
-        const endMs = lives[index + 1]?.atMs ?? Number.POSITIVE_INFINITY
+      for (const [index, { atMs }] of incarnations.entries()) {
+        const endMs = incarnations[index + 1]?.atMs ?? Number.POSITIVE_INFINITY
         const [replay, ...others] = replays.filter(({ startMs }) => startMs >= atMs && startMs < endMs)
         const wanted = this.#run.isVoted && index > 0 ? 1 : 0
         if (others.length > 0 || (replay === undefined && wanted === 1))
@@ -202,7 +205,7 @@ class Forest {
             startMs < endMs &&
             Number(about[ATTRIBUTES.logSeq]) <= Number(replay.about[ATTRIBUTES.replayTo]),
         )
-        for (const node of again) yield `${replica} exported ${told(node)}, which it replayed`
+        for (const node of again) yield `${replica} exported ${describeSpan(node)}, which it replayed`
       }
     }
   }
@@ -211,7 +214,7 @@ class Forest {
     const found = this.#childrenOf(node, kind).length
     if (found === wanted) return
     if (found < wanted && this.#isLost(node.instance, node.endMs)) return
-    yield `${told(node)} has ${found} child spans of kind ${kind}`
+    yield `${describeSpan(node)} has ${found} child spans of kind ${kind}`
   }
 
   #of(kind: Kind): ReadonlyArray<Node> {
@@ -224,8 +227,8 @@ class Forest {
 
   /** Whether a span from `atMs` may be lost, because the replica was killed soon after. */
   #isLost(instance: string, atMs: number): boolean {
-    const lives = this.#run.lives.get(instance) ?? []
-    return lives.some(
+    const incarnations = this.#run.incarnations.get(instance) ?? []
+    return incarnations.some(
       ({ killedMs }) => killedMs !== undefined && atMs > killedMs - UNEXPORTED_MS && atMs <= killedMs,
     )
   }
@@ -247,7 +250,8 @@ function nodeOf(instance: string, span: ReceivedSpan): Node {
   }
 }
 
-const told = ({ name, instance, id, trace }: Node): string => `"${name}" (${instance}, ${id} in ${trace})`
+const describeSpan = ({ name, instance, id, trace }: Node): string =>
+  `"${name}" (${instance}, ${id} in ${trace})`
 
 /** Whether the call was decided, with a result or an actor's error. */
 const isAnswered = ({ about }: Node): boolean => about[ATTRIBUTES.logSeq] !== undefined

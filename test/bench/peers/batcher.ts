@@ -1,4 +1,4 @@
-interface Waiting<Call, Answer> {
+interface PendingCall<Call, Answer> {
   readonly call: Call
   readonly resolve: (answer: Answer) => void
   readonly reject: (cause: unknown) => void
@@ -9,7 +9,7 @@ interface Waiting<Call, Answer> {
  * the counter's new value.
  */
 export function combined(add: (amount: number) => Promise<number>): () => Promise<number> {
-  const group = new Gathering(Infinity, async (calls: ReadonlyArray<number>) => {
+  const group = new Batcher(Infinity, async (calls: ReadonlyArray<number>) => {
     const value = await add(calls.length)
     return calls.map((_, i) => value - calls.length + 1 + i)
   })
@@ -20,15 +20,15 @@ export function combined(add: (amount: number) => Promise<number>): () => Promis
  * Collects the calls that arrive while a batch is in flight into the next batch. `carryOut` returns one
  * result per call, in order.
  */
-export class Gathering<Call, Answer> {
+export class Batcher<Call, Answer> {
   readonly #callsMax: number
-  readonly #carryOut: (calls: ReadonlyArray<Call>) => Promise<ReadonlyArray<Answer>>
-  #waiting: Array<Waiting<Call, Answer>> = []
+  readonly #runBatch: (calls: ReadonlyArray<Call>) => Promise<ReadonlyArray<Answer>>
+  #waiting: Array<PendingCall<Call, Answer>> = []
   #busy = false
 
-  constructor(callsMax: number, carryOut: (calls: ReadonlyArray<Call>) => Promise<ReadonlyArray<Answer>>) {
+  constructor(callsMax: number, runBatch: (calls: ReadonlyArray<Call>) => Promise<ReadonlyArray<Answer>>) {
     this.#callsMax = callsMax
-    this.#carryOut = carryOut
+    this.#runBatch = runBatch
   }
 
   call(call: Call): Promise<Answer> {
@@ -45,7 +45,7 @@ export class Gathering<Call, Answer> {
     while (this.#waiting.length > 0) {
       const group = this.#waiting.splice(0, this.#callsMax)
       try {
-        const answers = await this.#carryOut(group.map(({ call }) => call))
+        const answers = await this.#runBatch(group.map(({ call }) => call))
         for (const [i, { resolve, reject }] of group.entries()) {
           const answer = answers[i]
           if (answer === undefined) reject(new Error("The batch returned no result for a call."))

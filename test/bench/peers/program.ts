@@ -86,8 +86,8 @@ export async function startProgram(options: ProgramOptions): Promise<AsyncDispos
     ...(uid !== undefined && { uid, gid: uid }),
   })
   killOnParentExit(child)
-  let said = ""
-  const listen = (chunk: Buffer): void => void (said = `${said}${chunk.toString()}`.slice(-4000))
+  let output = ""
+  const listen = (chunk: Buffer): void => void (output = `${output}${chunk.toString()}`.slice(-4000))
   child.stdout.on("data", listen)
   child.stderr.on("data", listen)
   const deadline = Date.now() + START_MS_MAX
@@ -97,7 +97,7 @@ export async function startProgram(options: ProgramOptions): Promise<AsyncDispos
       continue
     }
     await end(child, "SIGKILL")
-    throw new Error(`${command} did not start. Its last output:\n${said}`)
+    throw new Error(`${command} did not start. Its last output:\n${output}`)
   }
   return { [Symbol.asyncDispose]: () => end(child, signal) }
 }

@@ -2,7 +2,7 @@ import { mkdir } from "node:fs/promises"
 import { join } from "node:path"
 import { Redis } from "ioredis"
 import type { Peer } from "../contender.ts"
-import { Gathering } from "./batcher.ts"
+import { Batcher } from "./batcher.ts"
 import { findFreePorts } from "@lockstep/nats"
 import { findProgram, startProgram, versionOf } from "./program.ts"
 
@@ -67,7 +67,7 @@ class Trio implements AsyncDisposable {
 /** The most durable setup: each pipeline also waits until one replica has it. */
 export async function startRedisAlways(folder: string): Promise<Peer> {
   const trio = await Trio.start(folder, "always")
-  const group = new Gathering(GROUP_CALLS_MAX, (keys: ReadonlyArray<string>) => addAll(trio.client, keys))
+  const group = new Batcher(GROUP_CALLS_MAX, (keys: ReadonlyArray<string>) => addAll(trio.client, keys))
   return {
     name: "Redis: fsync always, WAIT 1",
     terms: {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest"
 import type { Execution } from "./term-history.ts"
-import { judgeLosses } from "./losses.ts"
+import { checkLosses } from "./losses.ts"
 
 /** Numbers the entries 101, 102, 103, … in the first epoch, 201, … in the second, and so on. */
 function executions(counts: ReadonlyArray<number>): Map<number, ReadonlyArray<Execution>> {
@@ -28,7 +28,7 @@ function judge(
     lossWindow,
   }))
   const surviving = new Set([...all.keys()].filter((item) => !lost.includes(item)))
-  const { checks, windows: reported } = judgeLosses([...all.keys()], surviving, { executions: all, terms })
+  const { checks, windows: reported } = checkLosses([...all.keys()], surviving, { executions: all, terms })
   return { broken: checks.map((check) => check.broken.length), reported }
 }
 
@@ -59,7 +59,7 @@ describe("lost writes in an asynchronous group", () => {
   })
 
   it("do not excuse an acknowledged write that no replica executed", () => {
-    const { checks } = judgeLosses([1], new Set([1]), { executions: new Map(), terms: [] })
+    const { checks } = checkLosses([1], new Set([1]), { executions: new Map(), terms: [] })
     expect(checks[0]?.broken).toHaveLength(1)
   })
 })

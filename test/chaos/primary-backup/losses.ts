@@ -1,5 +1,5 @@
 import type { Check } from "../checks.ts"
-import type { Annals, Execution, Term } from "./term-history.ts"
+import type { TermHistory, Execution, Term } from "./term-history.ts"
 
 /** Acknowledged writes that are missing at the end. */
 export interface Losses {
@@ -21,14 +21,14 @@ interface Fate extends Execution {
  * the execution order, and no failover may lose more than it reported. Each client has one caller, so each
  * call is a batch with its own position.
  */
-export function judgeLosses(
+export function checkLosses(
   acknowledged: ReadonlyArray<number>,
   surviving: ReadonlySet<number>,
-  annals: Pick<Annals, "executions" | "terms">,
+  termHistory: Pick<TermHistory, "executions" | "terms">,
 ): Losses {
   const unexplained: Array<string> = []
   const fates = acknowledged.flatMap((item): ReadonlyArray<Fate> => {
-    const [first, ...again] = annals.executions.get(item) ?? []
+    const [first, ...again] = termHistory.executions.get(item) ?? []
     if (first !== undefined)
       return [{ ...first, item, survived: surviving.has(item), isAmbiguous: again.length > 0 }]
     unexplained.push(`${item} was acknowledged, but no replica executed it`)
@@ -37,14 +37,15 @@ export function judgeLosses(
   const ofEpoch = Map.groupBy(fates, ({ epoch }) => epoch)
   const survivingEpochs = [...ofEpoch].filter(([, of]) => of.some(({ survived }) => survived))
   const windows = new Map<number, { readonly epoch: number; readonly window: number; lost: number }>()
-  for (const { epoch, lossWindow: window } of annals.terms) windows.set(epoch, { epoch, window, lost: 0 })
+  for (const { epoch, lossWindow: window } of termHistory.terms)
+    windows.set(epoch, { epoch, window, lost: 0 })
   for (const [epoch, of] of ofEpoch) {
     const lost = of.filter(({ survived }) => !survived)
     if (lost.length === 0) continue
     // A surviving write of a later term builds on everything before it, so failovers after that term cannot
     // explain the loss.
     const until = Math.min(...survivingEpochs.map(([later]) => later).filter((later) => later > epoch))
-    const failovers = annals.terms.filter((term) => term.epoch > epoch && term.epoch <= until)
+    const failovers = termHistory.terms.filter((term) => term.epoch > epoch && term.epoch <= until)
     const excess = share(lost.length, failovers, windows)
     if (excess > 0)
       unexplained.push(
@@ -60,7 +61,7 @@ export function judgeLosses(
     checks: [
       {
         rule: "no failover lost more than it reported",
-        judged: `${lost.size} lost, ${total} reported in ${reported.length} of ${annals.terms.length} terms`,
+        judged: `${lost.size} lost, ${total} reported in ${reported.length} of ${termHistory.terms.length} terms`,
         broken: unexplained,
       },
       prefixes(ofEpoch),

@@ -13,10 +13,10 @@ import {
 import { within } from "../waiting.ts"
 import { Workload } from "../workload.ts"
 import { actorsOf, type Replication } from "./actors.ts"
-import { Annals } from "./term-history.ts"
-import { judgeLosses, type Losses } from "./losses.ts"
+import { TermHistory } from "./term-history.ts"
+import { checkLosses, type Losses } from "./losses.ts"
 import { Site } from "./site.ts"
-import { describe, drawStrike, inflict, isViolent, kindOf, type Strike } from "./strike.ts"
+import { describe, generateStrike, inflict, isUngraceful, kindOf, type Strike } from "./strike.ts"
 
 export interface RunOptions {
   readonly replication: Replication
@@ -93,25 +93,25 @@ export async function run(options: RunOptions): Promise<Report> {
   const workload = new Workload(site.clients, random.fork("workload"), workloadOf(replication))
   await workload.progress(5, TAIL.msMax)
   const startMs = performance.now()
-  const say = (line: string): void => onProgress(`${clock(performance.now() - startMs)}  ${line}`)
+  const report = (line: string): void => onProgress(`${clock(performance.now() - startMs)}  ${line}`)
   const { gaps, broken } = await strikeAll(site, workload, {
     ...options,
     random: random.fork("nemesis"),
-    say,
+    report,
   })
   const lastedMs = performance.now() - startMs
-  say("the last fault is over; every caller must be served now")
+  report("the last fault is over; every caller must be served now")
   const tail = everyoneIsServed(await workload.progress(TAIL.calls, TAIL.msMax), TAIL.calls)
   await workload.stop()
   await workload.readAll().catch((cause: unknown) => broken.push(`final read: ${String(cause)}`))
-  say(`checking ${workload.operations.length} operations`)
-  const annals = new Annals(new Map(site.replicas.map(({ replica, log }) => [replica, log])))
-  const losses = lossesOf(workload.operations, annals)
+  report(`checking ${workload.operations.length} operations`)
+  const termHistory = new TermHistory(new Map(site.replicas.map(({ replica, log }) => [replica, log])))
+  const losses = lossesOf(workload.operations, termHistory)
   const rule = "the group recovers from every strike"
   const checks: ReadonlyArray<Check> = [
     { rule, judged: `${[...gaps.values()].flat().length} strikes`, broken },
     ...verdict(replication, workload, losses),
-    annals.onePrimaryEach(),
+    termHistory.onePrimaryEach(),
     tail,
     explained(workload.unexplained, workload.retried),
   ]
@@ -122,7 +122,7 @@ export async function run(options: RunOptions): Promise<Report> {
     servers,
     seconds: Math.round(lastedMs / 1000),
     strikes: Object.fromEntries([...gaps].map(([kind, of]) => [kind, figuresOf(of)])),
-    terms: annals.terms.length,
+    terms: termHistory.terms.length,
     operations: operationsOf(workload, losses),
     windows: losses.windows,
     events: eventsOf(site),
@@ -141,16 +141,16 @@ interface Struck {
 async function strikeAll(
   site: Site,
   workload: Workload,
-  options: RunOptions & { readonly random: Random; readonly say: (line: string) => void },
+  options: RunOptions & { readonly random: Random; readonly report: (line: string) => void },
 ): Promise<Struck> {
-  const { random, say } = options
+  const { random, report } = options
   const first = [...(options.first ?? [])]
   const gaps = new Map<string, ReadonlyArray<number>>()
   const broken: Array<string> = []
   let violent = 0
   while (violent < options.strikes && !options.signal?.aborted && broken.length === 0) {
-    const strike = first.shift() ?? drawStrike(random)
-    if (isViolent(strike)) violent++
+    const strike = first.shift() ?? generateStrike(random)
+    if (isUngraceful(strike)) violent++
     let text = kindOf(strike)
     try {
       const primary = await site.inSync()
@@ -162,7 +162,7 @@ async function strikeAll(
       })
       gaps.set(kindOf(strike), [...(gaps.get(kindOf(strike)) ?? []), gapMs])
       const lasted = seconds(performance.now() - fromMs)
-      say(`${violent}: ${text}; longest gap ${gapMs.toFixed(0)} ms, ${lasted} in total`)
+      report(`${violent}: ${text}; longest gap ${gapMs.toFixed(0)} ms, ${lasted} in total`)
     } catch (cause) {
       broken.push(`strike ${violent}: ${text}: ${String(cause)}`)
     }
@@ -208,11 +208,11 @@ function workloadOf(replication: Replication) {
   }
 }
 
-function lossesOf(history: History, annals: Annals): Losses {
+function lossesOf(history: History, termHistory: TermHistory): Losses {
   const acknowledged = history.filter(({ input, output }) => input[0] === "append" && output !== undefined)
   const surviving = new Set([...lastLists(history).values()].flat())
   const items = acknowledged.map(({ input }) => Number(input[1]))
-  return judgeLosses(items, surviving, annals)
+  return checkLosses(items, surviving, termHistory)
 }
 
 function operationsOf(workload: Workload, { lost }: Losses): Operations {
@@ -244,11 +244,11 @@ function figuresOf(gapsMs: ReadonlyArray<number>): StrikeFigures {
 function eventsOf({ replicas }: Site): Readonly<Record<string, number>> {
   const counts: Record<string, number> = {}
   for (const { log } of replicas)
-    for (const { event } of log) if (TOLD.has(event)) counts[event] = (counts[event] ?? 0) + 1
+    for (const { event } of log) if (STORAGE_EVENTS.has(event)) counts[event] = (counts[event] ?? 0) + 1
   return counts
 }
 
-const TOLD: ReadonlySet<string> = new Set([
+const STORAGE_EVENTS: ReadonlySet<string> = new Set([
   "restored",
   "installed",
   "journal-cut",

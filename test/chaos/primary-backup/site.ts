@@ -126,7 +126,7 @@ export class Site implements AsyncDisposable {
   }
 
   /** Blocks this replica's inbound traffic. Its outbound traffic still passes. */
-  deafen(replica: string): void {
+  blockInbound(replica: string): void {
     for (const line of this.#lines.get(replica) ?? []) line.set("back", { ...OPEN, silent: true })
   }
 
@@ -144,7 +144,7 @@ export class Site implements AsyncDisposable {
 
   /** Throws {@link Fatal} if the replica exited, failed or halted by itself. */
   async #status(process: ReplicaProcess) {
-    if (!process.running) throw new Fatal(`${process.replica} exited unexpectedly: ${lastWords(process)}`)
+    if (!process.running) throw new Fatal(`${process.replica} exited unexpectedly: ${lastLogLines(process)}`)
     const status = process.health === undefined ? undefined : await statusOf(process)
     const failure = process.log.findLast(({ event }) => event === "failed")
     if (failure !== undefined) throw new Fatal(`${process.replica} failed: ${failure.error}`)
@@ -154,7 +154,7 @@ export class Site implements AsyncDisposable {
   }
 }
 
-function lastWords({ log }: ReplicaProcess): string {
+function lastLogLines({ log }: ReplicaProcess): string {
   return JSON.stringify(log.slice(-3))
 }
 

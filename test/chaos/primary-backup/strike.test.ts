@@ -1,10 +1,10 @@
 import { Random } from "@lockstep/testing"
 import { describe, expect, it } from "vitest"
-import { describe as inWords, drawStrike, isViolent, kindOf } from "./strike.ts"
+import { describe as inWords, generateStrike, isUngraceful, kindOf } from "./strike.ts"
 
 function drawn(seed: number, count: number) {
   const random = new Random(seed)
-  return Array.from({ length: count }, () => drawStrike(random))
+  return Array.from({ length: count }, () => generateStrike(random))
 }
 
 describe("faults for a primary", () => {
@@ -17,7 +17,7 @@ describe("faults for a primary", () => {
     const all = drawn(3, 1000)
     const kinds = ["handed over", "killed", "killed ahead", "paused", "paused ahead", "stopped"]
     expect([...new Set(all.map(kindOf))].toSorted()).toEqual(kinds)
-    expect(all.filter(isViolent).length).toBeGreaterThan(700)
+    expect(all.filter(isUngraceful).length).toBeGreaterThan(700)
     const pauses = all.flatMap((strike) => (strike._tag === "paused" ? [strike.forMs] : []))
     expect(Math.min(...pauses)).toBeLessThan(800)
     expect(Math.max(...pauses)).toBeGreaterThan(2500)

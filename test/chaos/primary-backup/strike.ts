@@ -18,21 +18,21 @@ export type Strike =
   | { readonly _tag: "handed over"; readonly to: 0 | 1 }
 
 /** Whether the fault counts towards `--strikes`. Graceful ones are additional. */
-export function isViolent({ _tag }: Strike): boolean {
+export function isUngraceful({ _tag }: Strike): boolean {
   return _tag === "killed" || _tag === "paused"
 }
 
 /** Generates one fault, deterministically for a seed. */
-export function drawStrike(random: Random): Strike {
+export function generateStrike(random: Random): Strike {
   const _tag = random.pick([...KILLS, ...PAUSES, "stopped", "handed over"] as const)
   switch (_tag) {
     case "killed":
-      return { _tag, forMs: random.integer(0, AWAY_MS_MAX), aheadMs: drawAhead(random) }
+      return { _tag, forMs: random.integer(0, AWAY_MS_MAX), aheadMs: generateAheadMs(random) }
     case "stopped":
       return { _tag, forMs: random.integer(0, AWAY_MS_MAX) }
     case "paused": {
       const longer = Math.min(PAUSE_MS.max - PAUSE_MS.min, random.exponential(PAUSE_MS.mean))
-      return { _tag, forMs: Math.round(PAUSE_MS.min + longer), aheadMs: drawAhead(random) }
+      return { _tag, forMs: Math.round(PAUSE_MS.min + longer), aheadMs: generateAheadMs(random) }
     }
     case "handed over":
       return { _tag, to: random.pick([0, 1] as const) }
@@ -82,15 +82,15 @@ async function ahead(
 ): Promise<void> {
   if (aheadMs === 0) return act()
   const others = NAMES.filter((name) => name !== primary.replica)
-  for (const name of others) site.deafen(name)
+  for (const name of others) site.blockInbound(name)
   await sleep(aheadMs)
   await act()
   for (const name of others) site.reconnect(name)
 }
 
-function drawAhead(random: Random): number {
+function generateAheadMs(random: Random): number {
   if (random.chance(0.4)) return 0
-  const { min, max } = random.pick([AHEAD_UNSAID_MS, AHEAD_UNSAID_MS, AHEAD_MS])
+  const { min, max } = random.pick([AHEAD_UNLOGGED_MS, AHEAD_UNLOGGED_MS, AHEAD_MS])
   return random.integer(min, max)
 }
 
@@ -112,5 +112,5 @@ const AHEAD_MS = { min: 250, max: 700 }
  * So short that the log may not record the acknowledged writes yet. Nothing else then hides a primary that
  * acknowledges too early.
  */
-const AHEAD_UNSAID_MS = { min: 20, max: 250 }
+const AHEAD_UNLOGGED_MS = { min: 20, max: 250 }
 const PAUSE_MS = { min: 500, mean: 1000, max: 4000 }

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest"
-import { Annals } from "./term-history.ts"
+import { TermHistory } from "./term-history.ts"
 
 const term = (epoch: number, primary: string, position = 0, lossWindow = 0) => ({
   time: "",
@@ -13,14 +13,14 @@ const executed = (item: number) => ({ time: "", event: "executed", item })
 
 describe("the term history from the replicas' logs", () => {
   it("gives the term and the index in it of each execution", () => {
-    const annals = new Annals(
+    const termHistory = new TermHistory(
       new Map([
         ["r0", [term(1, "r0"), executed(10), executed(11), term(2, "r1", 2)]],
         ["r1", [term(1, "r0"), term(2, "r1", 2), executed(12), executed(11)]],
       ]),
     )
-    expect(annals.onePrimaryEach().broken).toEqual([])
-    expect([...annals.executions]).toEqual([
+    expect(termHistory.onePrimaryEach().broken).toEqual([])
+    expect([...termHistory.executions]).toEqual([
       [10, [{ epoch: 1, serial: 1 }]],
       [
         11,
@@ -38,11 +38,11 @@ describe("the term history from the replicas' logs", () => {
       ["r0", [term(1, "r0")]],
       ["r1", [term(1, "r1")]],
     ])
-    expect(new Annals(logs).onePrimaryEach().broken).toHaveLength(1)
+    expect(new TermHistory(logs).onePrimaryEach().broken).toHaveLength(1)
   })
 
   it("reports a replica that executes while it knows of another primary", () => {
     const logs = new Map([["r0", [term(1, "r1"), executed(10)]]])
-    expect(new Annals(logs).onePrimaryEach().broken).toHaveLength(1)
+    expect(new TermHistory(logs).onePrimaryEach().broken).toHaveLength(1)
   })
 })

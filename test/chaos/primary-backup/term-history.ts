@@ -21,7 +21,7 @@ export interface Execution {
 }
 
 /** The history of primaries and their executions, read from the replicas' log output. */
-export class Annals {
+export class TermHistory {
   readonly #terms = new Map<number, Term>()
   /** The executions by entry. A retried call can have several. */
   readonly executions = new Map<number, ReadonlyArray<Execution>>()
@@ -57,7 +57,7 @@ export class Annals {
         if (next === undefined) continue
         term = next
         serial = 0
-        this.#tell(replica, next)
+        this.#recordTerm(replica, next)
       } else if (line.event === EXECUTED) {
         this.#executed++
         const item = Number(line["item"])
@@ -71,7 +71,7 @@ export class Annals {
     }
   }
 
-  #tell(replica: string, term: Term): void {
+  #recordTerm(replica: string, term: Term): void {
     const known = this.#terms.get(term.epoch)
     if (known === undefined) this.#terms.set(term.epoch, term)
     else if (JSON.stringify(known) !== JSON.stringify(term))

@@ -23,7 +23,7 @@ export function staysAvailable(bank: Bank, it: Register): void {
     for (const name of bank.group.names) {
       await bank.group.stop(name)
       const before = await balance()
-      await expect.poll(balance, { timeout: bank.patienceMs }).toBeGreaterThan(before + 20n)
+      await expect.poll(balance, { timeout: bank.timeoutMs }).toBeGreaterThan(before + 20n)
       await bank.bringBack(name)
     }
     stop.abort()

@@ -10,6 +10,6 @@ export function converges(bank: Bank, it: Register): void {
     )
     const states = () =>
       new Set(bank.group.hosts.map(({ status }) => status.map((partition) => partition.stateDigest()).join()))
-    await expect.poll(() => states().size, { timeout: bank.patienceMs }).toBe(1)
+    await expect.poll(() => states().size, { timeout: bank.timeoutMs }).toBe(1)
   })
 }

@@ -16,7 +16,7 @@ export function remembersKeys(bank: Bank, it: Register): void {
     killed.kill("SIGKILL") // right after the call, so its progress is unknown
     expect(await again("killed")).toBe(5n)
     const late = await callIn(bank.mode, bank.group.server.url, "late", "order-1")
-    await expect.poll(() => bank.wallet("late").balance(), { timeout: bank.patienceMs }).toBe(5n)
+    await expect.poll(() => bank.wallet("late").balance(), { timeout: bank.timeoutMs }).toBe(5n)
     late.kill("SIGKILL")
     await bank.wallet("late").deposit(1n)
     const first = bank.group.primary ?? bank.group.names[0] ?? "" // stopping the primary forces a failover

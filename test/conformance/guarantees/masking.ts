@@ -18,6 +18,6 @@ export function masksWrongAnswers(bank: Bank, it: Register): void {
       expect(await wallet.deposit(1n)).toBe(cents)
       expect(await wallet.balance()).toBe(cents)
     }
-    await expect.poll(() => [...client.counts.dissents.keys()], { timeout: bank.patienceMs }).toEqual(["r0"])
+    await expect.poll(() => [...client.counts.dissents.keys()], { timeout: bank.timeoutMs }).toEqual(["r0"])
   })
 }
