@@ -24,7 +24,7 @@ it("with two faulty replicas of three, a call fails with the missing or conflict
   if (!(unanswered instanceof NoQuorum)) return
   expect(unanswered.missing).toEqual(["r0", "r1"])
   expect(unanswered.message).toMatch(
-    /r2 answered 1 \(digest [0-9a-f]{12}\) at \d+, r0 did not reply, r1 did not reply/,
+    /r2 answered 1 \(digest [0-9a-f]{12}\) at position \d+, r0 did not reply, r1 did not reply/,
   )
   group.replica("r1").resume()
   await expect.poll(() => hasty.retry(unanswered).catch(String), soon).toBe(1)
