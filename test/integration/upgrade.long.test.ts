@@ -29,7 +29,7 @@ describe.each(["copies", "shards"] as const)(
         await expect.poll(async () => (await replica.status())[0]?.waits, soon).toBeDefined()
         const [status] = await replica.status()
         expect(status).toMatchObject({ applied: seq, schema: 2 })
-        expect(status?.waits).toMatch(/test\/Ledger is at version 2, and this build has version 1/)
+        expect(status?.waits).toMatch(/test\/Ledger is at version 2, but this build has version 1/)
       }
       const before = load.answers.size
 
