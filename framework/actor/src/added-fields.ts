@@ -22,8 +22,8 @@ export function activateWithAddedFields(
   if (undeclared !== undefined)
     throw new WrongBuild(
       type,
-      `and version ${version}, and in this build \`${missing[0]}\` is new, \`${undeclared}\` is gone`,
-      `give the class version ${version + 1}, and a migration from ${version} that makes the fields of the new one`,
+      `at version ${version}, but this build adds \`${missing[0]}\` and removes \`${undeclared}\` at the same version`,
+      `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
     )
   for (const name of missing) Reflect.set(actor, name, Reflect.get(fresh, name))
   const completed = encodeActorRow(version, { actor, answers })

@@ -40,7 +40,7 @@ export class WrongBuild extends Error {
 
   constructor(type: string, problem: string, remedy: string) {
     super(
-      `the checkpoint has an actor of type ${type} ${problem}. Nothing was executed, and the checkpoint is as it was; ${remedy}.`,
+      `the checkpoint has an actor of type ${type} ${problem}. Nothing was executed, and the checkpoint is unchanged; ${remedy}.`,
     )
     this.type = type
   }
@@ -63,14 +63,14 @@ export function checkVersion({ type, version, migrations }: ClassVersions, found
   if (found > version)
     throw new WrongBuild(
       type,
-      `and version ${found}, and this build has version ${version} of its class`,
+      `at version ${found}, but this build has only version ${version} of its class`,
       "start the build that wrote it, or a later one",
     )
   const oldest = Math.min(version, ...migrations.keys())
   if (found < oldest)
     throw new WrongBuild(
       type,
-      `and version ${found}, and the oldest that this build can read is ${oldest}`,
+      `at version ${found}, but the oldest version that this build can read is ${oldest}`,
       `start a build of its class with a migration from version ${found}`,
     )
 }

@@ -231,7 +231,7 @@ describe("a build rejects a checkpoint", () => {
         _tag: "WrongBuild",
         type: "bank/Account",
         message:
-          "the checkpoint has an actor of type bank/Account and version 3, and this build has version 1 of its class. Nothing was executed, and the checkpoint is as it was; start the build that wrote it, or a later one.",
+          "the checkpoint has an actor of type bank/Account at version 3, but this build has only version 1 of its class. Nothing was executed, and the checkpoint is unchanged; start the build that wrote it, or a later one.",
       }),
     )
   })
@@ -241,7 +241,7 @@ describe("a build rejects a checkpoint", () => {
     [accountV3({ 2: toCurrency }), 2],
   ])("older than its oldest migration", (Account, oldest) => {
     expect(() => restore(new Stage("guarded", Account).actors, depositedV1(5, 7))).toThrow(
-      `bank/Account and version 1, and the oldest that this build can read is ${oldest}. Nothing was executed, and the checkpoint is as it was; start a build of its class with a migration from version 1.`,
+      `bank/Account at version 1, but the oldest version that this build can read is ${oldest}. Nothing was executed, and the checkpoint is unchanged; start a build of its class with a migration from version 1.`,
     )
   })
 
@@ -271,7 +271,7 @@ describe("an actor frozen because of non-serializable state", () => {
   it("is rejected by an older build", () => {
     const newer = { ...frozen, bytes: frozenRow(4, "state.x is a function") }
     expect(() => restore(new Stage("guarded", accountV3({})).actors, [newer])).toThrow(
-      "and version 4, and this",
+      "at version 4, but this",
     )
   })
 })

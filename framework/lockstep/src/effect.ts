@@ -80,10 +80,10 @@ export interface EffectClient {
    * Returns the client for one actor. If the key is invalid, every call fails with InvalidArgument. Throws if
    * the class is not an actor class.
    */
-  readonly actor: <Instance extends object, Way = unknown>(
-    actorClass: ActorClass<Instance> & { readonly mode?: Way },
+  readonly actor: <Instance extends object, ClassMode = unknown>(
+    actorClass: ActorClass<Instance> & { readonly mode?: ClassMode },
     key: string,
-    options?: runtime.ActorOptions<ReadsOf<Way>, ReadQuorumOf<Way>>,
+    options?: runtime.ActorOptions<ReadsOf<ClassMode>, ReadQuorumOf<ClassMode>>,
   ) => EffectActorClient<Instance>
   /**
    * Resumes a command that failed with an unknown outcome, like `Client.retry`. The command keeps its

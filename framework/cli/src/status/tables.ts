@@ -127,7 +127,7 @@ function dissentTable({ dissents, replicas: [first] }: GroupOverview): StatusTab
     dissents === undefined
       ? "Dissents cannot be shown: this key is not allowed to subscribe to votes."
       : "No dissenting votes were seen while this command ran."
-  return { title: "Dissents", columns: ["Entry", "Call", "Replicas", "Vote", "Result"], rows, empty }
+  return { title: "Dissents", columns: ["Entry", "Call", "Replicas", "Vote", "Answer"], rows, empty }
 }
 
 function formatCount(number: number | undefined): string {

@@ -71,7 +71,7 @@ function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<Clas
   if (!isInLog && last < version && !definition.migrations.has(last))
     throw new WrongBuild(
       type,
-      `and version ${last}, which version ${version} of this build cannot read`,
+      `at version ${last}, which version ${version} of this build cannot read`,
       `add a migration from version ${last} to the class`,
     )
   for (const stored of history) {
@@ -86,7 +86,7 @@ function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<Clas
     if (changes.length > 0)
       throw new WrongBuild(
         type,
-        `and version ${version}, but this build changes the fields of that version: ${changes.join(", ")}`,
+        `at version ${version}, but this build changes the fields of that version: ${changes.join(", ")}`,
         `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
       )
   }

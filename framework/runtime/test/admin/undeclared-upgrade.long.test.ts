@@ -38,5 +38,5 @@ it("a new build started without upgradeSchema does not re-execute past calls, ev
   for (const replica of group.names) await group.start(replica, { actors: [WalletOfCents] })
   expect(await client.actor(WalletOfCents, "ada").deposit(1)).toBe(2001)
   await group.stopAll()
-  await expect(group.start("r0")).rejects.toThrow(/has an actor of type test\/Wallet and version 2/)
+  await expect(group.start("r0")).rejects.toThrow(/has an actor of type test\/Wallet at version 2/)
 })
