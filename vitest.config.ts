@@ -3,20 +3,20 @@ import { configDefaults, defineConfig } from "vitest/config"
 const major = Number(process.versions.node.split(".")[0])
 if (major < 22)
   throw new Error(
-    `Node ${process.version}: run through npm scripts or npx after npm ci (Node 24 is in node_modules/.bin)`,
+    `Node ${process.version} is too old. Run npm ci, then use npm scripts or npx, which use Node 24 from node_modules/.bin.`,
   )
 
 const source = {
-  // do not rely on tsconfig discovery: files outside a tsconfig "include" would keep raw decorators
+  // Set explicitly: with tsconfig discovery, files outside an "include" would keep raw decorators.
   oxc: { decorator: { legacy: true, emitDecoratorMetadata: true } },
-  // workspace packages are tested from src, no build step
+  // Import workspace packages from src, without a build.
   ssr: { resolve: { conditions: ["@lockstep/source"] } },
 }
 
-/** Tests that take long by themselves run with `npm run test:all` only. */
+/** Slow tests. Only `npm run test:long` runs them. */
 const LONG = "**/*.long.test.ts"
 
-/** They change what is global, so no other file may follow them in their worker. */
+/** Tests that modify globals, and therefore need an isolated worker. */
 const ALONE = ["framework/actor/test/actors-twice.test.ts", "framework/actor/test/guard.test.ts"]
 
 export default defineConfig({
@@ -28,7 +28,7 @@ export default defineConfig({
         ...source,
         test: {
           name: "pure",
-          // packages that start neither servers nor processes
+          // Packages whose tests start neither servers nor processes.
           include: ["framework/{core,actor,replication,testing}/test/**/*.test.ts"],
           exclude: [...configDefaults.exclude, LONG, ...ALONE],
           isolate: false,
@@ -46,7 +46,7 @@ export default defineConfig({
             "test/**/*.test.ts",
           ],
           exclude: [...configDefaults.exclude, LONG],
-          // a bound on hanging, not on slowness: two cores may be busy with other things
+          // Generous, to catch hangs without failing on a busy machine.
           testTimeout: 120_000,
         },
       },

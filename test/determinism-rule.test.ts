@@ -5,8 +5,8 @@ import { join } from "node:path"
 import { afterAll, beforeAll, describe, expect, it } from "vitest"
 import { root } from "./source.ts"
 
-// The rules of infra/oxlint/determinism.mjs, as this repository sets them. The samples are text, so that nothing else
-// judges them.
+// Tests the rules of infra/oxlint/determinism.mjs with this repository's settings. The sample code is in
+// strings, so that the compiler and the repository's own lint run ignore it.
 
 const imports = `
 import nodeCrypto, { createHash, randomUUID as uuid, webcrypto } from "node:crypto"
@@ -16,7 +16,7 @@ import { setTimeout as wait } from "node:timers/promises"
 import { Command, Replicated } from "lockstep"
 import { now } from "./context.ts"`
 
-/** A statement in a command, and what is reported of it. */
+/** Statements inside a command, each with the name that the rule should report. */
 const statements: ReadonlyArray<readonly [statement: string, reported: string]> = [
   ["Date.now()", "Date.now"],
   ["globalThis.Date.now()", "Date.now"],
@@ -49,7 +49,7 @@ const statements: ReadonlyArray<readonly [statement: string, reported: string]> 
   ["Temporal.Now.instant()", "Temporal.Now.instant"],
   ["f(async () => 1)", "async"],
   ["await f", "async"],
-  // and what is not
+  // These must not be reported.
   ["new Date(5)", ""],
   ["new Date(context.now)", ""],
   ["Date.UTC(2020)", ""],
@@ -67,26 +67,26 @@ beforeAll(() => void (folder = mkdtempSync(join(tmpdir(), "lockstep-lint-"))))
 afterAll(() => rmSync(folder, { recursive: true }))
 
 describe("lint", () => {
-  it("reports in a replicated class what differs between replicas, and nothing else", () => {
+  it("reports exactly the non-deterministic statements in a replicated class", () => {
     const expected = statements.map(([statement, reported]) => `${statement} → ${reported}`)
     expect(judge("@Replicated({ name, version, mode })")).toEqual(expected)
     expect(judge("@lockstep.Replicated({ name, version, mode })")).toEqual(expected)
   })
 
-  it("leaves other classes alone", () => {
+  it("ignores other classes", () => {
     const unreported = statements.map(([statement]) => `${statement} → `)
     expect(judge("")).toEqual(unreported)
     expect(judge("@Component({ name })")).toEqual(unreported)
   })
 
-  it("leaves a class alone that runs in one place", () => {
+  it("ignores primary-backup classes", () => {
     const unreported = statements.map(([statement]) => `${statement} → `)
     expect(judge("@Replicated({ name, version, mode: primaryBackup({ replication }) })")).toEqual(unreported)
     expect(judge("@Replicated({ name, version, mode: lockstep.primaryBackup(options) })")).toEqual(unreported)
   })
 })
 
-/** What is reported of each statement in a method of a class that is decorated so. One method a line. */
+/** Lints each statement as a one-line method of a class with `decorator`, and returns the reports. */
 function judge(decorator: string): ReadonlyArray<string> {
   const methods = statements.map(([statement], i) => {
     const asynchronous = statement.startsWith("await") ? "async " : ""

@@ -1,14 +1,15 @@
 // oxlint plugin (ESLint's interface): what a replicated class may not do, told while it is written. The guard in
-// framework/actor tells the rest at run time, with the actor and the seq.
+// oxlint plugin (ESLint's interface) that reports non-deterministic code in replicated classes. The guard in
+// framework/actor catches the remaining cases at run time.
 //
-// lockstep/no-ambient   no clock, randomness, timer, network or garbage collector inside a decorated class
-// lockstep/no-async     no async function, await or generator of promises inside a decorated class
+// - lockstep/no-ambient: no clock, randomness, timer, I/O or weak reference inside a decorated class.
+// - lockstep/no-async: no async function or await inside a decorated class.
 //
-// Both take { decorators: [names] }; the default is Replicated. A name counts when it is the global or comes from
-// one of Node's own modules; a field, parameter or local of the same name is somebody else. A class whose decorator says
-// `mode: primaryBackup(…)` runs in one place, and may do all of that.
+// Both take { decorators: [names] }; the default is Replicated. Only globals and imports from Node's built-in
+// modules are reported, not fields, parameters or locals of the same name. A class declared with
+// `mode: primaryBackup(…)` executes on one replica only, and is exempt.
 
-/** Functions and constructors that are called by their bare name. */
+/** Banned global functions. Banned constructors follow. */
 const bannedCalls = new Set([
   "Date",
   "setTimeout",
@@ -28,7 +29,7 @@ const bannedConstructors = new Set([
   "WeakRef",
   "FinalizationRegistry",
 ])
-/** object → what of it is banned: a set of names, or a pattern. */
+/** Global object → pattern of its banned members. */
 const bannedMembers = new Map([
   ["Date", /^now$/],
   ["Math", /^random$/],
@@ -42,7 +43,7 @@ const bannedMembers = new Map([
   ["Temporal", /^Now$/],
   ["AbortSignal", /^timeout$/],
 ])
-/** Node's modules → the global object whose rules they follow; null: nothing of the module may be called. */
+/** Node module → the global object whose rules apply to it, or null if every call is banned. */
 const modules = new Map([
   ["crypto", "crypto"],
   ["perf_hooks", "performance"],
@@ -76,7 +77,7 @@ const noAmbient = {
     docs: { description: "forbid ambient time, randomness and I/O inside replicated classes" },
     messages: {
       ambient:
-        "'{{name}}' differs between replicas: take it from the actor context, or pass it as an argument",
+        "'{{name}}' differs between replicas. Take the value from the actor context, or pass it as an argument.",
     },
     schema,
   },
@@ -88,7 +89,7 @@ const noAmbient = {
       ...visitor,
       MemberExpression(node) {
         if (!inside()) return
-        // the outermost member of a chain speaks for it: process.hrtime.bigint is one report
+        // Report only the outermost member of a chain: process.hrtime.bigint is one report.
         if (node.parent?.type === "MemberExpression" && node.parent.object === node) return
         if (node.parent?.type === "CallExpression" && node.parent.callee === node) return
         const name = named(node, "read")
@@ -132,7 +133,7 @@ const noAsync = {
     docs: { description: "forbid async and await inside replicated classes" },
     messages: {
       async:
-        "a replicated class is synchronous: every replica must finish a command before the next one begins",
+        "A replicated class must be synchronous, so that every replica finishes a command before it starts the next. Remove async and await, or use primaryBackup().",
     },
     schema,
   },
@@ -154,7 +155,7 @@ const noAsync = {
 
 export default { meta: { name: "lockstep" }, rules: { "no-ambient": noAmbient, "no-async": noAsync } }
 
-/** The banned thing that this expression names, if it names one. `use`: whether that is read, called or made with `new`. */
+/** Returns the banned name that `node` refers to, if any. `use` is "read", "call" or "new". */
 function bannedName(context, node, use) {
   const path = pathOf(node)
   const origin = path && originOf(context, path.root, path.names[0])
@@ -180,7 +181,7 @@ function bannedGlobal(path, use) {
   return use === "new" && bannedConstructors.has(names[0]) ? `new ${names[0]}()` : undefined
 }
 
-/** Knows whether the traversal is inside a class that carries one of the decorators. */
+/** Tracks whether the traversal is inside a class that has one of the configured decorators. */
 function decoratedClasses(context) {
   const marks = new Set(context.options[0]?.decorators ?? ["Replicated"])
   const marked = (node) =>
@@ -199,10 +200,10 @@ function decoratedClasses(context) {
   }
 }
 
-/** Modes in which one replica executes, and the others are given what came of it. */
+/** Modes in which one replica executes a command and the others receive the resulting state. */
 const primaryBackup = new Set(["primaryBackup"])
 
-/** Whether the decorator's `mode` is the call of such a mode, as it stands there. */
+/** Returns whether the decorator's `mode` option is a direct call to one of these modes. */
 function runsOnce({ expression }) {
   const options = expression.type === "CallExpression" ? expression.arguments[0] : undefined
   if (options?.type !== "ObjectExpression") return false
@@ -220,14 +221,14 @@ function decoratorName({ expression }) {
   return calleeName(expression)
 }
 
-/** The last name of what is called, or named: `f`, of `f()` and of `a.f()`. */
+/** Returns the last name in a callee or reference: `f` for both `f()` and `a.f()`. */
 function calleeName(expression) {
   const callee = expression.type === "CallExpression" ? expression.callee : expression
   if (callee.type === "Identifier") return callee.name
   return callee.type === "MemberExpression" ? propertyName(callee) : undefined
 }
 
-/** a.b["c"] → names [a, b, c]; undefined for anything that does not start at a plain name. */
+/** Splits a.b["c"] into the names [a, b, c]. Returns undefined unless the chain starts at an identifier. */
 function pathOf(node) {
   const names = []
   let at = node
@@ -248,7 +249,7 @@ function propertyName({ computed, property }) {
   return property.type === "Literal" && typeof property.value === "string" ? property.value : undefined
 }
 
-/** Where a name comes from: { global }, { module, imported } for one of Node's modules, or undefined. */
+/** Resolves a name to { global }, to { module, imported } for an import, or to undefined for a local. */
 function originOf(context, node, name) {
   for (let scope = context.sourceCode.getScope(node); scope !== null; scope = scope.upper) {
     const variable = scope.set.get(name)

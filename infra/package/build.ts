@@ -1,5 +1,5 @@
-// Makes dist/, which is what users install: every door of the package and the replica program as one bundle with common
-// chunks, the declarations that tsc has made of the workspaces, and the licences of what was bundled.
+// Builds dist/, the published package: one bundle with shared chunks for all entry points and programs, the
+// workspaces' type declarations, and the licences of the bundled libraries.
 import { spawnSync } from "node:child_process"
 import { existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { dirname, join, relative } from "node:path"
@@ -7,9 +7,9 @@ import type { OutputChunk } from "rolldown"
 
 const root = join(import.meta.dirname, "../..")
 const dist = join(root, "dist")
-const manifest = readJson(join(root, "package.json")) as Manifest // our own
+const manifest = readJson(join(root, "package.json")) as Manifest // this repository's package.json
 
-// `npm ci --omit=dev` has nothing to build with, and runs what was built before
+// After `npm ci --omit=dev` there is no compiler, so keep the existing dist/.
 if (!existsSync(join(root, "node_modules/typescript"))) process.exit()
 compile()
 rmSync(dist, { recursive: true, force: true })
@@ -26,7 +26,10 @@ interface Manifest {
   readonly peerDependencies: Readonly<Record<string, string>>
 }
 
-/** Programs in .cache try the clone, and so they are to import what `tsc -b` has built of it last: in a scope of its own, `lockstep` is the workspace. */
+/**
+ * Gives .cache its own package scope. Scratch programs there then resolve `lockstep` to the workspace, as
+ * last built by `tsc -b`, instead of to dist/.
+ */
 function separateScratch(): void {
   mkdirSync(join(root, ".cache"), { recursive: true })
   writeFileSync(join(root, ".cache/package.json"), '{ "type": "module" }\n')
@@ -74,19 +77,28 @@ async function bundle(): Promise<ReadonlyArray<OutputChunk>> {
   return output.filter((file) => file.type === "chunk")
 }
 
-/** A chunk for each workspace; what has one door only stays there. */
+/**
+ * Returns the chunk for a module: one per workspace. Code of the entry points and the CLI is not split off.
+ */
 function workspaceOf(id: string): string | undefined {
   return /\/framework\/(?!lockstep\/|cli\/)([^/]+)\/src\//.exec(id)?.[1]
 }
 
-/** What users have of their own. The replica program brings its share of Effect along: nobody else needs it, and all of it is large. */
+/**
+ * Returns whether an import stays out of the bundle: dependencies and peer dependencies do. Effect is
+ * external only for "lockstep/effect". Elsewhere the parts in use are bundled, so that users need not install
+ * that large package.
+ */
 function isExternal(id: string, importer: string | undefined): boolean {
   const name = /^(@[^/]+\/)?[^/]+/.exec(id)?.[0] ?? id
   if (name === "effect") return importer?.endsWith("framework/lockstep/src/effect.ts") ?? false
   return name in manifest.dependencies || name in manifest.peerDependencies
 }
 
-/** What tsc has made, with paths in place of the workspaces' names, so that declaration maps lead to the sources in the package. */
+/**
+ * Copies tsc's declarations into dist/types. Rewrites workspace names to relative paths, and points the
+ * declaration maps at the sources in the package.
+ */
 function writeDeclarations(): void {
   for (const path of globSync("framework/*/dist/**/*.d.{ts,mts}", {
     cwd: root,
@@ -98,7 +110,7 @@ function writeDeclarations(): void {
     const text = readFileSync(join(root, path), "utf8")
       .replaceAll(/(?<=\bfrom |\bimport\(|^import )"@lockstep\/([^"]+)"/gm, `"${toTypes}/$1/index.js"`)
       .replaceAll(/(?<=\bfrom |\bimport\(|^import )"(\.[^"]+)\.ts"/gm, '"$1.js"')
-    const map = readJson(join(root, `${path}.map`)) as { sources: ReadonlyArray<string> } // tsc writes it
+    const map = readJson(join(root, `${path}.map`)) as { sources: ReadonlyArray<string> } // written by tsc
     const sources = map.sources.map((source) => relative(dirname(target), join(root, dirname(path), source)))
     mkdirSync(dirname(target), { recursive: true })
     writeFileSync(target, text)
@@ -115,12 +127,12 @@ function writeLicences(chunks: ReadonlyArray<OutputChunk>): void {
   const modules = chunks.flatMap(({ moduleIds }) => moduleIds)
   const folders = new Set(modules.flatMap((id) => /^.*\/node_modules\/(@[^/]+\/)?[^/]+/.exec(id)?.[0] ?? []))
   const notices = [...folders].toSorted().map((folder) => {
-    const { name, version, license } = readJson(join(folder, "package.json")) as Manifest // npm has read it
+    const { name, version, license } = readJson(join(folder, "package.json")) as Manifest // validated by npm
     const [file] = globSync("{LICENSE,LICENCE,license}*", { cwd: folder })
-    if (file === undefined) throw new Error(`${name} is bundled, and has no licence that could be passed on`)
+    if (file === undefined) throw new Error(`${name} is bundled, but has no licence file to include.`)
     return `${name} ${version} (${license})\n\n${readFileSync(join(folder, file), "utf8").trim()}\n`
   })
-  const heading = "Parts of these libraries are in the files of this folder.\n"
+  const heading = "The files in this folder include parts of the following libraries.\n"
   writeFileSync(join(dist, "THIRD-PARTY-LICENSES.txt"), [heading, ...notices].join(`\n${"-".repeat(80)}\n\n`))
 }
 

@@ -1,6 +1,6 @@
-// Installs the outside programs that tests use, where they are missing: the checkers of rendered files, and a browser.
-// Debian's packages need root; kubernetes-validate goes into .cache/checkers. Says on stderr what it cannot get, and
-// ends with 0 all the same: those tests are skipped. Runs on Node 20.
+// Installs missing external programs that tests use: validators for rendered deployment files, and a browser.
+// Debian packages need root; kubernetes-validate goes into .cache/checkers. Failures are reported on stderr,
+// but the exit code is 0, and the tests that need the program are skipped. Runs on Node 20.
 import { spawnSync } from "node:child_process"
 import { join } from "node:path"
 import { fileURLToPath } from "node:url"

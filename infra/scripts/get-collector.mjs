@@ -1,7 +1,8 @@
-// Builds an OpenTelemetry Collector out of infra/otel/collector, into .cache/collector, and writes its path to stdout.
-// Order: $OTELCOL (trusted or refused, never passed over), the cache, the Go toolchain. Where there is none, or the
-// modules cannot be had, it says why on stderr and ends with 0: whoever wanted a collector does without. Nothing runs
-// this by itself. `--cached` builds nothing. Several processes may run it at once: see get-nats-server.mjs.
+// Builds an OpenTelemetry Collector from infra/otel/collector into .cache/collector, and prints its path.
+// Tries $OTELCOL (no fallback if it is invalid), then the cache, then the Go toolchain. If the build is not
+// possible, prints the reason on stderr and exits with 0, and the caller continues without a collector.
+// `--cached` skips the build; only `npm run setup:collector` builds. Concurrent runs are safe, because the
+// binary is renamed into place.
 import { spawnSync } from "node:child_process"
 import { createHash } from "node:crypto"
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs"
@@ -12,7 +13,7 @@ const LIMIT_S = 590
 const root = join(dirname(fileURLToPath(import.meta.url)), "../..")
 const source = join(root, "infra/otel/collector")
 const dir = join(process.env.LOCKSTEP_CACHE_DIR || join(root, ".cache"), "collector")
-/** One that was built of other files is another. */
+/** The name includes a digest of the sources, so changing them forces a rebuild. */
 const target = join(dir, `collector-${digestOf(["main.go", "go.mod", "go.sum"])}`)
 
 main()
@@ -21,23 +22,22 @@ function main() {
   const own = process.env.OTELCOL
   if (own) {
     if (versionOf(own) !== undefined) return found(own)
-    say(`OTELCOL is set to ${own}, which does not run, or is no collector`)
+    say(`OTELCOL is set to ${own}, which cannot be run or is not a collector`)
     process.exit(1)
   }
   if (versionOf(target) !== undefined) return found(target)
   const go = ["go", "/usr/local/go/bin/go"].find((command) => succeeds(command, ["version"]))
-  if (go === undefined)
-    return say("there is no Go on this machine to build one with; OTELCOL names one that is there")
-  if (process.argv.includes("--cached")) return say("none is built: npm run setup:collector")
-  say("building (10 s; where nothing of it was built before, 2 to 5 minutes and 500 MB of Go modules) …")
+  if (go === undefined) return say("Go is not installed. Install it, or set OTELCOL to an existing collector")
+  if (process.argv.includes("--cached")) return say("not built yet; run npm run setup:collector")
+  say("building (10 s; the first build takes 2 to 5 minutes and downloads 500 MB of Go modules) …")
   const started = Date.now()
   const wrong = build(go)
-  if (wrong !== undefined) return say(`it cannot be built here: ${wrong}`)
+  if (wrong !== undefined) return say(`build failed: ${wrong}`)
   say(`${versionOf(target)} in ${((Date.now() - started) / 1000).toFixed(1)} s`)
   found(target)
 }
 
-/** What went wrong; undefined where nothing did. */
+/** Builds the collector. Returns an error message, or undefined on success. */
 function build(go) {
   mkdirSync(dir, { recursive: true })
   const work = mkdtempSync(join(dir, "work-"))
@@ -49,10 +49,10 @@ function build(go) {
       timeout: LIMIT_S * 1000,
       env: { ...process.env, CGO_ENABLED: "0", GOFLAGS: "-mod=readonly -buildvcs=false", GOWORK: "off" },
     })
-    if (result.error?.code === "ETIMEDOUT") return `no end after ${LIMIT_S} s`
+    if (result.error?.code === "ETIMEDOUT") return `timed out after ${LIMIT_S} s`
     if (result.error) return result.error.message
     if (result.status !== 0) return lastLines(result.stderr)
-    if (versionOf(binary) === undefined) return "what was built does not run"
+    if (versionOf(binary) === undefined) return "the built binary does not run"
     renameSync(binary, target)
   } finally {
     rmSync(work, { recursive: true, force: true })

@@ -1,8 +1,10 @@
-// Puts what `npm run bench -- peers` compares with into .cache/peers/bin, without root and without changing the system:
-// node infra/scripts/get-peers.mjs [restate-server] [etcd] [redis-server] [postgres]
-// What is good already, there or on PATH, is left alone. Each comes through the package client that this machine has set
-// up, which checks it: npm (whose answer must have the hash below), Go's modules, the machine's own Debian archive.
-// A peer that cannot be had leaves the others alone; the bench skips it. Writes to stderr only.
+// Usage: node infra/scripts/get-peers.mjs [restate-server] [etcd] [redis-server] [postgres]
+//
+// Installs the systems that `npm run bench -- peers` compares against into .cache/peers/bin, without root and
+// without changing the machine. A working program in the cache or on PATH is reused. Downloads go through the
+// machine's own package clients, which verify them: npm (also checked against the hashes below), Go modules
+// and apt. If one peer fails, the others are still installed, and the benchmark skips it. Writes to stderr
+// only.
 import { spawnSync } from "node:child_process"
 import {
   chmodSync,
@@ -26,7 +28,7 @@ const bin = join(dir, "bin")
 const RESTATE = "1.7.12"
 const RESTATE_SDK = "1.17.2"
 const ETCD = "3.7.3"
-/** What npm must have got, by platform. */
+/** Expected npm integrity hashes, by platform. */
 const RESTATE_INTEGRITY = {
   "linux-x64":
     "sha512-URotJ1AIqaSCDkRMl4OrQfTLH+NYuOZb3ZsP7wxxiuAB6pncgPhTUYSvegTF5PTrAShnNyHNpju9kjf2O3QxoA==",
@@ -43,7 +45,7 @@ const SDK_INTEGRITY = {
 }
 
 const PEERS = {
-  // its SDK must be there too, so that PATH does not do
+  // The SDK is needed too, so a binary on PATH is not enough.
   "restate-server": {
     about: "npm, 70 MB",
     get: getRestate,
@@ -52,7 +54,7 @@ const PEERS = {
     versions: /^restate-server (\S+)/,
   },
   etcd: {
-    about: "built from Go's modules: one to five minutes",
+    about: "built from Go modules: one to five minutes",
     get: getEtcd,
     want: ETCD,
     versions: /etcd Version: (\S+)/,
@@ -73,7 +75,7 @@ main(process.argv.slice(2))
 
 function main(names) {
   const unknown = names.find((name) => !(name in PEERS))
-  if (unknown) fail(`there is no peer ${unknown}: there are ${Object.keys(PEERS).join(", ")}`)
+  if (unknown) fail(`unknown peer ${unknown}; choose from ${Object.keys(PEERS).join(", ")}`)
   mkdirSync(bin, { recursive: true })
   let missing = 0
   for (const [name, peer] of Object.entries(PEERS)) {
@@ -87,22 +89,25 @@ function main(names) {
     try {
       peer.get()
       const got = found(name, peer)
-      if (!got) throw new Error("it is there, but it does not run")
+      if (!got) throw new Error("it was installed, but does not run")
       say(`${name} ${got.version}: ${got.file}`)
     } catch (error) {
       missing++
-      say(`no ${name}: ${error.message}`)
+      say(`could not install ${name}: ${error.message}`)
     }
   }
   if (missing > 0)
-    fail(`${missing} missing: put them on PATH, or do without: the bench skips what is not there`)
+    fail(`${missing} could not be installed. Put them on PATH, or the benchmark will skip them.`)
 }
 
-/** The platform's binary and the SDK for its service: not the package that chooses the binary, which runs a script on installing. */
+/**
+ * Installs the platform's binary package and the SDK. Avoids the wrapper package, which has an install
+ * script.
+ */
 function getRestate() {
   const platform = `${process.platform}-${process.arch}`
   const integrity = RESTATE_INTEGRITY[platform]
-  if (!integrity) throw new Error(`there is none for ${platform}`)
+  if (!integrity) throw new Error(`there is no binary for ${platform}`)
   writeFileSync(join(dir, "package.json"), `${JSON.stringify({ private: true })}\n`)
   const server = `restate-server-${platform}`
   const packages = [`@restatedev/${server}@${RESTATE}`, `@restatedev/restate-sdk@${RESTATE_SDK}`]
@@ -113,12 +118,15 @@ function getRestate() {
   for (const [name, want] of Object.entries({ [server]: integrity, ...SDK_INTEGRITY }))
     if (lock.packages[`node_modules/@restatedev/${name}`]?.integrity !== want) {
       rmSync(join(dir, "node_modules"), { recursive: true, force: true })
-      throw new Error(`npm got another @restatedev/${name} than was published when this was written`)
+      throw new Error(`the integrity hash of @restatedev/${name} does not match the pinned one`)
     }
   link("restate-server", `../node_modules/@restatedev/${server}/bin/restate-server`)
 }
 
-/** A module of our own that requires it: `go install` refuses modules that replace others. Go checks sums with its database. */
+/**
+ * Builds etcd in a temporary module, because `go install` refuses modules with replace directives. Go
+ * verifies the checksums.
+ */
 function getEtcd() {
   const env = { ...process.env, CGO_ENABLED: "0", PATH: `${process.env.PATH}${delimiter}/usr/local/go/bin` }
   inOwnFolder((work) => {
@@ -130,7 +138,7 @@ function getEtcd() {
   })
 }
 
-/** The package and what it needs that this machine lacks, unpacked into a folder: apt checks the signatures. */
+/** Unpacks a Debian package and its missing dependencies into the cache. apt verifies the signatures. */
 function getDebian(name, programs) {
   const plan = run("apt-get", ["install", "-s", "--no-install-recommends", name], 30)
   const lacking = [...plan.matchAll(/^Inst (\S+)/gm)].map(([, each]) => each)
@@ -144,8 +152,9 @@ function getDebian(name, programs) {
   const multiarch = existsSync(libraries) && readdirSync(libraries).find((each) => each.includes("-linux-"))
   for (const program of programs) {
     const [file] = run("find", [target, "-path", `*/bin/${program}`], 10).split("\n")
-    if (!file) throw new Error(`there is no ${program} in ${lacking.join(", ") || "nothing"}`)
-    // by where it is itself, so that the cache can be moved
+    if (!file)
+      throw new Error(`${program} was not found in the downloaded packages (${lacking.join(", ") || "none"})`)
+    // Paths are relative to the wrapper script, so that the cache can be moved.
     const inCache = (path) => `"$peers/${relative(dir, path)}"`
     const start = `LD_LIBRARY_PATH=${inCache(join(libraries, multiarch || ""))} exec ${inCache(file)} "$@"`
     writeFileSync(join(bin, program), `#!/bin/sh\npeers="$(cd "$(dirname "$0")/.." && pwd)"\n${start}\n`)
@@ -153,7 +162,7 @@ function getDebian(name, programs) {
   }
 }
 
-/** On PATH any version will do; what this put into the cache must be what this would put there now. */
+/** Finds a working program. Any version on PATH is accepted; a cached one must have the pinned version. */
 function found(name, { versions, want, onPath = true }) {
   const folders = [bin, ...(onPath ? [...(process.env.PATH ?? "").split(delimiter), "/usr/sbin"] : [])]
   for (const folder of folders) {

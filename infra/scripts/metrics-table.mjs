@@ -1,10 +1,11 @@
-// Writes the table of metrics into docs/reference/telemetry.md, as framework/runtime/src/telemetry/metrics/metrics.ts says them. A test compares the two.
+// Generates the table of metrics in docs/reference/telemetry.md from
+// framework/runtime/src/telemetry/metrics/metrics.ts. A test checks that the two match.
 import { readFileSync, writeFileSync } from "node:fs"
 import { METRICS } from "../../framework/runtime/src/telemetry/metrics/metrics.ts"
 
 const page = new URL("../../docs/reference/telemetry.md", import.meta.url)
 const quoted = (name) => `\`${name}\``
-/** The page says above the table which metrics have these. */
+/** Attributes that are left out of the table, because the page describes them above it. */
 const COMMON = new Set(["lockstep.group", "lockstep.partition", "lockstep.replica"])
 const row = (cells) => `| ${cells.join(" | ")} |`
 

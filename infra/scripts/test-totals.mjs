@@ -1,7 +1,8 @@
-// node infra/scripts/test-totals.mjs <results.json> …
-// Prints "N passed, N failed[, N skipped]", the sum of vitest's JSON reports: the last line of CI. Where a report is
-// missing nothing was tested, and that is a failure; so is a test file that could not be loaded. An error outside
-// of every test is not in the report: vitest's exit code tells, and .ci/run adds it. Runs on Node 20.
+// Usage: node infra/scripts/test-totals.mjs <results.json> …
+//
+// Sums vitest's JSON reports and prints "N passed, N failed[, N skipped]", the last line of CI. A missing
+// report counts as a failure, and so does a test file that could not be loaded. Errors outside any test are
+// not in the reports; .ci/run detects them from vitest's exit code. Runs on Node 20.
 import { readFileSync } from "node:fs"
 
 const all = process.argv.slice(2).map(totals)

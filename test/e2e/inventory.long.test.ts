@@ -2,7 +2,7 @@ import { describe, expect, it } from "vitest"
 import { run } from "./sample.ts"
 
 describe("sample", () => {
-  it("04-inventory loses nothing but the end of what an asynchronous group acknowledged, and no more than that reports", async () => {
+  it("04-inventory loses only a suffix of an asynchronous group's writes, within the reported loss window", async () => {
     const { code, out, errors } = await run("04-inventory", "--json")
     const { ok, trials }: { ok: boolean; trials: ReadonlyArray<Trial> } = JSON.parse(out)
     expect({ code, ok, broken: trials.map(({ broken }) => broken), errors }).toMatchObject({
@@ -24,15 +24,15 @@ describe("sample", () => {
       expect(acknowledged).toBeGreaterThan(0)
       expect(failover.primary).not.toBe(killed)
       expect(lost).toBeLessThanOrEqual(lossWindow)
-      // what survives is a prefix of what the killed primary acknowledged
+      // The survivors are a prefix of the killed primary's acknowledged reservations.
       expect(prefix.firstLost ?? Infinity).toBeGreaterThan(prefix.lastKept ?? 0)
-      // the carrier undoes nothing: what was lost is still booked
+      // The carrier rolls nothing back, so lost reservations are still booked.
       expect(orphans.acknowledged).toHaveLength(lost)
     }
   })
 })
 
-/** What the inventory prints of each setting, as far as it is judged here. */
+/** The checked fields of the sample's JSON output for one replication setting. */
 interface Trial {
   readonly replication: string
   readonly killed: string

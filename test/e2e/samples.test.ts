@@ -2,11 +2,11 @@ import { describe, expect, it } from "vitest"
 import { run } from "./sample.ts"
 
 describe("sample", () => {
-  it("01-counter counts to three, and ends", async () => {
+  it("01-counter counts to three and exits", async () => {
     expect(await run("01-counter")).toEqual({ code: 0, out: "1 2 3\n", errors: "" })
   })
 
-  it("02-bank neither makes nor loses money, and refuses what its schema does", async () => {
+  it("02-bank conserves money and rejects invalid arguments", async () => {
     const { code, out, errors } = await run("02-bank")
     expect({ code, errors }).toEqual({ code: 0, errors: "" })
     const [transfers = "", refusal = "", end] = out.split("\n")
@@ -20,12 +20,12 @@ describe("sample", () => {
     expect(end).toBe("")
   })
 
-  it("03-departures keeps every board right while a replica lies and another is killed", async () => {
+  it("03-departures keeps every board correct while one replica is faulty and another is killed", async () => {
     const { code, out, errors } = await run("03-departures", "--json")
     expect({ code, errors }).toEqual({ code: 0, errors: expect.not.stringContaining("Error") })
     expect(JSON.parse(out)).toMatchObject({ ok: true })
   })
-  it("05-cart keeps what everybody did while the sites were cut off from each other", async () => {
+  it("05-cart keeps every change made during the partition", async () => {
     const { code, out, errors } = await run("05-cart")
     expect({ code, errors }).toEqual({ code: 0, errors: "" })
     const rows = out.split("\n").filter((line) => /\d$/.test(line))

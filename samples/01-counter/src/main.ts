@@ -17,7 +17,7 @@ class Counter {
   }
 }
 
-// A nats-server and three replicas on this machine; in production they are programs of their own.
+// Starts a local nats-server and three replicas. In production they are separate programs.
 await using group = await develop([Counter])
 await using client = await connect({ servers: group.servers })
 

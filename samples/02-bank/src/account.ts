@@ -4,7 +4,7 @@ import { ActorError, Command, Query, Replicated, stateMachine } from "lockstep"
 const Owner = Schema.toStandardSchemaV1(Schema.String.check(Schema.isMinLength(1)))
 const Amount = Schema.toStandardSchemaV1(Schema.BigInt.check(Schema.isGreaterThanBigInt(0n)))
 
-/** All accounts of one branch: a transfer touches two of them, and is one command, so nobody sees half of it. */
+/** All accounts of one bank branch. A transfer changes two accounts in one command, so it is atomic. */
 @Replicated({
   name: "bank/Branch",
   version: 1,

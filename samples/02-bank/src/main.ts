@@ -9,7 +9,7 @@ const branch = client.actor(Branch, "main-street")
 const owners = ["ada", "grace", "edsger", "leslie"]
 for (const owner of owners) await branch.deposit(owner, 1000n)
 
-// Two hundred transfers at once, some of them more than there is.
+// 200 concurrent transfers, some of which exceed the balance.
 let moved = 0
 let refused = 0
 await Promise.all(
@@ -29,7 +29,7 @@ console.log(
   `${moved} transfers were made and ${refused} refused; the total is ${await branch.total()} of 4000`,
 )
 
-// What the schema refuses never reaches the log.
+// Arguments that fail schema validation never reach the log.
 try {
   await branch.deposit("ada", -5n)
 } catch (error) {

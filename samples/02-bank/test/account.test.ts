@@ -2,7 +2,7 @@ import { simulate } from "lockstep/testing"
 import { expect, it } from "vitest"
 import { Branch } from "../src/account.ts"
 
-it("keeps every invariant of a branch while replicas crash, stall and lie", () => {
+it("keeps a branch's invariants while replicas crash, stall and return wrong results", () => {
   const owners = ["ada", "grace", "edsger"]
   const { answered } = simulate(Branch, {
     seeds: 50,
@@ -14,7 +14,7 @@ it("keeps every invariant of a branch while replicas crash, stall and lie", () =
       (branch) => branch.total(),
     ],
     invariants: {
-      "nobody owes": (branch) => [...branch.balances.values()].every((balance) => balance >= 0n),
+      "no balance is negative": (branch) => [...branch.balances.values()].every((balance) => balance >= 0n),
     },
   })
   expect(answered).toBeGreaterThan(2500)

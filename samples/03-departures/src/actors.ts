@@ -1,4 +1,4 @@
 import { Airport } from "./airport.ts"
 
-/** What a replica of this service hosts: `LOCKSTEP_MODULE` names this file. */
+/** The classes that a replica hosts. `LOCKSTEP_MODULE` points to this file. */
 export const actors = [Airport]

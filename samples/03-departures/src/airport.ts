@@ -1,11 +1,11 @@
 import { Command, Query, Replicated, stateMachine } from "lockstep"
 
 export interface Flight {
-  /** As in the data: `2001/01/01 00:47`, local time of departure. */
+  /** Local departure time, in the data set's format: `2001/01/01 00:47`. */
   readonly date: string
-  /** Minutes of delay; negative where the flight was early. */
+  /** Delay in minutes; negative if the flight was early. */
   readonly delay: number
-  /** Miles. */
+  /** Distance in miles. */
   readonly distance: number
   readonly origin: string
   readonly destination: string
@@ -13,7 +13,7 @@ export interface Flight {
 
 export interface Board {
   readonly departures: number
-  /** Flights that left 15 minutes late or more. */
+  /** Number of flights that left at least 15 minutes late. */
   readonly delayed: number
   readonly delayMinutes: number
   readonly farthest: number
@@ -39,7 +39,7 @@ export class Airport {
   destinations = new Map<string, number>()
   latest: Array<Flight> = []
 
-  /** Puts a flight on the board. Returns how many there have been. */
+  /** Adds a flight to the board. Returns the number of departures so far. */
   @Command()
   depart(flight: Flight): number {
     this.departures += 1

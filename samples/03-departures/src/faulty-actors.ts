@@ -2,8 +2,9 @@ import { Command, Query, Replicated, stateMachine } from "lockstep"
 import { Airport, type Board, type Flight } from "./airport.ts"
 
 /**
- * A build with a bug, which one replica runs: for flights in the periods that FAULTY_PERIODS names (`from..to,from..to`) it
- * answers one too many. Nothing else knows that it lies.
+ * A deliberately buggy version of `Airport`, run by one replica. For flights in the periods in FAULTY_PERIODS
+ * (`from..to,from..to`), it returns a count that is too high by one. The client and the other replicas are
+ * not told about the bug.
  */
 @Replicated({
   name: "departures/Airport",

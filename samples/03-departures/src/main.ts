@@ -12,9 +12,10 @@ import { type Service, startService } from "./service.ts"
 import type { Session } from "./tracing/session.ts"
 
 /**
- * The departures boards of 220 airports, kept by three replica processes. 20,000 real flights are streamed to them while
- * one replica answers wrongly, and then while another is killed; then both faults are there at once, which is more than
- * f = 1 can mask. At the end every board is compared with a plain computation over the same file.
+ * Three replica processes maintain the departures boards of 220 airports. 20,000 real flights are streamed to
+ * them, first while one replica returns wrong results, then while another is killed. Then both faults occur
+ * at once, which is more than f = 1 can mask. Finally, every board is compared with a sequential computation
+ * over the same file.
  */
 async function main(): Promise<void> {
   const { values: options } = parseArgs({
@@ -33,7 +34,7 @@ async function main(): Promise<void> {
   process.exitCode = result.ok ? 0 : 1
 }
 
-/** OpenTelemetry's SDK is loaded only where it is asked for. */
+/** Starts tracing if a flag requests it. The OpenTelemetry SDK is loaded only in that case. */
 async function startTracing(options: {
   readonly trace?: boolean | undefined
   readonly "trace-out"?: string | undefined
@@ -42,7 +43,7 @@ async function startTracing(options: {
   if (folder === undefined && options.trace !== true) return undefined
   if (folder !== undefined && options.trace === true)
     throw new Error(
-      "--trace exports spans to an endpoint, and --trace-out DIR into a folder: choose one of them.",
+      "--trace exports spans to an endpoint, and --trace-out DIR writes them to a folder: choose one.",
     )
   if (folder === "") throw new Error("--trace-out needs a folder: --trace-out DIR")
   const { exportToEndpoint, writeInto } = await import("./tracing/session.ts")
@@ -63,9 +64,9 @@ async function run(tracing: Session | undefined): Promise<Report> {
 
   await stream.run("one call at a time", plan.oneByOne, { inFlight: 1 })
   const sequential = stream.latencies.toSorted((a, b) => a - b)
-  await stream.run("all replicas are well", plan.well, { inFlight: 256 })
+  await stream.run("all replicas are healthy", plan.well, { inFlight: 256 })
   tracing?.seek("dissent")
-  await stream.run("r2 answers wrongly", plan.lying, { inFlight: 256 })
+  await stream.run("r2 returns wrong results", plan.lying, { inFlight: 256 })
 
   await service.r1.kill()
   const killedMs = Date.now()
@@ -73,7 +74,7 @@ async function run(tracing: Session | undefined): Promise<Report> {
   const back = sleep(500)
     .then(() => service.r1.start())
     .then(() => tracing?.outage("r1", killedMs, Date.now()))
-  await stream.run("r1 is killed, comes back and replays the log", plan.killed, {
+  await stream.run("r1 is killed, restarts and replays the log", plan.killed, {
     inFlight: 256,
     perSecond: 2500,
   })
@@ -81,7 +82,7 @@ async function run(tracing: Session | undefined): Promise<Report> {
   tracing?.seek(undefined)
 
   const beyond = await beyondTheLimit(server, service, plan.both, stream)
-  await stream.run("all replicas are well again", plan.rest, { inFlight: 256 })
+  await stream.run("all replicas are healthy again", plan.rest, { inFlight: 256 })
   const seconds = (performance.now() - start) / 1000
 
   const different = await compare(client, flights, progress)
@@ -121,12 +122,12 @@ interface Plan {
   readonly killed: ReadonlyArray<Flight>
   readonly both: ReadonlyArray<Flight>
   readonly rest: ReadonlyArray<Flight>
-  /** When the faulty build of r2 shows its bug. */
+  /** The periods in which r2 returns wrong results, in the format of FAULTY_PERIODS. */
   readonly faultyPeriods: string
 }
 
 function divide(flights: ReadonlyArray<Flight>): Plan {
-  // Periods are told apart by their times, so a phase ends where the time moves on.
+  // Faulty periods are defined by flight times, so a phase must end between two different times.
   const at = (index: number): number => {
     while (flights[index]?.date === flights[index - 1]?.date) index++
     return index
@@ -146,8 +147,9 @@ function divide(flights: ReadonlyArray<Flight>): Plan {
 }
 
 /**
- * r2 answers wrongly and r1 is dead: no two replicas agree, so no call may be answered. The commands are in the log all the
- * same, and when r1 is back the callers get the right answers without executing anything twice.
+ * Exceeds the fault limit: r2 returns wrong results and r1 is down. No two replicas agree, so every call must
+ * fail. The commands are still in the log. Once r1 is back, retries return the correct results without
+ * executing anything twice.
  */
 async function beyondTheLimit(
   server: Server,
@@ -187,7 +189,7 @@ async function beyondTheLimit(
   return { calls: flights.length, wrongAnswers, errors, example, answeredAfterRetry }
 }
 
-/** Asks every airport for its board, and names those that a plain computation over the file does not confirm. */
+/** Queries every airport's board, and returns the airports that differ from the sequential computation. */
 async function compare(
   client: Client,
   flights: ReadonlyArray<Flight>,

@@ -3,11 +3,11 @@ import type { Client } from "lockstep"
 import { Airport, type Flight } from "./airport.ts"
 import { percentile, type PhaseReport } from "./report.ts"
 
-/** Streams flights to their airports, and notes how long each answer took, and what it was. */
+/** Streams flights to their airports, and records each call's result and latency. */
 export class Stream {
   readonly latencies: Array<number> = []
   readonly phases: Array<PhaseReport> = []
-  /** The running number that each airport gave each of its departures. */
+  /** The departure numbers that each airport returned. */
   readonly numbers = new Map<string, Array<number>>()
   readonly #client: Client
   readonly #onProgress: (phase: string, done: number) => void
@@ -22,7 +22,10 @@ export class Stream {
     return Math.max(...this.phases.map((phase) => phase.longestGapMs))
   }
 
-  /** Issues every flight, with this many calls open at a time, or at this many a second. */
+  /**
+   * Sends all flights with at most `inFlight` concurrent calls, and at most `perSecond` calls per second if
+   * set.
+   */
   async run(
     phase: string,
     flights: ReadonlyArray<Flight>,
@@ -67,7 +70,7 @@ export class Stream {
     else numbers.push(number)
   }
 
-  /** Airports whose departures did not get the numbers 1, 2, 3, … each exactly once. */
+  /** Returns the airports that did not return each of the numbers 1, 2, 3, … exactly once. */
   notExactlyOnce(): ReadonlyArray<string> {
     return [...this.numbers]
       .filter(([, numbers]) => numbers.toSorted((a, b) => a - b).some((number, i) => number !== i + 1))

@@ -1,4 +1,4 @@
-/** A progress bar on a terminal; a line for each phase where there is none. */
+/** Prints one line per phase, and a progress bar if the output is a terminal. */
 export class Progress {
   readonly #total: number
   readonly #out: NodeJS.WriteStream

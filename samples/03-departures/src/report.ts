@@ -1,19 +1,19 @@
 import type { TraceFiles } from "./tracing/session.ts"
 
-/** What the run showed. `--json` prints it as it is. */
+/** The results of a run. `--json` prints this object. */
 export interface Report {
   readonly ok: boolean
   readonly commands: number
   readonly seconds: number
   readonly commandsPerSecond: number
   readonly latencyMs: { readonly p50: number; readonly p99: number; readonly max: number }
-  /** The same, of commands that were issued one after the other. */
+  /** Latency of commands that were sent one at a time. */
   readonly sequentialLatencyMs: { readonly p50: number; readonly p99: number }
   readonly phases: ReadonlyArray<PhaseReport>
   /** Votes that differed from the decision, by replica. */
   readonly dissents: Readonly<Record<string, number>>
   readonly longestGapMs: number
-  /** What callers were told while two of three replicas were faulty. */
+  /** Results of the calls made while two of the three replicas were faulty. */
   readonly beyondTheLimit: {
     readonly calls: number
     readonly wrongAnswers: number
@@ -22,9 +22,9 @@ export interface Report {
     readonly answeredAfterRetry: number
   }
   readonly airports: { readonly compared: number; readonly different: ReadonlyArray<string> }
-  /** Departures that were counted other than once. */
+  /** Airports at which a departure was not counted exactly once. */
   readonly notExactlyOnce: ReadonlyArray<string>
-  /** With `--trace-out`: where the spans are, and the page about three calls. */
+  /** The files written by `--trace-out`. */
   readonly traces?: TraceFiles
 }
 
@@ -50,15 +50,15 @@ export function print(report: Report): string {
         `  ${phase.phase.padEnd(42)}${count(phase.commands).padStart(10)} ${count(Math.round(phase.commands / phase.seconds)).padStart(10)} ${ms(phase.p50Ms).padStart(10)} ${ms(phase.p99Ms).padStart(10)} ${ms(phase.longestGapMs).padStart(13)}`,
     ),
     "",
-    `  votes that dissented           ${entries(report.dissents) || "none"}`,
-    `  longest gap between answers    ${ms(report.longestGapMs)}`,
+    `  dissenting votes               ${entries(report.dissents) || "none"}`,
+    `  longest gap between results    ${ms(report.longestGapMs)}`,
     "",
-    `  with two of three replicas faulty, ${report.beyondTheLimit.calls} calls: ${report.beyondTheLimit.wrongAnswers} wrong answers, ${entries(report.beyondTheLimit.errors) || "no errors"}`,
+    `  with two of three replicas faulty, ${report.beyondTheLimit.calls} calls: ${report.beyondTheLimit.wrongAnswers} wrong results, ${entries(report.beyondTheLimit.errors) || "no errors"}`,
     `    ${report.beyondTheLimit.example}`,
-    `    ${report.beyondTheLimit.answeredAfterRetry} of ${report.beyondTheLimit.calls} were answered by retry() once the killed replica was back`,
+    `    ${report.beyondTheLimit.answeredAfterRetry} of ${report.beyondTheLimit.calls} succeeded with retry() once the killed replica was back`,
     "",
     `  ${report.airports.compared} airports compared with a sequential computation: ${report.airports.different.length === 0 ? "all equal" : `DIFFERENT: ${report.airports.different.join(", ")}`}`,
-    `  departures counted other than exactly once: ${report.notExactlyOnce.length === 0 ? "none" : report.notExactlyOnce.join(", ")}`,
+    `  departures not counted exactly once: ${report.notExactlyOnce.length === 0 ? "none" : report.notExactlyOnce.join(", ")}`,
     ...(report.traces === undefined
       ? []
       : [
@@ -73,7 +73,7 @@ export function print(report: Report): string {
   return lines.join("\n")
 }
 
-/** The value below which this share of the sorted values lies. */
+/** Returns a percentile of sorted values. `share` is between 0 and 1. */
 export function percentile(sorted: ReadonlyArray<number>, share: number): number {
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? 0
 }

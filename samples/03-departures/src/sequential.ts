@@ -1,13 +1,13 @@
 import { isDeepStrictEqual } from "node:util"
 import type { Board, Flight } from "./airport.ts"
 
-/** Every airport's board by plain code over the whole file: no actors, no log, no replicas. */
+/** Computes every airport's expected board with plain code: no actors, log or replicas. */
 export function sequentialBoards(flights: ReadonlyArray<Flight>): ReadonlyMap<string, Board> {
   const byOrigin = Map.groupBy(flights, (flight) => flight.origin)
   return new Map([...byOrigin].map(([origin, departing]) => [origin, boardOf(departing)]))
 }
 
-/** The same board, in whatever order its destinations were first served. */
+/** Returns whether two boards are equal, ignoring the order of their destinations. */
 export function sameBoard(a: Board, b: Board): boolean {
   return isDeepStrictEqual(sorted(a), sorted(b))
 }

@@ -1,11 +1,11 @@
 import { ReplicaProcess } from "lockstep/replica"
 import { fileURLToPath } from "node:url"
 
-/** The three replicas of the departures service, each the program of services/replica in a process of its own. */
+/** The three replica processes of the departures service. */
 export interface Service extends AsyncDisposable {
   readonly r0: ReplicaProcess
   readonly r1: ReplicaProcess
-  /** Runs a build with a bug, which shows in some periods. */
+  /** Runs the buggy class from faulty-actors.ts. */
   readonly r2: ReplicaProcess
 }
 
@@ -18,7 +18,7 @@ export async function startService(servers: string, faultyPeriods: string): Prom
         replica: name,
         createReplicas: "r0,r1,r2",
         module: fileURLToPath(new URL(module, import.meta.url)),
-        // as in production; the default elsewhere is to run every command twice and compare
+        // As in production. Outside production, the default runs every command twice and compares.
         determinism: "guarded",
       },
       { FAULTY_PERIODS: faultyPeriods },

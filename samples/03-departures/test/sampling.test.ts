@@ -3,21 +3,21 @@ import { type ReadableSpan, SamplingDecision } from "@opentelemetry/sdk-trace"
 import { describe, expect, it } from "vitest"
 import { PATIENCE, Sampling } from "../src/tracing/sampling.ts"
 
-/** Of a trace that 2 % leave out, whatever the run. */
+/** A trace ID that the 2 % ratio never samples. */
 const LEFT_OUT = "f".repeat(8).padEnd(32, "0")
 const isSampled = (sampling: Sampling): boolean =>
   sampling.shouldSample(ROOT_CONTEXT, LEFT_OUT).decision === SamplingDecision.RECORD_AND_SAMPLED
 const ended = (attributes: Readonly<Record<string, number>>): ReadableSpan =>
-  ({ attributes }) as unknown as ReadableSpan // all that is read of it
+  ({ attributes }) as unknown as ReadableSpan // the sampler reads only the attributes
 
 describe("sampling", () => {
-  it("keeps to its ratio while nothing is looked for", () => {
+  it("keeps to its ratio while no example is sought", () => {
     const sampling = new Sampling()
     expect(Array.from({ length: 2 * PATIENCE }, () => isSampled(sampling))).not.toContain(true)
     expect(sampling).toMatchObject({ calls: 2 * PATIENCE, sampled: 0, raisedFor: new Set() })
   })
 
-  it("samples every call when what is looked for has not come, and only until it comes", () => {
+  it("samples every call once a sought example is overdue, until it appears", () => {
     const sampling = new Sampling()
     sampling.seek("dissent")
     expect(Array.from({ length: PATIENCE }, () => isSampled(sampling))).not.toContain(true)

@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from "node:timers/promises"
 import { DatabaseSync } from "node:sqlite"
 
-/** What the carrier has written down. */
+/** A shipment in the carrier's database. */
 export interface Booking {
   readonly id: string
-  /** How often it was asked for. */
+  /** Number of booking requests with this ID. */
   readonly asked: number
 }
 
-/** The outside world: a carrier that books shipments, in a database of its own. */
+/** The external system: a carrier that books shipments in its own database. */
 export class Carrier implements Disposable {
   readonly #database: DatabaseSync
 
@@ -21,9 +21,9 @@ export class Carrier implements Disposable {
     `)
   }
 
-  /** Whoever asks again under the same id gets the same shipment. */
+  /** Books a shipment. Idempotent: repeating an ID books nothing new. */
   async book(id: string): Promise<void> {
-    await sleep(1) // the way there
+    await sleep(1) // simulated network latency
     this.#database
       .prepare("INSERT INTO booking VALUES (?, 1) ON CONFLICT (id) DO UPDATE SET asked = asked + 1")
       .run(id)
@@ -43,7 +43,7 @@ export class Carrier implements Disposable {
 
 let connected: Carrier | undefined
 
-/** The carrier of this process: `CARRIER` names its file. */
+/** Returns this process's connection to the carrier. `CARRIER` is the path of its database. */
 export function carrier(): Carrier {
   return (connected ??= new Carrier(process.env["CARRIER"] ?? "carrier.sqlite"))
 }

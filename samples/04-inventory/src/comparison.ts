@@ -2,7 +2,10 @@ import type { Booking } from "./carrier.ts"
 import type { Term } from "./group.ts"
 import type { Replication, Reservation } from "./inventory.ts"
 
-/** Three stories: what customers were told, what the group knows afterwards, and what the carrier has booked. */
+/**
+ * Three views of one run: the reservations acknowledged to customers, those that the group holds afterwards,
+ * and the carrier's bookings.
+ */
 export interface Stories {
   readonly replication: Replication
   readonly killed: string
@@ -12,24 +15,27 @@ export interface Stories {
   readonly bookings: ReadonlyArray<Booking>
 }
 
-/** Where they differ. */
+/** The differences between the three views. */
 export interface Comparison {
   readonly acknowledged: number
-  /** Of these, the group knows so many no more, and has reported that it can be so many, at most. */
+  /** Acknowledged reservations that the group has lost. `lossWindow` is the upper bound that it reported. */
   readonly lost: number
   readonly lossWindow: number
-  /** Numbers of reservations that the killed primary acknowledged: what is left is a prefix where no number that is lost is below. */
+  /**
+   * Of the reservations that the killed primary acknowledged, the highest surviving number and the lowest
+   * lost one. The survivors are a prefix if `lastKept` is below `firstLost`.
+   */
   readonly lastKept: number | undefined
   readonly firstLost: number | undefined
   readonly bookings: number
-  /** Bookings that were asked for again, and recognised by their ids. */
+  /** Bookings that were requested more than once and deduplicated by ID. */
   readonly recognised: number
-  /** Ids of bookings without a reservation, by whether a customer was told to have one. */
+  /** IDs of bookings without a reservation, split by whether the reservation was acknowledged. */
   readonly orphans: {
     readonly acknowledged: ReadonlyArray<string>
     readonly unanswered: ReadonlyArray<string>
   }
-  /** Promises that were not kept. */
+  /** The guarantees that were violated. */
   readonly broken: ReadonlyArray<string>
 }
 
@@ -50,8 +56,7 @@ export function compare(stories: Stories): Comparison {
     "synchronous and semi-synchronous groups lose nothing":
       stories.replication === "asynchronous" || lost === 0,
     "no more is lost than was reported": lost <= lossWindow,
-    "what is left of the killed primary's reservations is a prefix of them":
-      (lastKept ?? 0) < (firstLost ?? Infinity),
+    "the killed primary's surviving reservations are a prefix": (lastKept ?? 0) < (firstLost ?? Infinity),
     "nothing is reserved twice": known.size === reserved.length,
     "reservations have the numbers 1, 2, 3, …": reserved.every(({ number }, i) => number === i + 1),
     "every reservation has a booking": reserved.every(({ id }) => booked.has(id)),

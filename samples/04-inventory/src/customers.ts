@@ -2,16 +2,16 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { type Client, LockstepError, OutcomeUnknown } from "lockstep"
 import { inventoryOf, type Replication, type Reservation } from "./inventory.ts"
 
-/** A reservation that a customer was told to have. */
+/** An acknowledged reservation, and when the customer received it. */
 export interface Answer {
   readonly reservation: Reservation
   readonly atMs: number
 }
 
-/** Customers who reserve all the time, one piece after the other. */
+/** Eight customers, each of whom makes one reservation after another. */
 export class Customers {
   readonly answers: Array<Answer> = []
-  /** How often the outcome of a reservation was unknown: somebody asked again, or gave up. */
+  /** Number of unknown outcomes that a customer retried. `gaveUp` counts the others. */
   askedAgain = 0
   gaveUp = 0
   readonly #item
@@ -22,17 +22,17 @@ export class Customers {
   constructor(client: Client, replication: Replication) {
     this.#client = client
     this.#item = client.actor(inventoryOf(replication), "lamp")
-    // every fourth never asks again
+    // Every fourth customer never retries an unknown outcome.
     this.#open = Array.from({ length: 8 }, (_, i) => this.#shop({ isPatient: i % 4 !== 0 }))
   }
 
-  /** Resolves when all have their last answer. */
+  /** Stops reserving, and resolves once all open calls have finished. */
   async leave(): Promise<void> {
     this.#isClosing = true
     await Promise.all(this.#open)
   }
 
-  /** What the group says is reserved. */
+  /** Queries the reservations that the group holds. */
   reserved(): Promise<ReadonlyArray<Reservation>> {
     return this.#item.reserved()
   }
@@ -52,10 +52,10 @@ export class Customers {
       } catch (error) {
         if (!(error instanceof LockstepError)) throw error
         if (error.tookEffect === "no") {
-          await sleep(20) // nothing was executed: there is no primary, or it has too few backups
+          await sleep(20) // not executed: there is no primary, or it has too few backups
         } else if (isPatient && error instanceof OutcomeUnknown) {
           this.askedAgain++
-          attempt = () => this.#client.retry(error) as Promise<Reservation> // that is what it answers
+          attempt = () => this.#client.retry(error) as Promise<Reservation> // the result of reserve()
         } else {
           this.gaveUp++
           return undefined

@@ -9,20 +9,20 @@ import type { Replication } from "./inventory.ts"
 
 const NAMES = ["r0", "r1", "r2"]
 
-/** What replicas report when there is another primary. */
+/** One primary's term, as logged by the replicas. */
 export interface Term {
-  /** Counts primaries, from 1. */
+  /** The term's number, starting at 1. */
   readonly epoch: number
   readonly primary: string
-  /** The last position that it held when it was elected. */
+  /** The last position that the primary held when it was elected. */
   readonly position: number
-  /** How many acknowledged positions may have been lost with the primary before, at most. */
+  /** Upper bound on the acknowledged positions that were lost with the previous primary. */
   readonly lossWindow: number
 }
 
-/** Three replicas, each the program of services/replica in a process, with a folder and a line to the server of its own. */
+/** Three replica processes, each with its own data folder and its own relay to the nats-server. */
 export class Group implements AsyncDisposable {
-  /** Where the carrier keeps its bookings. */
+  /** Path of the carrier's database. */
   readonly carrierFile: string
   readonly #replicas = new Map<string, ReplicaProcess>()
   readonly #relays = new Map<string, TcpRelay>()
@@ -59,7 +59,7 @@ export class Group implements AsyncDisposable {
     return group
   }
 
-  /** Resolves with the primary's name, once there is one and so many replicas are in sync, itself included. */
+  /** Waits for a primary with at least `inSync` replicas in sync, including itself, and returns its name. */
   async primary({ inSync }: { readonly inSync: number }): Promise<string> {
     for (const untilMs = performance.now() + 20_000; performance.now() < untilMs; await sleep(20))
       for (const [name, replica] of this.#replicas) {
@@ -68,10 +68,13 @@ export class Group implements AsyncDisposable {
         const { leased = false, primary, inSync: members = [] } = partition?.term ?? {}
         if (leased && primary === name && members.length >= inSync) return name
       }
-    throw new Error(`there is no primary with ${inSync} replicas in sync`)
+    throw new Error(`No primary with ${inSync} replicas in sync appeared within 20 s.`)
   }
 
-  /** The lines of the others are cut, and a moment later the primary is killed: what it does in between, nobody else hears of. */
+  /**
+   * Cuts off the backups, kills the primary `aheadMs` later, then reconnects the backups. The primary's
+   * writes in that interval reach no backup.
+   */
   async strike(primary: string, { aheadMs }: { readonly aheadMs: number }): Promise<void> {
     const others = [...this.#relays].filter(([name]) => name !== primary).map(([, relay]) => relay)
     for (const relay of others) relay.cut()
@@ -80,7 +83,7 @@ export class Group implements AsyncDisposable {
     for (const relay of others) relay.restore()
   }
 
-  /** All primaries that there were, as the replicas have logged it. */
+  /** Returns all terms that the replicas have logged, oldest first. */
   terms(): ReadonlyArray<Term> {
     const lines = [...this.#replicas.values()].flatMap(({ log }) => log)
     const terms = lines

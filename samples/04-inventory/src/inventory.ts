@@ -1,21 +1,23 @@
 import { type ActorContext, ActorError, Command, primaryBackup, Query, Replicated } from "lockstep"
 import { carrier } from "./carrier.ts"
 
-/** When a reservation is answered, and so what may be lost with the primary. */
+/** The settings that decide when a write is acknowledged, and therefore what a failover can lose. */
 export const REPLICATIONS = ["synchronous", "semi-synchronous", "asynchronous"] as const
 export type Replication = (typeof REPLICATIONS)[number]
 
 export interface Reservation {
-  /** The carrier's booking has the same. */
+  /** Also the ID of the carrier's booking. */
   readonly id: string
-  /** Counts the reservations of an item, from 1. */
+  /** Sequence number within the item, starting at 1. */
   readonly number: number
-  /** The replica that made it, by its own clock. */
+  /** The replica that made the reservation. `atMs` comes from its clock. */
   readonly by: string
   readonly atMs: number
 }
 
-/** The stock of one item. For each reservation a shipment is booked with a carrier, which knows nothing of replicas. */
+/**
+ * Returns the actor class for one item's stock. Each reservation books a shipment with an external carrier.
+ */
 export function inventoryOf(replication: Replication) {
   @Replicated({
     name: "inventory/Item",
@@ -28,14 +30,15 @@ export function inventoryOf(replication: Replication) {
     reservations: Array<Reservation> = []
 
     /**
-     * Waits for another service, and reads a clock: only the primary executes it, and backups are given what came of it. While it waits, no
-     * other command runs on this item.
+     * Reserves one unit. It may await another service and read the clock, because only the primary executes
+     * it and backups receive the resulting state. No other command runs on this item while it waits.
      */
     @Command()
     async reserve(context: ActorContext): Promise<Reservation> {
       if (this.inStock === 0) throw new ActorError("SoldOut")
       const { id } = context
-      // If the primary dies right after this line, there is a booking and no reservation. A retry has the same id, so nothing is booked twice.
+      // If the primary dies right after this line, there is a booking but no reservation. A retry has the
+      // same ID, so nothing is booked twice.
       await carrier().book(id)
       this.inStock -= 1
       const by = process.env["LOCKSTEP_REPLICA"] ?? "nobody"

@@ -4,8 +4,9 @@ import { print } from "./report.ts"
 import { type Trial, tryOut } from "./trial.ts"
 
 /**
- * An inventory with one primary and two backups, once in each setting of the mode. Customers reserve all the time, the backups' lines are cut, and
- * the primary is killed. Afterwards there are three stories to compare: what customers were told, what the group knows, and what the carrier booked.
+ * Runs an inventory with one primary and two backups, once per replication setting. While customers keep
+ * reserving, the backups are cut off and the primary is killed. The program then compares the acknowledged
+ * reservations, the group's state and the carrier's bookings.
  */
 await using server = await startServer()
 const trials: Array<Trial> = []

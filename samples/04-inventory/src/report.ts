@@ -1,6 +1,6 @@
 import type { Trial } from "./trial.ts"
 
-/** For people: a table, and what it means. */
+/** Formats the results as a table, followed by an explanation of each run. */
 export function print(trials: ReadonlyArray<Trial>): string {
   const lines = [
     "",
@@ -9,7 +9,7 @@ export function print(trials: ReadonlyArray<Trial>): string {
     ...trials.map(row),
     "",
     ...trials.flatMap((trial) => [...story(trial), ""]),
-    trials.every(({ broken }) => broken.length === 0) ? "  OK: every promise was kept" : "  FAILED",
+    trials.every(({ broken }) => broken.length === 0) ? "  OK: every guarantee held" : "  FAILED",
     "",
   ]
   return lines.join("\n")
@@ -33,22 +33,22 @@ function story(trial: Trial): ReadonlyArray<string> {
   const { epoch, primary, position } = failover
   const [example] = orphansOf(trial)
   return [
-    `  ${replication}: ${killed} was killed; ${primary} took over in epoch ${epoch}, and went on from position ${count(position)}.`,
+    `  ${replication}: ${killed} was killed; ${primary} took over in term ${epoch} at position ${count(position)}.`,
     `    ${verdict(trial)}`,
-    `    Unknown outcomes: ${count(askedAgain)} asked for again (the carrier knew ${count(recognised)} of them by id), ${count(gaveUp)} given up.`,
+    `    Unknown outcomes: ${count(askedAgain)} retried (the carrier deduplicated ${count(recognised)} by ID), ${count(gaveUp)} abandoned.`,
     example === undefined
-      ? "    The carrier has booked nothing that is not reserved."
-      : `    The carrier is ahead by bookings such as ${example}: ${count(orphans.acknowledged.length)} of reservations that were lost, ${count(orphans.unanswered.length)} that nobody was told of.`,
+      ? "    Every booking has a reservation."
+      : `    Bookings without a reservation: ${count(orphans.acknowledged.length)} acknowledged but lost, ${count(orphans.unanswered.length)} never acknowledged. Example: ${example}`,
     ...broken.map((promise) => `    BROKEN: ${promise}`),
   ]
 }
 
 function verdict({ replication, acknowledged, lost, lossWindow, firstLost = 0 }: Trial): string {
   if (replication !== "asynchronous")
-    return `Nothing may be lost: ${count(acknowledged - lost)} of ${count(acknowledged)} acknowledged reservations are there.`
+    return `No loss is allowed: ${count(acknowledged - lost)} of ${count(acknowledged)} acknowledged reservations survived.`
   return lost === 0
-    ? `It reported that ${count(lossWindow)} may be lost, at most. In this run nothing was, which is luck.`
-    : `It reported that ${count(lossWindow)} may be lost, at most. Lost are the last ${count(lost)} that the killed primary acknowledged, from number ${count(firstLost)} on.`
+    ? `It reported a loss of at most ${count(lossWindow)}. By chance, this run lost nothing.`
+    : `It reported a loss of at most ${count(lossWindow)}. The killed primary's last ${count(lost)} acknowledged reservations were lost, starting at number ${count(firstLost)}.`
 }
 
 function orphansOf({ orphans }: Trial): ReadonlyArray<string> {

@@ -6,26 +6,28 @@ import { Customers } from "./customers.ts"
 import { Group, type Term } from "./group.ts"
 import type { Replication } from "./inventory.ts"
 
-/** What came of it that the primary was killed, in one setting. */
+/** The result of killing the primary under one replication setting. */
 export interface Trial extends Comparison {
   readonly replication: Replication
   readonly killed: string
-  /** What the replicas reported of the failover. */
+  /** The term that followed the failover. */
   readonly failover: Term
-  /** From the kill to the first reservation that the next primary made. */
+  /** Time from the kill until the new primary's first acknowledged reservation. */
   readonly failoverGapMs: number
-  /** Reservations whose outcome was unknown to the customer, who asked again, or gave up. */
+  /** Number of unknown outcomes that a customer retried. `gaveUp` counts the others. */
   readonly askedAgain: number
   readonly gaveUp: number
 }
 
-/** Less than a backup may be silent until it is out of sync, 500 ms: one that is cannot become the primary. */
+/**
+ * How long the backups are cut off. After 500 ms they would be out of sync and could not become the primary.
+ */
 const AHEAD_MS = 200
 const LOAD_MS = 1000
 
 export async function tryOut(server: string, replication: Replication): Promise<Trial> {
   await using group = await Group.start(server, replication)
-  // Each command in a batch of its own: positions, of which failovers report how many may be lost, are batches.
+  // One command per batch, so that the loss window, which counts batches, also counts reservations.
   const limits = { batchCommandsMax: 1 }
   await using client = await connect({ servers: server, group: replication, limits })
   const customers = new Customers(client, replication)
@@ -44,7 +46,8 @@ export async function tryOut(server: string, replication: Replication): Promise<
   const terms = group.terms()
   const failover = terms.at(-1)
   const served = answers.find(({ reservation }) => reservation.by === failover?.primary)
-  if (failover === undefined || served === undefined) throw new Error("nobody was served after the failover")
+  if (failover === undefined || served === undefined)
+    throw new Error("No reservation succeeded after the failover.")
   return {
     replication,
     killed,

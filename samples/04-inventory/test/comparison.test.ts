@@ -3,7 +3,7 @@ import { Carrier } from "../src/carrier.ts"
 import { compare, type Stories } from "../src/comparison.ts"
 import type { Reservation } from "../src/inventory.ts"
 
-/** r0 made 1 to 4, was killed, and r1 goes on. All of it is booked. */
+/** A run in which r0 made and booked reservations 1 to 4, was killed, and r1 took over. */
 function stories(changes: Partial<Stories>): Stories {
   const acknowledged = [1, 2, 3, 4].map((number) => reservation(`a${number}`, number, "r0"))
   return {
@@ -24,7 +24,7 @@ function reservation(id: string, number: number, by: string): Reservation {
 describe("comparison", () => {
   const { acknowledged } = stories({})
 
-  it("counts what is lost and what is booked all the same, and finds nothing broken within the window", () => {
+  it("counts lost reservations and orphaned bookings, and accepts a loss within the window", () => {
     const found = compare(stories({ reserved: acknowledged.slice(0, 2) }))
     expect(found).toMatchObject({ acknowledged: 4, lost: 2, lastKept: 2, firstLost: 3, broken: [] })
     expect(found.orphans).toEqual({ acknowledged: ["a3", "a4"], unanswered: [] })
@@ -40,7 +40,7 @@ describe("comparison", () => {
       changes: { reserved: acknowledged.slice(0, 1) },
     },
     {
-      promise: "what is left of the killed primary's reservations is a prefix of them",
+      promise: "the killed primary's surviving reservations are a prefix",
       changes: { reserved: [...acknowledged.slice(0, 2), reservation("a4", 3, "r0")] },
     },
     {
@@ -55,13 +55,13 @@ describe("comparison", () => {
       promise: "every reservation has a booking",
       changes: { bookings: [] },
     },
-  ])("notices when it is broken that $promise", ({ promise, changes }) => {
+  ])("detects a violation of $promise", ({ promise, changes }) => {
     expect(compare(stories(changes)).broken).toEqual([promise])
   })
 })
 
 describe("carrier", () => {
-  it("books the same id once, however often it is asked", async () => {
+  it("books each ID once, however often it is requested", async () => {
     using carrier = new Carrier(":memory:")
     await carrier.book("a")
     await carrier.book("b")

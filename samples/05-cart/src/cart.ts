@@ -1,9 +1,9 @@
 import { Command, crdt, LWWRegister, multiMaster, ORMap, PNCounter, Query, Replicated } from "lockstep"
 
-/** Pieces of each product. */
+/** Quantity by product. */
 export type Items = Readonly<Record<string, number>>
 
-/** A cart that every site may change at any time, also while it reaches no other. Nothing of what they did is lost. */
+/** A cart that any site can change at any time, even during a partition. No change is lost. */
 @Replicated({ name: "cart/Cart", version: 1, onError: "rollback", mode: multiMaster({ conflicts: crdt() }) })
 export class Cart {
   readonly pieces = new ORMap<string, PNCounter>(() => new PNCounter())
@@ -13,7 +13,7 @@ export class Cart {
     this.pieces.at(product).add(count)
   }
 
-  /** Takes out what is there. What another site adds at the same time stays. */
+  /** Removes the quantity that this site has seen. Concurrent additions at other sites remain. */
   @Command()
   remove(product: string): void {
     this.pieces.remove(product)
@@ -25,7 +25,10 @@ export class Cart {
   }
 }
 
-/** The same cart as one value, for comparison: of two sites that change it at the same time, the later one overwrites the other. */
+/**
+ * The same cart as a single last-write-wins value, for comparison. Of two concurrent changes, the later
+ * overwrites the earlier.
+ */
 @Replicated({
   name: "cart/OverwrittenCart",
   version: 1,

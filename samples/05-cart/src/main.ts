@@ -4,7 +4,7 @@ import { Cart, OverwrittenCart } from "./cart.ts"
 import { type Line, print } from "./report.ts"
 import { SHOPPERS } from "./shoppers.ts"
 
-// Three sites, each with a nats-server and a replica of its own, and somebody who shops there.
+// Three sites, each with its own nats-server, replica and shopper.
 await using sites = await developSites([Cart, OverwrittenCart])
 await using clients = new AsyncDisposableStack()
 const shoppers = await Promise.all(
@@ -15,14 +15,14 @@ const shoppers = await Promise.all(
   }),
 )
 const [first] = shoppers
-if (first === undefined) throw new Error("nobody shops")
+if (first === undefined) throw new Error("SHOPPERS is empty.")
 
 for (const cart of [first.cart, first.overwritten]) {
   await cart.add("tea", 1)
   await cart.add("candle", 4)
 }
 await first.client.converged()
-const before = { what: "Everybody sees", cart: await first.cart.items() }
+const before = { what: "All sites see", cart: await first.cart.items() }
 
 sites.cut()
 const apart: Array<Line> = []
@@ -37,6 +37,6 @@ for (const { shopper, cart, overwritten } of shoppers) {
 
 sites.join()
 for (const { client } of shoppers) await client.converged()
-const joined = { what: "Everybody sees", cart: await first.cart.items() }
-const overwritten = { what: "If the last write won", cart: await first.overwritten.items() }
+const joined = { what: "All sites see", cart: await first.cart.items() }
+const overwritten = { what: "With last-write-wins", cart: await first.overwritten.items() }
 process.stdout.write(print({ before, apart, longestMs, joined, overwritten }))

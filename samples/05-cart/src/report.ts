@@ -1,20 +1,20 @@
 import type { Items } from "./cart.ts"
 
-/** What somebody did, or found, and the cart after that. */
+/** One row of the table: a step, and the cart after it. */
 export interface Line {
   readonly what: string
   readonly cart: Items
 }
 
-/** What became of the cart. */
+/** The cart at each stage of the run. */
 export interface Story {
   readonly before: Line
-  /** While the sites were cut off from each other. */
+  /** Each site's cart during the partition. */
   readonly apart: ReadonlyArray<Line>
-  /** The longest that anybody waited then. */
+  /** The longest time that a shopper waited during the partition. */
   readonly longestMs: number
   readonly joined: Line
-  /** Where each site had overwritten the cart of the others. */
+  /** The last-write-wins cart after the partition. */
   readonly overwritten: Line
 }
 
@@ -29,21 +29,21 @@ export function print({ before, apart, longestMs, joined, overwritten }: Story):
     `  ${" ".repeat(width)}${products.map((product) => `   ${product}`).join("")}`,
     row(before),
     "",
-    `  No site reaches another. The longest that anybody waits is ${Math.ceil(longestMs)} ms.`,
+    `  The sites are partitioned. The longest wait for a shopper is ${Math.ceil(longestMs)} ms.`,
     "",
     ...apart.map(row),
     "",
-    "  The sites are joined.",
+    "  The partition heals.",
     "",
     row(joined),
     row(overwritten),
     "",
-    `  The last write would have ${differences(joined.cart, overwritten.cart).join(", and ")}.`,
+    `  Last-write-wins would have ${differences(joined.cart, overwritten.cart).join(", and ")}.`,
     "",
   ].join("\n")
 }
 
-/** What is wrong with a cart, compared with the right one. */
+/** Describes how the `wrong` cart differs from the `right` one. */
 export function differences(right: Items, wrong: Items): ReadonlyArray<string> {
   const products = [...new Set([...Object.keys(right), ...Object.keys(wrong)])].toSorted()
   return products.flatMap((product) => {

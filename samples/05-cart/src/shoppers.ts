@@ -1,14 +1,14 @@
 import type { ActorClient } from "lockstep"
 import type { Cart } from "./cart.ts"
 
-/** Somebody who shops at one of the sites. */
+/** A person who shops at one of the sites. */
 export interface Shopper {
   readonly site: string
   readonly does: string
   readonly shop: (cart: ActorClient<Cart>) => Promise<void>
 }
 
-/** Each sees the cart as it was before the sites were cut off from each other. */
+/** Each shopper starts from the cart as it was before the partition. */
 export const SHOPPERS: ReadonlyArray<Shopper> = [
   {
     site: "Dublin",
@@ -17,7 +17,7 @@ export const SHOPPERS: ReadonlyArray<Shopper> = [
   },
   {
     site: "Oslo",
-    does: "adds a tea, and takes out the candles",
+    does: "adds a tea and removes the candles",
     shop: async (cart) => {
       await cart.add("tea", 1)
       await cart.remove("candle")

@@ -1,7 +1,7 @@
 import { expect, it } from "vitest"
 import { differences } from "../src/report.ts"
 
-it("says what a cart lacks, and what came back, compared with the right one", () => {
+it("lists the items that a wrong cart lost or brought back", () => {
   expect(differences({ tea: 4, candle: 6 }, { tea: 1, candle: 10 })).toEqual([
     "brought back 4 × candle",
     "lost 3 × tea",

@@ -7,18 +7,18 @@ import { ReplicaProcess } from "lockstep/replica"
 
 export const NAMES = ["r0", "r1", "r2", "r3", "r4"]
 
-/** What a replica says of itself. */
+/** Counters from a replica's status. */
 export interface Counts {
   readonly sessions: number
-  /** Writes that it keeps in mind for owners who missed them. */
+  /** Hints that the replica holds for owners that missed a write. */
   readonly hints: number
-  /** Hints that it has delivered. */
+  /** Hints that the replica has delivered. */
   readonly delivered: number
-  /** Stale copies that its reads, or its comparisons with peers, have mended. */
+  /** Stale copies that the replica has fixed by read repair or anti-entropy. */
   readonly repaired: number
 }
 
-/** One replica in a process, with a folder and a network line of its own. */
+/** One replica process, with its own data folder and its own relay to the nats-server. */
 export class Machine implements AsyncDisposable {
   readonly relay: TcpRelay
   readonly process: ReplicaProcess
@@ -35,7 +35,7 @@ export class Machine implements AsyncDisposable {
     })
   }
 
-  /** Undefined while it is dead. */
+  /** Returns the replica's counters, or undefined while it is down. */
   async counts(): Promise<Counts | undefined> {
     const [status] = this.process.running ? await this.process.status() : []
     if (status?.quorums === undefined) return undefined

@@ -15,7 +15,7 @@ await Promise.all(machines.map((machine) => machine.process.start()))
 await using client = await connect({ servers: server.url, limits: { deadlineMs: 5000 } })
 
 await Promise.all(KEYS.map((key) => client.actor(Session, key).visit("/home")))
-say(`${KEYS.length} visitors open /home. Each session lives on three of five replicas.`)
+say(`${KEYS.length} visitors open /home. Each session is stored on three of five replicas.`)
 await show(machines, ["sessions"], (total) => total("sessions") === 3 * KEYS.length)
 
 const [killed, cutOff] = machines
@@ -23,9 +23,9 @@ await killed?.process.kill()
 cutOff?.relay.cut()
 const failed = (await Promise.all(KEYS.map(openCart))).filter((error) => error !== undefined)
 say(
-  "r0 is killed, and r1 is cut off. Everybody opens /cart.",
-  `${KEYS.length - failed.length} are answered. ${failed.length} sessions live on both, and have no quorum.`,
-  `Asking one replica (r = 1) finds ${await pages({ r: 1 })}.`,
+  "r0 is killed, and r1 is cut off. Every visitor opens /cart.",
+  `${KEYS.length - failed.length} calls succeed. ${failed.length} sessions are stored on both r0 and r1, and have no quorum.`,
+  `Reading one replica (r = 1) finds ${await pages({ r: 1 })}.`,
 )
 await show(machines, ["hints"], (total) => total("hints") > 0)
 
@@ -34,9 +34,9 @@ await killed?.process.start()
 await Promise.all(failed.map((error) => client.retry(error)))
 say(`Both are back, and the ${failed.length} calls are retried.`)
 await show(machines, ["hints", "delivered", "repaired"], (total) => total("hints") === 0)
-say(`Asking all three (r = 3) finds ${await pages({ r: 3 })}.`)
+say(`Reading all three (r = 3) finds ${await pages({ r: 3 })}.`)
 
-/** Yields the error, where too few replicas answer. */
+/** Visits /cart. Returns the error if too few replicas reply. */
 async function openCart(key: string): Promise<NoQuorum | OutcomeUnknown | undefined> {
   try {
     await client.actor(Session, key).visit("/cart")
@@ -47,7 +47,7 @@ async function openCart(key: string): Promise<NoQuorum | OutcomeUnknown | undefi
   }
 }
 
-/** How many visitors are at each page, as so many replicas of each session say. */
+/** Reads every session from `r` replicas, and describes how many visitors are at each page. */
 async function pages(quorum: { readonly r: number }): Promise<string> {
   const found = await Promise.all(KEYS.map((key) => client.actor(Session, key, quorum).lastPage()))
   return [...Map.groupBy(found.toSorted(), (page) => page)]

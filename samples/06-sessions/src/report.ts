@@ -13,7 +13,7 @@ export function say(...lines: ReadonlyArray<string>): void {
   process.stdout.write(`\n${lines.map((line) => `  ${line}\n`).join("")}`)
 }
 
-/** Prints these counts of each replica, once their sums are as awaited. */
+/** Waits until the totals satisfy `isAwaited`, then prints the `shown` counters of each replica. */
 export async function show(
   machines: ReadonlyArray<Machine>,
   shown: ReadonlyArray<keyof Counts>,
@@ -25,7 +25,7 @@ export async function show(
     const cellsOf = (name: keyof Counts) => all.map((counts) => counts?.[name] ?? "·")
     return say(row("", NAMES), ...shown.map((name) => row(LABELS[name], cellsOf(name))))
   }
-  throw new Error("the replicas have not settled within a minute")
+  throw new Error("The replicas did not settle within a minute.")
 }
 
 function row(label: string, cells: ReadonlyArray<string | number>): string {

@@ -1,6 +1,9 @@
 import { Command, lastWriteWins, leaderless, Query, Replicated } from "lockstep"
 
-/** Each session lives on three replicas. Two have a write before it is answered, and a query asks two: so it meets one that has it. */
+/**
+ * A session is stored on three replicas. A write waits for two and a query reads two, so every query reaches
+ * a replica that has the write.
+ */
 @Replicated({
   name: "sessions/Session",
   version: 1,
@@ -21,5 +24,5 @@ export class Session {
   }
 }
 
-/** What replicas host. */
+/** The classes that a replica hosts. */
 export const actors = [Session]

@@ -10,7 +10,7 @@ import { describe, expect, it, onTestFinished, vi } from "vitest"
 const HOOKS = new URL("../../../../infra/scripts/ts-hooks.mjs", import.meta.url).href
 const PROGRAM = new URL("program.ts", import.meta.url).pathname
 
-/** A program with a server of its own, and where that listens. */
+/** Spawns program.ts, and returns the process, its output lines and its server's port. */
 async function start(...args: ReadonlyArray<string>) {
   const sources = ["--conditions=@lockstep/source", "--import", HOOKS]
   const child = spawn(process.execPath, [...sources, PROGRAM, ...args], {
@@ -36,7 +36,7 @@ async function listens(port: number): Promise<boolean> {
 }
 
 describe("a program that started a server", { timeout: 30_000 }, () => {
-  it.each(["SIGTERM", "SIGINT", "SIGHUP"] as const)("ends at %s, and so does the server", async (signal) => {
+  it.each(["SIGTERM", "SIGINT", "SIGHUP"] as const)("exits on %s and stops the server", async (signal) => {
     const { child, port } = await start()
     expect(await listens(port)).toBe(true)
     child.kill(signal)
@@ -44,14 +44,14 @@ describe("a program that started a server", { timeout: 30_000 }, () => {
     await expect.poll(() => listens(port)).toBe(false)
   })
 
-  it("takes the server with it where nobody asks it: at SIGKILL", async () => {
+  it("stops the server even when killed with SIGKILL", async () => {
     const { child, port } = await start()
     child.kill("SIGKILL")
     await once(child, "exit")
     await expect.poll(() => listens(port), { timeout: 10_000 }).toBe(false)
   })
 
-  it("goes on where a thread of it had the server, and is terminated: the server and its store are gone", async () => {
+  it("keeps running when the worker thread that owns the server is terminated; the server and its store are removed", async () => {
     const folder = mkdtempSync(join(tmpdir(), "lockstep-thread-"))
     vi.stubEnv("TMPDIR", folder)
     const { child, lines, port } = await start("in-a-thread")
@@ -65,7 +65,7 @@ describe("a program that started a server", { timeout: 30_000 }, () => {
     rmSync(folder, { recursive: true })
   })
 
-  it("ends in its own way where it handles the signal: until then the server is there", async () => {
+  it("keeps the server running until it exits, if it handles the signal itself", async () => {
     const { child, lines, port } = await start("handles")
     child.kill("SIGTERM")
     await expect.poll(() => lines).toContain("draining")

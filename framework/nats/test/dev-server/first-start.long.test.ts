@@ -10,7 +10,9 @@ const ENTRY = new URL("../../src/index.ts", import.meta.url).pathname
 const CAN_FETCH =
   existsSync("/usr/share/keyrings/debian-archive-keyring.gpg") && !existsSync("/usr/sbin/nats-server")
 
-/** Two servers at once, and the longest time for which the process could do nothing else. */
+/**
+ * Starts two servers concurrently, and reports the longest event loop stall as a fraction of the total time.
+ */
 const PROGRAM = `
   import { startServer } from "./lockstep.mjs"
   const startedMs = performance.now()
@@ -27,8 +29,8 @@ const PROGRAM = `
 `
 
 it.skipIf(
-  !CAN_FETCH, // other systems have no key for the archive, or the package already
-)("a program in a folder of its own gets a nats-server from Debian, once", async () => {
+  !CAN_FETCH, // needs Debian's archive key, and no nats-server package installed
+)("a program outside the repository installs nats-server from Debian once", async () => {
   const folder = mkdtempSync(join(tmpdir(), "lockstep-first-"))
   try {
     const bundle = await rolldown({

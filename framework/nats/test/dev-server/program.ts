@@ -1,8 +1,9 @@
 import { isMainThread, Worker } from "node:worker_threads"
 import { startServer } from "../../src/dev-server/server.ts"
 
-// A program with a server of its own, which a test ends. It says where that is, and handles SIGTERM itself if it is told to, by ending later. Or a thread
-// of it has the server, and is terminated, while the program goes on.
+// Test program that starts a server and prints its URL. With "handles", it handles SIGTERM itself and exits
+// after a delay. With "in-a-thread", a worker thread owns the server, and SIGUSR2 terminates only that
+// thread.
 if (isMainThread && process.argv[2] === "in-a-thread") {
   const thread = new Worker(new URL(import.meta.url))
   setInterval(() => undefined, 1000)

@@ -23,7 +23,7 @@ const folder = mkdtempSync(join(tmpdir(), "lockstep-binary-"))
 const platform = `${process.platform}-${process.arch === "x64" ? "amd64" : process.arch}`
 const name = `nats-server-v2.15.1-${platform}`
 
-// a mirror of the releases, whose one archive has a program that only says its version
+// The release archive for the mock mirror. Its nats-server only prints a version.
 const program = "#!/bin/sh\necho nats-server: v2.15.1\n"
 mkdirSync(join(folder, name))
 writeFileSync(join(folder, name, "nats-server"), program, { mode: 0o755 })
@@ -31,7 +31,7 @@ execFileSync("tar", ["-czf", "archive.tar.gz", name], { cwd: folder })
 const archive = readFileSync(join(folder, "archive.tar.gz"))
 const sha256 = createHash("sha256").update(archive).digest("hex")
 
-// a machine that can unpack it, and has neither apt-get nor go
+// A PATH that has tar, but neither apt-get nor go.
 const tools = join(folder, "tools")
 mkdirSync(tools)
 symlinkSync(
@@ -52,7 +52,7 @@ const said = vi.spyOn(process.stderr, "write")
 beforeAll(async () => {
   mirror.listen(0, "127.0.0.1")
   await once(mirror, "listening")
-  url = `http://127.0.0.1:${(mirror.address() as AddressInfo).port}` // it listens on a port
+  url = `http://127.0.0.1:${(mirror.address() as AddressInfo).port}` // a TCP listener
 })
 afterAll(() => {
   mirror.close()
@@ -75,8 +75,8 @@ const why = async (): Promise<string> => {
   return obtained._tag === "Missing" ? obtained.detail : "found"
 }
 
-describe("a nats-server that is nowhere on the machine", () => {
-  it("is fetched from a mirror of the releases once, however many ask, and found in the cache from then on", async () => {
+describe("when nats-server is not installed", () => {
+  it("concurrent calls download it from the release mirror once, and later calls use the cache", async () => {
     const all = await Promise.all([1, 2, 3].map(() => obtainServerBinary({ cache, sha256 })))
     expect(all).toEqual(all.map(() => ({ _tag: "Found", file: file() })))
     expect(await obtainServerBinary({ cache })).toEqual({ _tag: "Found", file: file() })
@@ -86,7 +86,7 @@ describe("a nats-server that is nowhere on the machine", () => {
     expect(said.mock.calls.join("")).toMatch(/trying official release.*\n.*2\.15\.1 from official release in/)
   })
 
-  it("is fetched from where the mirror sends", async () => {
+  it("the download follows redirects", async () => {
     answer = (request, response) =>
       request.url === "/elsewhere"
         ? response.end(archive)
@@ -94,28 +94,28 @@ describe("a nats-server that is nowhere on the machine", () => {
     expect(await obtainServerBinary({ cache, sha256 })).toEqual({ _tag: "Found", file: file() })
   })
 
-  it("is put in place whole by two processes at once", async () => {
-    const code = `import { obtainServer } from ${JSON.stringify(MODULE)}
-      console.log((await obtainServer(${JSON.stringify({ cache, sha256 })})).file)`
+  it("two concurrent processes install it atomically", async () => {
+    const code = `import { obtainServerBinary } from ${JSON.stringify(MODULE)}
+      console.log((await obtainServerBinary(${JSON.stringify({ cache, sha256 })})).file)`
     const start = () => promisify(execFile)(process.execPath, ["--input-type=module", "-e", code])
     const both = await Promise.all([start(), start()])
     expect(both.map(({ stdout }) => stdout)).toEqual([`${file()}\n`, `${file()}\n`])
     expect(readdirSync(join(cache, "nats-server"))).toEqual(["nats-server"])
   })
 
-  it("is not taken from an archive with another checksum than the release has", async () => {
+  it("an archive with the wrong checksum is rejected", async () => {
     const obtained = await obtainServerBinary({ cache })
     expect(obtained).toMatchObject({
       _tag: "Missing",
-      detail: expect.stringContaining(`SHA-256 is ${sha256}, not `),
+      detail: expect.stringMatching(`checksum mismatch .*: expected SHA-256 \\w{64}, got ${sha256}`),
     })
     expect(readdirSync(join(cache, "nats-server"))).toEqual([])
   })
 
-  it("is not taken from an archive that was cut, with its length said or not", async () => {
+  it("a truncated archive is rejected, with or without Content-Length", async () => {
     const half = archive.subarray(0, archive.length / 2)
     answer = (_, response) => response.end(half)
-    expect(await why()).toMatch(/is not used: its SHA-256/)
+    expect(await why()).toMatch(/checksum mismatch/)
     answer = (_, response) => {
       response.writeHead(200, { "content-length": archive.length })
       response.write(half, () => response.destroy())
@@ -124,9 +124,9 @@ describe("a nats-server that is nowhere on the machine", () => {
     expect(readdirSync(join(cache, "nats-server"))).toEqual([])
   })
 
-  it("is missing where no way leads to one: the error names what was tried, and what helps", async () => {
+  it("the error lists the sources tried and the remedies if every source fails", async () => {
     answer = (_, response) => response.writeHead(404).end()
-    expect(await why()).toMatch(/official release: http.*: the answer is 404/)
+    expect(await why()).toMatch(/official release: http.*: HTTP status 404/)
     vi.stubEnv("LOCKSTEP_NATS_RELEASES", "off")
     expect(await why()).toBe(`no nats-server 2.15.1 or newer. Tried:
   - PATH: has no nats-server
@@ -141,23 +141,25 @@ Any one of these gives it; then run this again:
   - Go 1.26 or newer on PATH, with access to its module proxy`)
   })
 
-  it("is missing where the cache cannot be written: the error says how to name another", async () => {
+  it("the error suggests LOCKSTEP_CACHE_DIR if the cache is not writable", async () => {
     writeFileSync(join(cache, "nats-server"), "a file")
-    expect(await why()).toMatch(/no place for one: EEXIST.*\nLOCKSTEP_CACHE_DIR names another folder/)
+    expect(await why()).toMatch(/not writable: EEXIST.*\nSet LOCKSTEP_CACHE_DIR to a writable directory/)
   })
 })
 
-describe("a nats-server that is there", () => {
-  it("is the one of NATS_SERVER, or none: it is never passed over", async () => {
+describe("when nats-server is installed", () => {
+  it("NATS_SERVER is used if set, with no fallback if it is invalid", async () => {
     const own = join(folder, name, "nats-server")
     vi.stubEnv("NATS_SERVER", own)
     expect(await obtainServerBinary({ cache })).toEqual({ _tag: "Found", file: own })
     vi.stubEnv("NATS_SERVER", "/bin/sh")
-    expect(await why()).toMatch(/^NATS_SERVER is set to \/bin\/sh, but it does not run, or is no nats-server/)
+    expect(await why()).toMatch(
+      /^NATS_SERVER is set to \/bin\/sh, but it cannot be run or is not nats-server/,
+    )
     expect(asked).toEqual([])
   })
 
-  it("is replaced in the cache where it is too old, by a newer one on PATH if there is one", async () => {
+  it("an outdated cached binary is replaced by a newer one from PATH", async () => {
     const old = program.replace("2.15.1", "2.9.9")
     mkdirSync(join(cache, "nats-server"))
     writeFileSync(file(), old, { mode: 0o755 })
@@ -169,7 +171,7 @@ describe("a nats-server that is there", () => {
 })
 
 describe("the user's cache", () => {
-  it("is where the system has such folders, unless LOCKSTEP_CACHE_DIR names another", () => {
+  it("is the platform's cache directory, unless LOCKSTEP_CACHE_DIR is set", () => {
     vi.stubEnv("HOME", "/somebody")
     vi.stubEnv("LOCKSTEP_CACHE_DIR", "")
     vi.stubEnv("XDG_CACHE_HOME", "")

@@ -17,11 +17,11 @@ import { DEVELOPMENT_CONFIG } from "../../src/dev-server/development.ts"
 const infra = new URL("../../../../infra/nats/", import.meta.url)
 
 describe("the development server", () => {
-  it("runs the configuration that infra/nats shows", () => {
+  it("uses the same configuration as infra/nats/development.conf", () => {
     expect(DEVELOPMENT_CONFIG).toBe(readFileSync(new URL("development.conf", infra), "utf8"))
   })
 
-  it("keeps its port and its store over a kill and a restart", async () => {
+  it("keeps its port and its store across a kill and a restart", async () => {
     await using server = await startServer()
     const { url, pid } = server
     await server.kill("SIGKILL")
@@ -32,7 +32,7 @@ describe("the development server", () => {
     expect(connection.nats.info?.jetstream).toBe(true)
   })
 
-  it("holds a log that may grow larger than this disk", async () => {
+  it("accepts a stream whose size limit is all the free disk space", async () => {
     await using server = await startServer()
     await using connection = await openConnection({ servers: server.url, name: "test" })
     const { bavail, bsize } = statfsSync(tmpdir())
@@ -41,7 +41,7 @@ describe("the development server", () => {
     expect((await manager.streams.add(stream)).state.messages).toBe(0)
   })
 
-  it("names the ways to get a nats-server when NATS_SERVER points at something else", async () => {
+  it("explains how to install nats-server if NATS_SERVER points to another program", async () => {
     onTestFinished(() => void vi.unstubAllEnvs())
     vi.stubEnv("NATS_SERVER", "/bin/true")
     expect(() => findServerBinary()).toThrow(NatsServerMissing)
@@ -51,20 +51,20 @@ describe("the development server", () => {
 })
 
 describe("a connection", () => {
-  it("says at once that nobody listens, and where", async () => {
+  it("fails immediately, naming the address, if no server listens there", async () => {
     const refused = openConnection({ servers: "nats://127.0.0.1:1", name: "test" })
     await expect(refused).rejects.toThrow(LogUnavailable)
     await expect(refused).rejects.toThrow(/127\.0\.0\.1:1.*nothing was sent/)
   })
 
-  it("says that no server was named", async () => {
+  it("fails if no server is given", async () => {
     await expect(openConnection({ servers: [], name: "test" })).rejects.toThrow(
       /no address.*no server was named/,
     )
     await expect(openConnection({ servers: "", name: "test" })).rejects.toThrow(LogUnavailable)
   })
 
-  it("is congested no longer than what was published is here, also where nothing more is published", async () => {
+  it("stops being congested once its buffer drains, even without further publishes", async () => {
     await using server = await startServer()
     await using connection = await openConnection({ servers: server.url, name: "test" })
     const half = Buffer.alloc(512 * 1024)
@@ -73,7 +73,7 @@ describe("a connection", () => {
     await expect.poll(() => connection.isCongested, { timeout: 10_000 }).toBe(false)
   })
 
-  it("goes to another server when it leaves one, and stays where there is no other", async () => {
+  it("switches to another server on request, and stays if there is no other", async () => {
     await using cluster = await startCluster({ nodes: 2 })
     await using connection = await openConnection({ servers: cluster.urls, name: "test" })
     for (let times = 0; times < 3; times++) {
@@ -85,12 +85,12 @@ describe("a connection", () => {
     }
     const [url = ""] = cluster.urls
     await using alone = await openConnection({ servers: [url], name: "test" })
-    alone.nats.setServers([alone.nats.getServer()]) // a server tells of its peers
+    alone.nats.setServers([alone.nats.getServer()]) // forget the peers that the server advertised
     alone.switchServer()
     await alone.flush()
   })
 
-  it("goes on when a handler throws, which the process hears of", async () => {
+  it("keeps delivering after a handler throws, and raises the error as an uncaught exception", async () => {
     await using server = await startServer()
     await using connection = await openConnection({ servers: server.url, name: "test" })
     const uncaught = new Promise((resolve) => process.once("uncaughtException", resolve))
@@ -105,7 +105,7 @@ describe("a connection", () => {
     await expect.poll(() => heard).toEqual(["one", "two"])
   })
 
-  it("comes back after its server was killed, and closes even while the server is dead", async () => {
+  it("reconnects after a server restart, and closes even while the server is down", async () => {
     await using server = await startServer()
     const connection = await openConnection({ servers: server.url, name: "test" })
     const back = new Promise<void>((resolve) => connection.onReconnect(resolve))
@@ -134,7 +134,7 @@ describe("the production configuration", () => {
   })
   afterAll(() => cluster.stop())
 
-  it("lets a replica publish its own votes and nobody else's", async () => {
+  it("lets a replica publish only its own votes", async () => {
     const [first = ""] = cluster.urls
     const [r0, client] = await Promise.all([
       connect({ servers: first, user: "r0", pass: "zero" }),
@@ -151,7 +151,7 @@ describe("the production configuration", () => {
     await Promise.all([r0.close(), client.close()])
   })
 
-  it("lets a replica tell one peer something in its own name, which no other peer and no caller hears", async () => {
+  it("lets a replica message one peer under its own name, hidden from other peers and clients", async () => {
     const [first = ""] = cluster.urls
     const as = (user: string, pass: string) => connect({ servers: first, user, pass })
     const [r0, r1, r2, client, controller] = await Promise.all([

@@ -1,7 +1,7 @@
 import { openConnection, startSiteCluster } from "@lockstep/nats"
 import { expect, it, vi } from "vitest"
 
-it("sites hear of each other, but not while the network between them is cut", async () => {
+it("messages cross between sites, except while the sites are partitioned", async () => {
   await using sites = await startSiteCluster()
   await using stack = new AsyncDisposableStack()
   const heard: Array<string> = []

@@ -1,21 +1,21 @@
 import { CLIENT, durationMs, ERROR, type ResourceSpans, type Span, textOf } from "./otlp.ts"
 
-/** A span, and who made it. */
+/** A span with its source process and its descendants. */
 export interface Told {
   readonly span: Span
   readonly service: string
-  /** Of a replica: its name. */
+  /** The replica's name, or empty for a client's span. */
   readonly replica: string
-  /** What hangs below it, by the time of its begin. */
+  /** Child spans, ordered by start time. */
   readonly below: ReadonlyArray<Told>
 }
 
 /** A call that the page shows. */
 export interface Chosen {
   readonly title: string
-  /** Why this one, of all that were sampled. */
+  /** Explains why this call was chosen. */
   readonly why: string
-  /** The call, with all that hangs below it; undefined where no call of that kind was sampled. */
+  /** The call's span tree, or undefined if no such call was sampled. */
   readonly call: Told | undefined
 }
 
@@ -25,7 +25,7 @@ export interface Outage {
   readonly untilMs: number
 }
 
-/** Three calls that say most about a run: the slowest, one that a replica dissented from, one that a replica was dead for. */
+/** Chooses three calls: the slowest, one with a dissenting vote, and one made during a replica's outage. */
 export function choose(processes: ReadonlyArray<ResourceSpans>, outage: Outage): ReadonlyArray<Chosen> {
   const told = processes.flatMap(({ resource, scopeSpans }) =>
     scopeSpans.flatMap(({ spans }) =>
@@ -43,7 +43,7 @@ export function choose(processes: ReadonlyArray<ResourceSpans>, outage: Outage):
     .filter(({ span }) => span.kind === CLIENT && span.status.code !== ERROR)
     .map(treeOf)
     .toSorted(byBegin)
-  // those that are traced because of a dissent hang below a span that was not sampled
+  // Calls that are traced only because of a dissent have an unsampled parent span.
   const sampled = calls.filter(({ span }) => (span.parentSpanId ?? "") === "")
   const slowest = sampled.toSorted((a, b) => durationMs(b.span) - durationMs(a.span))[0]
   const others = calls.filter((call) => call !== slowest)
@@ -58,28 +58,28 @@ export function choose(processes: ReadonlyArray<ResourceSpans>, outage: Outage):
   return [
     {
       title: "The slowest call",
-      why: `The slowest of the ${sampled.length.toLocaleString("en-US")} sampled calls that got an answer. A call that was not sampled may have been slower.`,
+      why: `The slowest of the ${sampled.length.toLocaleString("en-US")} sampled calls that succeeded. An unsampled call may have been slower.`,
       call: slowest,
     },
     {
-      title: "A call that a replica answered wrongly",
-      why: `The first of ${dissented.length.toLocaleString("en-US")} traced calls that a replica was known to have answered wrongly when their spans were made (lockstep.votes.dissent above 0). Most of them were not sampled: they are traced because of the wrong answer.`,
+      title: "A call with a wrong result from one replica",
+      why: `The first of ${dissented.length.toLocaleString("en-US")} traced calls with a dissenting vote (lockstep.votes.dissent above 0). Most of them were not sampled, and are traced only because of the dissent.`,
       call: dissented[0],
     },
     {
-      title: `A call while ${outage.replica} was killed`,
-      why: `The first of ${duringOutage.length.toLocaleString("en-US")} sampled calls that began between the kill of ${outage.replica} and its return, were decided without one vote at least (lockstep.votes.missing above 0), and that ${outage.replica} told nothing of.`,
+      title: `A call while ${outage.replica} was down`,
+      why: `The first of ${duringOutage.length.toLocaleString("en-US")} sampled calls that started while ${outage.replica} was down, were decided with at least one vote missing (lockstep.votes.missing above 0), and have no spans from ${outage.replica}.`,
       call: duringOutage[0],
     },
   ]
 }
 
-/** A span, and all below it. */
+/** Returns a span and all its descendants. */
 export function flat(told: Told): ReadonlyArray<Told> {
   return [told, ...told.below.flatMap(flat)]
 }
 
-/** How many there were, when the call was decided. */
+/** Returns the number of dissenting or missing votes at the time the call was decided. */
 function votes({ span }: Told, of: "dissent" | "missing"): number {
   return Number(textOf(span.attributes, `lockstep.votes.${of}`))
 }

@@ -1,4 +1,4 @@
-/** Spans as OTLP/JSON has them, as far as they are read here. */
+/** The fields of an OTLP/JSON span that this sample reads. */
 export interface Span {
   readonly traceId: string
   readonly spanId: string
@@ -26,10 +26,10 @@ export interface ResourceSpans {
 export const CLIENT = 3
 export const ERROR = 2
 
-/** By the numbers of OTLP. */
+/** Span kind names, indexed by their OTLP numbers. */
 export const KINDS = ["unspecified", "internal", "server", "client", "producer", "consumer"]
 
-/** An attribute in words; empty where there is none of that name. */
+/** Returns an attribute's value as text, or an empty string if it is absent. */
 export function textOf(attributes: ReadonlyArray<Attribute>, key: string): string {
   const value = attributes.find((attribute) => attribute.key === key)?.value ?? {}
   const [said] = Object.values(value)

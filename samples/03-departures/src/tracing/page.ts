@@ -3,7 +3,7 @@ import { durationMs, KINDS, textOf } from "./otlp.ts"
 import { PATIENCE, RATIO, type Sampling } from "./sampling.ts"
 import { STYLE } from "./style.ts"
 
-/** The page about a run's traces, in one file: it loads nothing, and needs no script. */
+/** Renders the chosen calls as one self-contained HTML page without scripts. */
 export function pageOf(
   chosen: ReadonlyArray<Chosen>,
   sampling: Pick<Sampling, "calls" | "sampled" | "raisedFor">,
@@ -27,10 +27,10 @@ export function pageOf(
 <main>
 ${chosen.map(section).join("\n")}
 <section aria-labelledby="sampling">
-<h2 id="sampling">What was sampled, and how to read this</h2>
+<h2 id="sampling">Sampling, and how to read this page</h2>
 ${samplingOf(sampling)}
-<p>Each row is one span. Its bar lies where it began and ended, on the scale above it; open a row for its attributes. Rows are
-indented below what caused them. A striped bar is of a replica whose answer differs from that of the others. Times are of the processes' own clocks, on
+<p>Each row is one span, indented below its parent. Its bar shows its start and end on the scale above. Open a row to see its
+attributes. A striped bar marks a replica whose answer differs from the majority's. Times come from each process's own clock, all on
 one machine. All sampled spans are in <code>spans.json</code>, beside this file.</p>
 </section>
 </main>
@@ -46,16 +46,15 @@ function samplingOf({
 }: Pick<Sampling, "calls" | "sampled" | "raisedFor">): string {
   const raised =
     raisedFor.size === 0
-      ? "That was not needed in this run."
-      : `In this run that was so for: ${[...raisedFor].map((sought) => `lockstep.votes.${sought}`).join(", ")}.`
-  return `<p>${count(sampled)} of ${count(calls)} calls were sampled: ${RATIO * 100} %, by the id of the trace, decided where the call begins. While a dissent, and
-then a missing vote, is looked for, every call is sampled from the ${count(PATIENCE + 1)}st on until one is found. ${raised}</p>`
+      ? "This run did not need that."
+      : `This run needed that for: ${[...raisedFor].map((sought) => `lockstep.votes.${sought}`).join(", ")}.`
+  return `<p>${count(sampled)} of ${count(calls)} calls were sampled: ${RATIO * 100} %, chosen by trace ID in the client. If ${count(PATIENCE)} calls pass without an example of a dissent (or later, of a missing vote), every call is sampled until one is found. ${raised}</p>`
 }
 
 function section({ title, why, call }: Chosen, index: number): string {
   const heading = `<h2 id="call-${index}">${escaped(title)}</h2><p>${escaped(why)}</p>`
   const open = `<section aria-labelledby="call-${index}">${heading}`
-  if (call === undefined) return `${open}<p><strong>There was none in this run.</strong></p></section>`
+  if (call === undefined) return `${open}<p><strong>This run had no such call.</strong></p></section>`
   const all = flat(call)
   const scale = scaleOf(all)
   const odd = oddReplicas(all)
@@ -65,11 +64,11 @@ function section({ title, why, call }: Chosen, index: number): string {
   const facts: ReadonlyArray<readonly [string, string]> = [
     ["Duration", ms(durationMs(call.span))],
     [
-      "Votes when it was decided",
+      "Votes at the decision",
       `${vote("match")} equal, ${vote("dissent")} different, ${vote("missing")} missing; ${textOf(attributes, "lockstep.quorum.required")} of ${textOf(attributes, "lockstep.replicas")} were needed`,
     ],
-    ["Replicas that told of it", told.join(", ") || "none"],
-    ...(odd.size === 0 ? [] : [["With a different answer", [...odd].join(", ")] as const]),
+    ["Replicas with spans", told.join(", ") || "none"],
+    ...(odd.size === 0 ? [] : [["Replicas with a different answer", [...odd].join(", ")] as const]),
     ["Trace", traceId],
   ]
   return `${open}
@@ -84,14 +83,17 @@ interface Scale {
   readonly spanMs: number
 }
 
-/** From the first begin to the last end: replicas may execute a call after it was decided. */
+/**
+ * Returns the time range of all spans. It can outlast the call, because replicas may execute after the
+ * decision.
+ */
 function scaleOf(all: ReadonlyArray<Told>): Scale {
   const from = all.map(({ span }) => BigInt(span.startTimeUnixNano)).reduce((a, b) => (a < b ? a : b))
   const until = all.map(({ span }) => BigInt(span.endTimeUnixNano)).reduce((a, b) => (a > b ? a : b))
   return { from, spanMs: Math.max(Number(until - from) / 1e6, 0.001) }
 }
 
-/** Replicas whose answer is not that of the most. */
+/** Returns the replicas whose result differs from the majority's. */
 function oddReplicas(all: ReadonlyArray<Told>): ReadonlySet<string> {
   const processed = all.filter(({ span }) => textOf(span.attributes, DIGEST) !== "")
   const byDigest = [...Map.groupBy(processed, ({ span }) => textOf(span.attributes, DIGEST)).values()]
@@ -115,10 +117,10 @@ function row(
   const who = replica === "" ? service : `replica ${replica}`
   const kind = KINDS[span.kind] ?? ""
   const remark = isOdd ? `<strong class="remark">different answer</strong>` : ""
-  const label = `${span.name}, ${who}, begins at ${ms(beginMs)}, lasts ${ms(lastsMs)}${isOdd ? ", different answer" : ""}`
+  const label = `${span.name}, ${who}, starts at ${ms(beginMs)}, lasts ${ms(lastsMs)}${isOdd ? ", different answer" : ""}`
   const details = [
     ["kind", kind],
-    ["begins at", ms(beginMs)],
+    ["starts at", ms(beginMs)],
     ["span", span.spanId],
     ...span.attributes.map(({ key }) => [key, textOf(span.attributes, key)]),
   ]

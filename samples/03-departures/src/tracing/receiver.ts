@@ -2,7 +2,7 @@ import { createServer } from "node:http"
 import type { AddressInfo } from "node:net"
 import type { ResourceSpans } from "./otlp.ts"
 
-/** Receives OTLP/HTTP with JSON on a port of the loopback interface, and keeps what it got. */
+/** Receives OTLP/HTTP JSON on a loopback port, and keeps the spans in memory. */
 export class Receiver {
   readonly #received: Array<ResourceSpans> = []
   readonly #server = createServer((request, response) => {
@@ -24,10 +24,10 @@ export class Receiver {
   }
 
   get url(): string {
-    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}` // it listens on TCP
+    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}` // a TCP listener
   }
 
-  /** All that came, as one document: an entry for each process. */
+  /** All received spans as one OTLP document, with one entry per process. */
   get document(): { readonly resourceSpans: ReadonlyArray<ResourceSpans> } {
     const processes = Map.groupBy(this.#received, ({ resource }) => JSON.stringify(resource))
     return {
@@ -50,11 +50,11 @@ export class Receiver {
 
   #take(text: string): boolean {
     try {
-      const { resourceSpans } = JSON.parse(text) as { readonly resourceSpans: ReadonlyArray<ResourceSpans> } // that is OTLP
+      const { resourceSpans } = JSON.parse(text) as { readonly resourceSpans: ReadonlyArray<ResourceSpans> } // OTLP/JSON
       this.#received.push(...resourceSpans)
       return true
     } catch {
-      return false // somebody else's request
+      return false // not an OTLP request
     }
   }
 }

@@ -9,20 +9,21 @@ import {
 } from "@opentelemetry/sdk-trace"
 
 export const RATIO = 0.02
-/** So many calls are made while something is looked for, before every call is sampled until it is found. */
+/** Number of calls to wait for a sought example before sampling every call. */
 export const PATIENCE = 1000
 
-/** What the page wants to show a call of. */
+/** The kinds of call that the page needs an example of. */
 export type Sought = "dissent" | "missing"
 
 /**
- * Decides which calls are traced: 2 % of them, by the trace's id. Where one of a certain kind is looked for, and none of the
- * first 1,000 sampled so was of that kind, every call is sampled until there is one. It sees the ended spans of this process.
+ * Samples 2 % of the calls by trace ID. If an example is sought and 1,000 calls pass without one, samples
+ * every call until one appears. Also a span processor, so that it can recognise the example among this
+ * process's ended spans.
  */
 export class Sampling implements Sampler, SpanProcessor {
   calls = 0
   sampled = 0
-  /** What could not be found at 2 %. */
+  /** The examples that were not found at the normal ratio. */
   readonly raisedFor = new Set<Sought>()
   readonly #ratio = new TraceIdRatioBasedSampler(RATIO)
   #sought: Sought | undefined
@@ -50,7 +51,7 @@ export class Sampling implements Sampler, SpanProcessor {
   }
 
   onStart(): void {
-    // only what has ended says how the vote went
+    // Only ended spans carry the vote counts.
   }
 
   forceFlush(): Promise<void> {

@@ -9,24 +9,24 @@ import { pageOf } from "./page.ts"
 import { Receiver } from "./receiver.ts"
 import { Sampling, type Sought } from "./sampling.ts"
 
-/** Where the traces of a run are. */
+/** Paths of the trace files of a run. */
 export interface TraceFiles {
   readonly spans: string
   readonly page: string
 }
 
-/** The tracing of one run. It ends after the replicas, which tell the last of what they did when they end. */
+/** Tracing for one run. End it after the replicas have stopped, because they flush their spans on exit. */
 export interface Session {
-  /** A call of this kind is wanted for the page; from now on, until the next phase. */
+  /** Looks for an example of this kind of call, until `seek` is called again. */
   seek(sought: Sought | undefined): void
-  /** A replica was dead from then to then, milliseconds since 1970. */
+  /** Records when a replica was down, in milliseconds since the Unix epoch. */
   outage(replica: string, fromMs: number, untilMs: number): void
   end(): Promise<TraceFiles | undefined>
 }
 
 const ignore = (): void => undefined
 
-/** Exports to where the standard environment variables say. The replicas do so by themselves. */
+/** Exports spans as configured by the standard OTEL_ environment variables, which the replicas also read. */
 export function exportToEndpoint(env: NodeJS.ProcessEnv): Session {
   const isSet = [
     env["OTEL_EXPORTER_OTLP_ENDPOINT"],
@@ -35,9 +35,9 @@ export function exportToEndpoint(env: NodeJS.ProcessEnv): Session {
   ].some((value) => value !== undefined && value !== "" && value !== "none")
   if (!isSet)
     throw new Error(
-      "--trace exports spans to the endpoint that OTEL_EXPORTER_OTLP_ENDPOINT names, and it is not set. Set it, for example to http://127.0.0.1:4318; or use --trace-out DIR, which needs no server.",
+      "--trace needs OTEL_EXPORTER_OTLP_ENDPOINT, which is not set. Set it, for example to http://127.0.0.1:4318, or use --trace-out DIR, which needs no server.",
     )
-  // an export that fails while the run goes on is told to the logger, and to nobody else
+  // The SDK reports failed background exports only to its diagnostic logger.
   let lost: string | undefined
   const error = (text: string): void => void (lost ??= /"message":"([^"]*)"/.exec(text)?.[1] ?? text)
   diag.setLogger({ error, warn: ignore, info: ignore, debug: ignore, verbose: ignore }, DiagLogLevel.ERROR)
@@ -49,7 +49,7 @@ export function exportToEndpoint(env: NodeJS.ProcessEnv): Session {
   })
   sdk.start()
   return {
-    // what was found is known to whoever receives the spans, and not here
+    // No page is written, so no examples are needed.
     seek: () => undefined,
     outage: () => undefined,
     end: async () => {
@@ -58,26 +58,26 @@ export function exportToEndpoint(env: NodeJS.ProcessEnv): Session {
       } catch (cause) {
         lost ??= cause instanceof Error ? cause.message : String(cause)
       }
-      // what the run showed is not lost with its spans
+      // A failed export must not hide the run's results.
       if (lost !== undefined) process.stderr.write(`  not all spans were exported: ${lost}\n`)
       return undefined
     },
   }
 }
 
-/** Receives the spans itself, and writes them and a page about three calls into a folder. */
+/** Receives the spans in this process, and writes spans.json and trace.html into `folder`. */
 export async function writeInto(folder: string, env: NodeJS.ProcessEnv): Promise<Session> {
   const directory = resolve(folder)
   await mkdir(directory, { recursive: true })
   const receiver = await Receiver.start()
-  // the replicas inherit them; whatever was set for another place is not meant for this one
+  // The replicas inherit these variables. Remove settings that were meant for another endpoint.
   for (const name of Object.keys(env)) if (name.startsWith("OTEL_")) delete env[name]
   Object.assign(env, {
     OTEL_EXPORTER_OTLP_ENDPOINT: receiver.url,
     OTEL_EXPORTER_OTLP_PROTOCOL: "http/json",
     OTEL_METRICS_EXPORTER: "none",
     OTEL_LOGS_EXPORTER: "none",
-    // a replica that is killed loses what it has not exported yet
+    // Export promptly, because a killed replica loses its unexported spans.
     OTEL_BSP_SCHEDULE_DELAY: `${QUEUE.scheduledDelayMillis}`,
     OTEL_BSP_MAX_QUEUE_SIZE: `${QUEUE.maxQueueSize}`,
   })

@@ -1,4 +1,7 @@
-/** Of the page. Nothing is said by colour alone: every row has its words, and what is odd is striped as well. */
+/**
+ * The page's CSS. Colour is never the only cue: every row is labelled, and a differing result is also
+ * striped.
+ */
 export const STYLE = `
 :root { color-scheme: light dark; --text: #1d2329; --soft: #56606b; --ground: #fbfbf9; --line: #dcdfe2; --track: #eef0f1;
   --caller: #3d6ea8; --replica: #4b8a72; --odd: #a4502c; }
