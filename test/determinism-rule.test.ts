@@ -69,25 +69,29 @@ afterAll(() => rmSync(folder, { recursive: true }))
 describe("lint", () => {
   it("reports exactly the non-deterministic statements in a replicated class", () => {
     const expected = statements.map(([statement, reported]) => `${statement} → ${reported}`)
-    expect(judge("@Replicated({ name, version, mode })")).toEqual(expected)
-    expect(judge("@lockstep.Replicated({ name, version, mode })")).toEqual(expected)
+    expect(lintStatements("@Replicated({ name, version, mode })")).toEqual(expected)
+    expect(lintStatements("@lockstep.Replicated({ name, version, mode })")).toEqual(expected)
   })
 
   it("ignores other classes", () => {
     const unreported = statements.map(([statement]) => `${statement} → `)
-    expect(judge("")).toEqual(unreported)
-    expect(judge("@Component({ name })")).toEqual(unreported)
+    expect(lintStatements("")).toEqual(unreported)
+    expect(lintStatements("@Component({ name })")).toEqual(unreported)
   })
 
   it("ignores primary-backup classes", () => {
     const unreported = statements.map(([statement]) => `${statement} → `)
-    expect(judge("@Replicated({ name, version, mode: primaryBackup({ replication }) })")).toEqual(unreported)
-    expect(judge("@Replicated({ name, version, mode: lockstep.primaryBackup(options) })")).toEqual(unreported)
+    expect(lintStatements("@Replicated({ name, version, mode: primaryBackup({ replication }) })")).toEqual(
+      unreported,
+    )
+    expect(lintStatements("@Replicated({ name, version, mode: lockstep.primaryBackup(options) })")).toEqual(
+      unreported,
+    )
   })
 })
 
 /** Lints each statement as a one-line method of a class with `decorator`, and returns the reports. */
-function judge(decorator: string): ReadonlyArray<string> {
+function lintStatements(decorator: string): ReadonlyArray<string> {
   const methods = statements.map(([statement], i) => {
     const asynchronous = statement.startsWith("await") ? "async " : ""
     return `@Command() ${asynchronous}m${i}(context, f, a, bytes) { ${statement} }`

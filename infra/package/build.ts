@@ -46,11 +46,11 @@ function compile(): void {
 
 async function bundle(): Promise<ReadonlyArray<OutputChunk>> {
   const { rolldown } = await import("rolldown")
-  const doors = ["index", "effect", "develop", "testing", "replica", "yjs"]
+  const entryPoints = ["index", "effect", "develop", "testing", "replica", "yjs"]
   const build = await rolldown({
     cwd: root,
     input: {
-      ...Object.fromEntries(doors.map((door) => [door, `framework/lockstep/src/${door}.ts`])),
+      ...Object.fromEntries(entryPoints.map((entry) => [entry, `framework/lockstep/src/${entry}.ts`])),
       main: "services/replica/src/main.ts",
       cli: "framework/cli/src/main.ts",
     },

@@ -17,10 +17,10 @@ const venv = fileURLToPath(new URL("../../.cache/checkers", import.meta.url))
 const missing = Object.entries(PACKAGES).filter(([program]) => !succeeds(program, "--version"))
 const mayInstall = missing.length > 0 && process.getuid?.() === 0 && succeeds("apt-get", "update")
 for (const [program, name] of missing)
-  tell(program, mayInstall && succeeds("apt-get", "install", "-y", "--no-install-recommends", name))
+  report(program, mayInstall && succeeds("apt-get", "install", "-y", "--no-install-recommends", name))
 
 if (!succeeds(join(venv, "bin/kubernetes-validate"), "--help"))
-  tell(
+  report(
     VALIDATOR,
     succeeds("python3", "-m", "venv", "--clear", venv) &&
       succeeds(join(venv, "bin/pip"), "install", VALIDATOR),
@@ -31,7 +31,7 @@ function succeeds(program, ...args) {
   return spawnSync(program, args, { env, stdio: "ignore", timeout: 180_000 }).status === 0
 }
 
-function tell(program, isInstalled) {
+function report(program, isInstalled) {
   process.stderr.write(
     `${program}: ${isInstalled ? "installed" : "cannot be installed here; its tests are skipped"}\n`,
   )

@@ -21,20 +21,20 @@ main()
 function main() {
   const own = process.env.OTELCOL
   if (own) {
-    if (versionOf(own) !== undefined) return found(own)
-    say(`OTELCOL is set to ${own}, which cannot be run or is not a collector`)
+    if (versionOf(own) !== undefined) return printPath(own)
+    log(`OTELCOL is set to ${own}, which cannot be run or is not a collector`)
     process.exit(1)
   }
-  if (versionOf(target) !== undefined) return found(target)
+  if (versionOf(target) !== undefined) return printPath(target)
   const go = ["go", "/usr/local/go/bin/go"].find((command) => succeeds(command, ["version"]))
-  if (go === undefined) return say("Go is not installed. Install it, or set OTELCOL to an existing collector")
-  if (process.argv.includes("--cached")) return say("not built yet; run npm run setup:collector")
-  say("building (10 s; the first build takes 2 to 5 minutes and downloads 500 MB of Go modules) …")
+  if (go === undefined) return log("Go is not installed. Install it, or set OTELCOL to an existing collector")
+  if (process.argv.includes("--cached")) return log("not built yet; run npm run setup:collector")
+  log("building (10 s; the first build takes 2 to 5 minutes and downloads 500 MB of Go modules) …")
   const started = Date.now()
-  const wrong = build(go)
-  if (wrong !== undefined) return say(`build failed: ${wrong}`)
-  say(`${versionOf(target)} in ${((Date.now() - started) / 1000).toFixed(1)} s`)
-  found(target)
+  const problem = build(go)
+  if (problem !== undefined) return log(`build failed: ${problem}`)
+  log(`${versionOf(target)} in ${((Date.now() - started) / 1000).toFixed(1)} s`)
+  printPath(target)
 }
 
 /** Builds the collector. Returns an error message, or undefined on success. */
@@ -80,10 +80,10 @@ function digestOf(files) {
   return hash.digest("hex").slice(0, 12)
 }
 
-function found(file) {
+function printPath(file) {
   process.stdout.write(`${file}\n`)
 }
 
-function say(line) {
+function log(line) {
   process.stderr.write(`collector: ${line}\n`)
 }

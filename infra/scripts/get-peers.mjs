@@ -80,20 +80,20 @@ function main(names) {
   let missing = 0
   for (const [name, peer] of Object.entries(PEERS)) {
     if (names.length > 0 && !names.includes(name)) continue
-    const have = found(name, peer)
+    const have = findProgram(name, peer)
     if (have) {
-      say(`${name} ${have.version}: ${have.file}`)
+      log(`${name} ${have.version}: ${have.file}`)
       continue
     }
-    say(`getting ${name} (${peer.about}) …`)
+    log(`getting ${name} (${peer.about}) …`)
     try {
       peer.get()
-      const got = found(name, peer)
+      const got = findProgram(name, peer)
       if (!got) throw new Error("it was installed, but does not run")
-      say(`${name} ${got.version}: ${got.file}`)
+      log(`${name} ${got.version}: ${got.file}`)
     } catch (error) {
       missing++
-      say(`could not install ${name}: ${error.message}`)
+      log(`could not install ${name}: ${error.message}`)
     }
   }
   if (missing > 0)
@@ -129,7 +129,7 @@ function getRestate() {
  */
 function getEtcd() {
   const env = { ...process.env, CGO_ENABLED: "0", PATH: `${process.env.PATH}${delimiter}/usr/local/go/bin` }
-  inOwnFolder((work) => {
+  inTemporaryFolder((work) => {
     const go = (args, limitS) => run("go", args, limitS, { cwd: work, env })
     go(["mod", "init", "peers"], 30)
     go(["get", `go.etcd.io/etcd/server/v3@v${ETCD}`], 300)
@@ -141,10 +141,10 @@ function getEtcd() {
 /** Unpacks a Debian package and its missing dependencies into the cache. apt verifies the signatures. */
 function getDebian(name, programs) {
   const plan = run("apt-get", ["install", "-s", "--no-install-recommends", name], 30)
-  const lacking = [...plan.matchAll(/^Inst (\S+)/gm)].map(([, each]) => each)
+  const packages = [...plan.matchAll(/^Inst (\S+)/gm)].map(([, each]) => each)
   const target = join(dir, name)
-  inOwnFolder((work) => {
-    run("apt-get", ["download", "-q", "-o", 'APT::Sandbox::User=""', ...lacking], 180, { cwd: work })
+  inTemporaryFolder((work) => {
+    run("apt-get", ["download", "-q", "-o", 'APT::Sandbox::User=""', ...packages], 180, { cwd: work })
     rmSync(target, { recursive: true, force: true })
     for (const file of readdirSync(work)) run("dpkg-deb", ["-x", join(work, file), target], 60)
   })
@@ -153,7 +153,9 @@ function getDebian(name, programs) {
   for (const program of programs) {
     const [file] = run("find", [target, "-path", `*/bin/${program}`], 10).split("\n")
     if (!file)
-      throw new Error(`${program} was not found in the downloaded packages (${lacking.join(", ") || "none"})`)
+      throw new Error(
+        `${program} was not found in the downloaded packages (${packages.join(", ") || "none"})`,
+      )
     // Paths are relative to the wrapper script, so that the cache can be moved.
     const inCache = (path) => `"$peers/${relative(dir, path)}"`
     const start = `LD_LIBRARY_PATH=${inCache(join(libraries, multiarch || ""))} exec ${inCache(file)} "$@"`
@@ -163,7 +165,7 @@ function getDebian(name, programs) {
 }
 
 /** Finds a working program. Any version on PATH is accepted; a cached one must have the pinned version. */
-function found(name, { versions, want, onPath = true }) {
+function findProgram(name, { versions, want, onPath = true }) {
   const folders = [bin, ...(onPath ? [...(process.env.PATH ?? "").split(delimiter), "/usr/sbin"] : [])]
   for (const folder of folders) {
     const file = join(folder, name)
@@ -180,7 +182,7 @@ function link(name, to) {
   symlinkSync(to, join(bin, name))
 }
 
-function inOwnFolder(use) {
+function inTemporaryFolder(use) {
   const work = mkdtempSync(join(dir, "work-"))
   try {
     use(work)
@@ -197,11 +199,11 @@ function run(command, args, limitS, options = {}) {
   return result.stdout
 }
 
-function say(line) {
+function log(line) {
   process.stderr.write(`peers: ${line}\n`)
 }
 
 function fail(text) {
-  say(text)
+  log(text)
   process.exit(1)
 }

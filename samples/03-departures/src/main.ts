@@ -4,12 +4,12 @@ import { type Client, connect, Diverged, LockstepError, NoQuorum } from "lockste
 import { type Server, startServer } from "lockstep/develop"
 import { Airport, type Board, type Flight } from "./airport.ts"
 import { readFlights } from "./flights.ts"
-import { Stream } from "./passengers.ts"
+import { FlightStream } from "./flight-stream.ts"
 import { Progress } from "./progress.ts"
 import { percentile, print, type Report } from "./report.ts"
 import { sameBoard, sequentialBoards } from "./sequential.ts"
 import { type Service, startService } from "./service.ts"
-import type { Session } from "./tracing/session.ts"
+import type { TracingSession } from "./tracing/session.ts"
 
 /**
  * Three replica processes maintain the departures boards of 220 airports. 20,000 real flights are streamed to
@@ -38,7 +38,7 @@ async function main(): Promise<void> {
 async function startTracing(options: {
   readonly trace?: boolean | undefined
   readonly "trace-out"?: string | undefined
-}): Promise<Session | undefined> {
+}): Promise<TracingSession | undefined> {
   const folder = options["trace-out"]
   if (folder === undefined && options.trace !== true) return undefined
   if (folder !== undefined && options.trace === true)
@@ -50,23 +50,23 @@ async function startTracing(options: {
   return folder === undefined ? exportToEndpoint(process.env) : writeInto(folder, process.env)
 }
 
-async function run(tracing: Session | undefined): Promise<Report> {
+async function run(tracing: TracingSession | undefined): Promise<Report> {
   const flights = readFlights()
-  const plan = divide(flights)
+  const plan = planPhases(flights)
   const progress = new Progress(flights.length, process.stderr)
 
-  progress.say("starting nats-server (JetStream, file storage, fsync always) and three replica processes")
+  progress.log("starting nats-server (JetStream, file storage, fsync always) and three replica processes")
   await using server = await startServer()
   await using service = await startService(server.url, plan.faultyPeriods)
   await using client = await connect({ servers: server.url, group: "departures" })
-  const stream = new Stream(client, (phase, done) => progress.show(phase, done))
+  const stream = new FlightStream(client, (phase, done) => progress.show(phase, done))
   const start = performance.now()
 
   await stream.run("one call at a time", plan.oneByOne, { inFlight: 1 })
   const sequential = stream.latencies.toSorted((a, b) => a - b)
-  await stream.run("all replicas are healthy", plan.well, { inFlight: 256 })
+  await stream.run("all replicas are healthy", plan.healthy, { inFlight: 256 })
   tracing?.seek("dissent")
-  await stream.run("r2 returns wrong results", plan.lying, { inFlight: 256 })
+  await stream.run("r2 returns wrong results", plan.wrongResults, { inFlight: 256 })
 
   await service.r1.kill()
   const killedMs = Date.now()
@@ -117,8 +117,8 @@ async function run(tracing: Session | undefined): Promise<Report> {
 
 interface Plan {
   readonly oneByOne: ReadonlyArray<Flight>
-  readonly well: ReadonlyArray<Flight>
-  readonly lying: ReadonlyArray<Flight>
+  readonly healthy: ReadonlyArray<Flight>
+  readonly wrongResults: ReadonlyArray<Flight>
   readonly killed: ReadonlyArray<Flight>
   readonly both: ReadonlyArray<Flight>
   readonly rest: ReadonlyArray<Flight>
@@ -126,23 +126,23 @@ interface Plan {
   readonly faultyPeriods: string
 }
 
-function divide(flights: ReadonlyArray<Flight>): Plan {
+function planPhases(flights: ReadonlyArray<Flight>): Plan {
   // Faulty periods are defined by flight times, so a phase must end between two different times.
   const at = (index: number): number => {
     while (flights[index]?.date === flights[index - 1]?.date) index++
     return index
   }
   const period = (from: number, to: number): string => `${flights[from]?.date}..${flights[to]?.date}`
-  const well = 500
-  const [lying, killed, both, rest] = [at(6000), at(11_000), at(17_000), at(17_050)]
+  const healthy = 500
+  const [wrongResults, killed, both, rest] = [at(6000), at(11_000), at(17_000), at(17_050)]
   return {
-    oneByOne: flights.slice(0, well),
-    well: flights.slice(well, lying),
-    lying: flights.slice(lying, killed),
+    oneByOne: flights.slice(0, healthy),
+    healthy: flights.slice(healthy, wrongResults),
+    wrongResults: flights.slice(wrongResults, killed),
     killed: flights.slice(killed, both),
     both: flights.slice(both, rest),
     rest: flights.slice(rest),
-    faultyPeriods: [period(lying, killed), period(both, rest)].join(","),
+    faultyPeriods: [period(wrongResults, killed), period(both, rest)].join(","),
   }
 }
 
@@ -155,7 +155,7 @@ async function beyondTheLimit(
   server: Server,
   service: Service,
   flights: ReadonlyArray<Flight>,
-  stream: Stream,
+  stream: FlightStream,
 ): Promise<Report["beyondTheLimit"]> {
   await using client = await connect({
     servers: server.url,
@@ -195,7 +195,7 @@ async function compare(
   flights: ReadonlyArray<Flight>,
   progress: Progress,
 ): Promise<ReadonlyArray<string>> {
-  progress.say("comparing every airport's board with a sequential computation over the same file")
+  progress.log("comparing every airport's board with a sequential computation over the same file")
   const expected = sequentialBoards(flights)
   const boards = await Promise.all(
     [...expected.keys()].map(async (airport): Promise<readonly [string, Board]> => [

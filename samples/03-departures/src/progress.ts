@@ -10,7 +10,7 @@ export class Progress {
     this.#out = out
   }
 
-  say(text: string): void {
+  log(text: string): void {
     this.#clear()
     this.#out.write(`  ${text}\n`)
   }
@@ -18,7 +18,7 @@ export class Progress {
   show(phase: string, done: number): void {
     if (phase !== this.#phase) {
       this.#phase = phase
-      this.say(`${done.toLocaleString("en-US").padStart(6)}  ${phase}`)
+      this.log(`${done.toLocaleString("en-US").padStart(6)}  ${phase}`)
     }
     const now = performance.now()
     if (!this.#out.isTTY || (now - this.#drawnAt < 50 && done < this.#total)) return

@@ -6,7 +6,7 @@ import type { Replication, Reservation } from "./inventory.ts"
  * Three views of one run: the reservations acknowledged to customers, those that the group holds afterwards,
  * and the carrier's bookings.
  */
-export interface Stories {
+export interface Observations {
   readonly replication: Replication
   readonly killed: string
   readonly terms: ReadonlyArray<Term>
@@ -39,22 +39,22 @@ export interface Comparison {
   readonly broken: ReadonlyArray<string>
 }
 
-export function compare(stories: Stories): Comparison {
-  const { acknowledged, reserved, bookings } = stories
+export function compare(observations: Observations): Comparison {
+  const { acknowledged, reserved, bookings } = observations
   const known = new Set(reserved.map(({ id }) => id))
-  const told = new Set(acknowledged.map(({ id }) => id))
+  const acknowledgedIds = new Set(acknowledged.map(({ id }) => id))
   const booked = new Set(bookings.map(({ id }) => id))
-  const lost = [...told].filter((id) => !known.has(id)).length
-  const lossWindow = stories.terms.reduce((sum, term) => sum + term.lossWindow, 0)
+  const lost = [...acknowledgedIds].filter((id) => !known.has(id)).length
+  const lossWindow = observations.terms.reduce((sum, term) => sum + term.lossWindow, 0)
   const orphans = [...booked].filter((id) => !known.has(id))
   const before = acknowledged
-    .filter(({ by }) => by === stories.killed)
+    .filter(({ by }) => by === observations.killed)
     .toSorted((a, b) => a.number - b.number)
   const lastKept = before.findLast(({ id }) => known.has(id))?.number
   const firstLost = before.find(({ id }) => !known.has(id))?.number
-  const promises = {
+  const guarantees = {
     "synchronous and semi-synchronous groups lose nothing":
-      stories.replication === "asynchronous" || lost === 0,
+      observations.replication === "asynchronous" || lost === 0,
     "no more is lost than was reported": lost <= lossWindow,
     "the killed primary's surviving reservations are a prefix": (lastKept ?? 0) < (firstLost ?? Infinity),
     "nothing is reserved twice": known.size === reserved.length,
@@ -62,7 +62,7 @@ export function compare(stories: Stories): Comparison {
     "every reservation has a booking": reserved.every(({ id }) => booked.has(id)),
   }
   return {
-    acknowledged: told.size,
+    acknowledged: acknowledgedIds.size,
     lost,
     lossWindow,
     lastKept,
@@ -70,9 +70,9 @@ export function compare(stories: Stories): Comparison {
     bookings: bookings.length,
     recognised: bookings.filter(({ asked }) => asked > 1).length,
     orphans: {
-      acknowledged: orphans.filter((id) => told.has(id)),
-      unanswered: orphans.filter((id) => !told.has(id)),
+      acknowledged: orphans.filter((id) => acknowledgedIds.has(id)),
+      unanswered: orphans.filter((id) => !acknowledgedIds.has(id)),
     },
-    broken: Object.entries(promises).flatMap(([promise, isKept]) => (isKept ? [] : [promise])),
+    broken: Object.entries(guarantees).flatMap(([guarantee, holds]) => (holds ? [] : [guarantee])),
   }
 }

@@ -75,7 +75,7 @@ export class Group implements AsyncDisposable {
    * Cuts off the backups, kills the primary `aheadMs` later, then reconnects the backups. The primary's
    * writes in that interval reach no backup.
    */
-  async strike(primary: string, { aheadMs }: { readonly aheadMs: number }): Promise<void> {
+  async isolateAndKill(primary: string, { aheadMs }: { readonly aheadMs: number }): Promise<void> {
     const others = [...this.#relays].filter(([name]) => name !== primary).map(([, relay]) => relay)
     for (const relay of others) relay.cut()
     await sleep(aheadMs)

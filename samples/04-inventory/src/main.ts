@@ -1,7 +1,7 @@
 import { startServer } from "lockstep/develop"
 import { REPLICATIONS } from "./inventory.ts"
 import { print } from "./report.ts"
-import { type Trial, tryOut } from "./trial.ts"
+import { type Trial, runTrial } from "./trial.ts"
 
 /**
  * Runs an inventory with one primary and two backups, once per replication setting. While customers keep
@@ -14,7 +14,7 @@ for (const replication of REPLICATIONS) {
   process.stderr.write(
     `  ${replication}: three replica processes, eight customers, and SIGKILL to the primary\n`,
   )
-  trials.push(await tryOut(server.url, replication))
+  trials.push(await runTrial(server.url, replication))
 }
 const ok = trials.every(({ broken }) => broken.length === 0)
 const json = process.argv.includes("--json")

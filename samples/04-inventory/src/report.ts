@@ -8,7 +8,7 @@ export function print(trials: ReadonlyArray<Trial>): string {
     "                                           at most                   the carrier   reservation",
     ...trials.map(row),
     "",
-    ...trials.flatMap((trial) => [...story(trial), ""]),
+    ...trials.flatMap((trial) => [...explain(trial), ""]),
     trials.every(({ broken }) => broken.length === 0) ? "  OK: every guarantee held" : "  FAILED",
     "",
   ]
@@ -28,7 +28,7 @@ function row(trial: Trial): string {
   return `  ${replication.padEnd(17)}${cells.join("")}`
 }
 
-function story(trial: Trial): ReadonlyArray<string> {
+function explain(trial: Trial): ReadonlyArray<string> {
   const { replication, killed, failover, askedAgain, recognised, gaveUp, orphans, broken } = trial
   const { epoch, primary, position } = failover
   const [example] = orphansOf(trial)

@@ -25,7 +25,7 @@ export interface Trial extends Comparison {
 const AHEAD_MS = 200
 const LOAD_MS = 1000
 
-export async function tryOut(server: string, replication: Replication): Promise<Trial> {
+export async function runTrial(server: string, replication: Replication): Promise<Trial> {
   await using group = await Group.start(server, replication)
   // One command per batch, so that the loss window, which counts batches, also counts reservations.
   const limits = { batchCommandsMax: 1 }
@@ -34,15 +34,15 @@ export async function tryOut(server: string, replication: Replication): Promise<
   await sleep(LOAD_MS)
 
   const killed = await group.primary({ inSync: 3 })
-  await group.strike(killed, { aheadMs: AHEAD_MS })
+  await group.isolateAndKill(killed, { aheadMs: AHEAD_MS })
   const killedAtMs = performance.now()
   await group.primary({ inSync: 2 })
   await sleep(LOAD_MS)
-  await customers.leave()
+  await customers.stop()
 
   const reserved = await customers.reserved()
   using carrier = new Carrier(group.carrierFile)
-  const { answers, askedAgain, gaveUp } = customers
+  const { acknowledgements: answers, askedAgain, gaveUp } = customers
   const terms = group.terms()
   const failover = terms.at(-1)
   const served = answers.find(({ reservation }) => reservation.by === failover?.primary)

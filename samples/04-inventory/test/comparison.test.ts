@@ -1,10 +1,10 @@
 import { describe, expect, it } from "vitest"
 import { Carrier } from "../src/carrier.ts"
-import { compare, type Stories } from "../src/comparison.ts"
+import { compare, type Observations } from "../src/comparison.ts"
 import type { Reservation } from "../src/inventory.ts"
 
 /** A run in which r0 made and booked reservations 1 to 4, was killed, and r1 took over. */
-function stories(changes: Partial<Stories>): Stories {
+function observations(changes: Partial<Observations>): Observations {
   const acknowledged = [1, 2, 3, 4].map((number) => reservation(`a${number}`, number, "r0"))
   return {
     replication: "asynchronous",
@@ -22,10 +22,10 @@ function reservation(id: string, number: number, by: string): Reservation {
 }
 
 describe("comparison", () => {
-  const { acknowledged } = stories({})
+  const { acknowledged } = observations({})
 
   it("counts lost reservations and orphaned bookings, and accepts a loss within the window", () => {
-    const found = compare(stories({ reserved: acknowledged.slice(0, 2) }))
+    const found = compare(observations({ reserved: acknowledged.slice(0, 2) }))
     expect(found).toMatchObject({ acknowledged: 4, lost: 2, lastKept: 2, firstLost: 3, broken: [] })
     expect(found.orphans).toEqual({ acknowledged: ["a3", "a4"], unanswered: [] })
   })
@@ -56,7 +56,7 @@ describe("comparison", () => {
       changes: { bookings: [] },
     },
   ])("detects a violation of $promise", ({ promise, changes }) => {
-    expect(compare(stories(changes)).broken).toEqual([promise])
+    expect(compare(observations(changes)).broken).toEqual([promise])
   })
 })
 

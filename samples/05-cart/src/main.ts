@@ -1,7 +1,7 @@
 import { connect } from "lockstep"
 import { developSites } from "lockstep/develop"
 import { Cart, OverwrittenCart } from "./cart.ts"
-import { type Line, print } from "./report.ts"
+import { type Row, print } from "./report.ts"
 import { SHOPPERS } from "./shoppers.ts"
 
 // Three sites, each with its own nats-server, replica and shopper.
@@ -22,21 +22,21 @@ for (const cart of [first.cart, first.overwritten]) {
   await cart.add("candle", 4)
 }
 await first.client.converged()
-const before = { what: "All sites see", cart: await first.cart.items() }
+const before = { label: "All sites see", cart: await first.cart.items() }
 
 sites.cut()
-const apart: Array<Line> = []
+const partitioned: Array<Row> = []
 let longestMs = 0
 for (const { shopper, cart, overwritten } of shoppers) {
   const startMs = performance.now()
   await shopper.shop(cart)
   longestMs = Math.max(longestMs, performance.now() - startMs)
   await shopper.shop(overwritten)
-  apart.push({ what: `${shopper.site} ${shopper.does}`, cart: await cart.items() })
+  partitioned.push({ label: `${shopper.site} ${shopper.does}`, cart: await cart.items() })
 }
 
 sites.join()
 for (const { client } of shoppers) await client.converged()
-const joined = { what: "All sites see", cart: await first.cart.items() }
-const overwritten = { what: "With last-write-wins", cart: await first.overwritten.items() }
-process.stdout.write(print({ before, apart, longestMs, joined, overwritten }))
+const joined = { label: "All sites see", cart: await first.cart.items() }
+const overwritten = { label: "With last-write-wins", cart: await first.overwritten.items() }
+process.stdout.write(print({ before, partitioned, longestMs, joined, overwritten }))

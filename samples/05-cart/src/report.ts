@@ -1,29 +1,29 @@
 import type { Items } from "./cart.ts"
 
 /** One row of the table: a step, and the cart after it. */
-export interface Line {
-  readonly what: string
+export interface Row {
+  readonly label: string
   readonly cart: Items
 }
 
 /** The cart at each stage of the run. */
-export interface Story {
-  readonly before: Line
+export interface CartHistory {
+  readonly before: Row
   /** Each site's cart during the partition. */
-  readonly apart: ReadonlyArray<Line>
+  readonly partitioned: ReadonlyArray<Row>
   /** The longest time that a shopper waited during the partition. */
   readonly longestMs: number
-  readonly joined: Line
+  readonly joined: Row
   /** The last-write-wins cart after the partition. */
-  readonly overwritten: Line
+  readonly overwritten: Row
 }
 
-export function print({ before, apart, longestMs, joined, overwritten }: Story): string {
-  const lines = [before, ...apart, joined, overwritten]
+export function print({ before, partitioned, longestMs, joined, overwritten }: CartHistory): string {
+  const lines = [before, ...partitioned, joined, overwritten]
   const products = [...new Set(lines.flatMap(({ cart }) => Object.keys(cart)))].toSorted()
-  const width = Math.max(...lines.map(({ what }) => what.length))
-  const row = ({ what, cart }: Line): string =>
-    `  ${what.padEnd(width)}${products.map((product) => String(cart[product] ?? "·").padStart(product.length + 3)).join("")}`
+  const width = Math.max(...lines.map(({ label }) => label.length))
+  const row = ({ label, cart }: Row): string =>
+    `  ${label.padEnd(width)}${products.map((product) => String(cart[product] ?? "·").padStart(product.length + 3)).join("")}`
   return [
     "",
     `  ${" ".repeat(width)}${products.map((product) => `   ${product}`).join("")}`,
@@ -31,7 +31,7 @@ export function print({ before, apart, longestMs, joined, overwritten }: Story):
     "",
     `  The sites are partitioned. The longest wait for a shopper is ${Math.ceil(longestMs)} ms.`,
     "",
-    ...apart.map(row),
+    ...partitioned.map(row),
     "",
     "  The partition heals.",
     "",

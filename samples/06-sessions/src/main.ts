@@ -1,7 +1,7 @@
 import { connect, NoQuorum, OutcomeUnknown } from "lockstep"
 import { startServer, TcpRelay } from "lockstep/develop"
 import { Machine, NAMES } from "./machine.ts"
-import { say, show } from "./report.ts"
+import { printParagraph, printCounts } from "./report.ts"
 import { Session } from "./session.ts"
 
 const KEYS = Array.from({ length: 100 }, (_, i) => `visitor-${i}`)
@@ -15,26 +15,26 @@ await Promise.all(machines.map((machine) => machine.process.start()))
 await using client = await connect({ servers: server.url, limits: { deadlineMs: 5000 } })
 
 await Promise.all(KEYS.map((key) => client.actor(Session, key).visit("/home")))
-say(`${KEYS.length} visitors open /home. Each session is stored on three of five replicas.`)
-await show(machines, ["sessions"], (total) => total("sessions") === 3 * KEYS.length)
+printParagraph(`${KEYS.length} visitors open /home. Each session is stored on three of five replicas.`)
+await printCounts(machines, ["sessions"], (total) => total("sessions") === 3 * KEYS.length)
 
 const [killed, cutOff] = machines
 await killed?.process.kill()
 cutOff?.relay.cut()
 const failed = (await Promise.all(KEYS.map(openCart))).filter((error) => error !== undefined)
-say(
+printParagraph(
   "r0 is killed, and r1 is cut off. Every visitor opens /cart.",
   `${KEYS.length - failed.length} calls succeed. ${failed.length} sessions are stored on both r0 and r1, and have no quorum.`,
   `Reading one replica (r = 1) finds ${await pages({ r: 1 })}.`,
 )
-await show(machines, ["hints"], (total) => total("hints") > 0)
+await printCounts(machines, ["hints"], (total) => total("hints") > 0)
 
 cutOff?.relay.restore()
 await killed?.process.start()
 await Promise.all(failed.map((error) => client.retry(error)))
-say(`Both are back, and the ${failed.length} calls are retried.`)
-await show(machines, ["hints", "delivered", "repaired"], (total) => total("hints") === 0)
-say(`Reading all three (r = 3) finds ${await pages({ r: 3 })}.`)
+printParagraph(`Both are back, and the ${failed.length} calls are retried.`)
+await printCounts(machines, ["hints", "delivered", "repaired"], (total) => total("hints") === 0)
+printParagraph(`Reading all three (r = 3) finds ${await pages({ r: 3 })}.`)
 
 /** Visits /cart. Returns the error if too few replicas reply. */
 async function openCart(key: string): Promise<NoQuorum | OutcomeUnknown | undefined> {

@@ -9,12 +9,12 @@ const LABELS: Readonly<Record<keyof Counts, string>> = {
 }
 
 /** Prints a paragraph. */
-export function say(...lines: ReadonlyArray<string>): void {
+export function printParagraph(...lines: ReadonlyArray<string>): void {
   process.stdout.write(`\n${lines.map((line) => `  ${line}\n`).join("")}`)
 }
 
 /** Waits until the totals satisfy `isAwaited`, then prints the `shown` counters of each replica. */
-export async function show(
+export async function printCounts(
   machines: ReadonlyArray<Machine>,
   shown: ReadonlyArray<keyof Counts>,
   isAwaited: (total: (name: keyof Counts) => number) => boolean,
@@ -23,7 +23,7 @@ export async function show(
     const all = await Promise.all(machines.map((machine) => machine.counts()))
     if (!isAwaited((name) => all.reduce((sum, counts) => sum + (counts?.[name] ?? 0), 0))) continue
     const cellsOf = (name: keyof Counts) => all.map((counts) => counts?.[name] ?? "·")
-    return say(row("", NAMES), ...shown.map((name) => row(LABELS[name], cellsOf(name))))
+    return printParagraph(row("", NAMES), ...shown.map((name) => row(LABELS[name], cellsOf(name))))
   }
   throw new Error("The replicas did not settle within a minute.")
 }

@@ -39,15 +39,15 @@ symlinkSync(
   join(tools, "tar"),
 )
 
-let asked: Array<string> = []
-let answer: RequestListener
+let requests: Array<string> = []
+let respond: RequestListener
 const mirror = createServer((request, response) => {
-  asked.push(request.url ?? "")
-  answer(request, response)
+  requests.push(request.url ?? "")
+  respond(request, response)
 })
 let url = ""
 let cache = ""
-const said = vi.spyOn(process.stderr, "write")
+const stderr = vi.spyOn(process.stderr, "write")
 
 beforeAll(async () => {
   mirror.listen(0, "127.0.0.1")
@@ -59,18 +59,18 @@ afterAll(() => {
   rmSync(folder, { recursive: true, force: true })
 })
 beforeEach(() => {
-  asked = []
-  answer = (_, response) => response.end(archive)
+  requests = []
+  respond = (_, response) => response.end(archive)
   cache = mkdtempSync(join(folder, "cache-"))
   vi.stubEnv("PATH", tools)
   vi.stubEnv("NATS_SERVER", "")
   vi.stubEnv("LOCKSTEP_NATS_RELEASES", url)
-  said.mockReset().mockReturnValue(true)
+  stderr.mockReset().mockReturnValue(true)
 })
 afterEach(() => void vi.unstubAllEnvs())
 
 const file = (): string => join(cache, "nats-server/nats-server")
-const why = async (): Promise<string> => {
+const failureDetail = async (): Promise<string> => {
   const obtained = await obtainServerBinary({ cache, sha256 })
   return obtained._tag === "Missing" ? obtained.detail : "found"
 }
@@ -80,14 +80,16 @@ describe("when nats-server is not installed", () => {
     const all = await Promise.all([1, 2, 3].map(() => obtainServerBinary({ cache, sha256 })))
     expect(all).toEqual(all.map(() => ({ _tag: "Found", file: file() })))
     expect(await obtainServerBinary({ cache })).toEqual({ _tag: "Found", file: file() })
-    expect(asked).toEqual([`/v2.15.1/${name}.tar.gz`])
+    expect(requests).toEqual([`/v2.15.1/${name}.tar.gz`])
     expect(readFileSync(file(), "utf8")).toBe(program)
     expect(readdirSync(join(cache, "nats-server"))).toEqual(["nats-server"])
-    expect(said.mock.calls.join("")).toMatch(/trying official release.*\n.*2\.15\.1 from official release in/)
+    expect(stderr.mock.calls.join("")).toMatch(
+      /trying official release.*\n.*2\.15\.1 from official release in/,
+    )
   })
 
   it("the download follows redirects", async () => {
-    answer = (request, response) =>
+    respond = (request, response) =>
       request.url === "/elsewhere"
         ? response.end(archive)
         : response.writeHead(302, { location: "/elsewhere" }).end()
@@ -114,21 +116,21 @@ describe("when nats-server is not installed", () => {
 
   it("a truncated archive is rejected, with or without Content-Length", async () => {
     const half = archive.subarray(0, archive.length / 2)
-    answer = (_, response) => response.end(half)
-    expect(await why()).toMatch(/checksum mismatch/)
-    answer = (_, response) => {
+    respond = (_, response) => response.end(half)
+    expect(await failureDetail()).toMatch(/checksum mismatch/)
+    respond = (_, response) => {
       response.writeHead(200, { "content-length": archive.length })
       response.write(half, () => response.destroy())
     }
-    expect(await why()).toMatch(/official release: http.*terminated/)
+    expect(await failureDetail()).toMatch(/official release: http.*terminated/)
     expect(readdirSync(join(cache, "nats-server"))).toEqual([])
   })
 
   it("the error lists the sources tried and the remedies if every source fails", async () => {
-    answer = (_, response) => response.writeHead(404).end()
-    expect(await why()).toMatch(/official release: http.*: HTTP status 404/)
+    respond = (_, response) => response.writeHead(404).end()
+    expect(await failureDetail()).toMatch(/official release: http.*: HTTP status 404/)
     vi.stubEnv("LOCKSTEP_NATS_RELEASES", "off")
-    expect(await why()).toBe(`no nats-server 2.15.1 or newer. Tried:
+    expect(await failureDetail()).toBe(`no nats-server 2.15.1 or newer. Tried:
   - PATH: has no nats-server
   - Debian package: there is no apt-get on this machine
   - official release: LOCKSTEP_NATS_RELEASES is off
@@ -143,7 +145,9 @@ Any one of these gives it; then run this again:
 
   it("the error suggests LOCKSTEP_CACHE_DIR if the cache is not writable", async () => {
     writeFileSync(join(cache, "nats-server"), "a file")
-    expect(await why()).toMatch(/not writable: EEXIST.*\nSet LOCKSTEP_CACHE_DIR to a writable directory/)
+    expect(await failureDetail()).toMatch(
+      /not writable: EEXIST.*\nSet LOCKSTEP_CACHE_DIR to a writable directory/,
+    )
   })
 })
 
@@ -153,10 +157,10 @@ describe("when nats-server is installed", () => {
     vi.stubEnv("NATS_SERVER", own)
     expect(await obtainServerBinary({ cache })).toEqual({ _tag: "Found", file: own })
     vi.stubEnv("NATS_SERVER", "/bin/sh")
-    expect(await why()).toMatch(
+    expect(await failureDetail()).toMatch(
       /^NATS_SERVER is set to \/bin\/sh, but it cannot be run or is not nats-server/,
     )
-    expect(asked).toEqual([])
+    expect(requests).toEqual([])
   })
 
   it("an outdated cached binary is replaced by a newer one from PATH", async () => {
@@ -166,7 +170,7 @@ describe("when nats-server is installed", () => {
     vi.stubEnv("PATH", join(folder, name))
     expect(await obtainServerBinary({ cache })).toEqual({ _tag: "Found", file: file() })
     expect(readFileSync(file(), "utf8")).toBe(program)
-    expect(asked).toEqual([])
+    expect(requests).toEqual([])
   })
 })
 

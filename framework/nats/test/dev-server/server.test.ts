@@ -94,15 +94,15 @@ describe("a connection", () => {
     await using server = await startServer()
     await using connection = await openConnection({ servers: server.url, name: "test" })
     const uncaught = new Promise((resolve) => process.once("uncaughtException", resolve))
-    const heard: Array<string> = []
+    const received: Array<string> = []
     connection.subscribe("news", (_, bytes) => {
-      heard.push(Buffer.from(bytes).toString())
-      if (heard.length === 1) throw new Error("a handler's own")
+      received.push(Buffer.from(bytes).toString())
+      if (received.length === 1) throw new Error("a handler's own")
     })
     connection.publish("news", Buffer.from("one"))
     expect(await uncaught).toMatchObject({ message: "a handler's own" })
     connection.publish("news", Buffer.from("two"))
-    await expect.poll(() => heard).toEqual(["one", "two"])
+    await expect.poll(() => received).toEqual(["one", "two"])
   })
 
   it("reconnects after a server restart, and closes even while the server is down", async () => {
@@ -140,14 +140,14 @@ describe("the production configuration", () => {
       connect({ servers: first, user: "r0", pass: "zero" }),
       connect({ servers: first, user: "client", pass: "client" }),
     ])
-    const heard: Array<string> = []
-    client.subscribe("vote.>", { callback: (_, message) => void heard.push(message.subject) })
+    const received: Array<string> = []
+    client.subscribe("vote.>", { callback: (_, message) => void received.push(message.subject) })
     await client.flush()
     r0.publish("vote.bank.r1.someone")
     r0.publish("vote.bank.r0.someone")
     r0.publish("cmd.bank.0.someone")
     await r0.flush()
-    await expect.poll(() => heard).toEqual(["vote.bank.r0.someone"])
+    await expect.poll(() => received).toEqual(["vote.bank.r0.someone"])
     await Promise.all([r0.close(), client.close()])
   })
 
@@ -161,10 +161,10 @@ describe("the production configuration", () => {
       as("client", "client"),
       as("controller", "controller"),
     ])
-    const heard: Array<string> = []
+    const received: Array<string> = []
     const listen = (who: string, to: typeof r0, subject: string) =>
       to.subscribe(subject, {
-        callback: (error, message) => void heard.push(`${who}: ${error?.name ?? message.subject}`),
+        callback: (error, message) => void received.push(`${who}: ${error?.name ?? message.subject}`),
       })
     listen("r1", r1, "peer.bank.0.*.r1")
     listen("r1", r1, "operator.bank.0")
@@ -174,13 +174,13 @@ describe("the production configuration", () => {
     listen("client", client, "reign.bank.0.*")
     await Promise.all([r1.flush(), controller.flush()])
     await expect
-      .poll(() => heard.toSorted())
+      .poll(() => received.toSorted())
       .toEqual([
         "client: PermissionViolationError",
         "client: PermissionViolationError",
         "r2: PermissionViolationError",
       ])
-    heard.length = 0
+    received.length = 0
     r0.publish("peer.bank.0.r2.r1")
     r0.publish("peer.bank.0.r0.r1")
     client.publish("peer.bank.0.r0.r1")
@@ -192,7 +192,7 @@ describe("the production configuration", () => {
     controller.publish("operator.bank.0")
     await controller.flush()
     await expect
-      .poll(() => heard.toSorted())
+      .poll(() => received.toSorted())
       .toEqual(["controller: reign.bank.0.r0", "r1: operator.bank.0", "r1: peer.bank.0.r0.r1"])
     await Promise.all([r0, r1, r2, client, controller].map((connection) => connection.close()))
   })

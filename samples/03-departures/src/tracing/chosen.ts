@@ -1,22 +1,22 @@
 import { CLIENT, durationMs, ERROR, type ResourceSpans, type Span, textOf } from "./otlp.ts"
 
 /** A span with its source process and its descendants. */
-export interface Told {
+export interface SpanTree {
   readonly span: Span
   readonly service: string
   /** The replica's name, or empty for a client's span. */
   readonly replica: string
   /** Child spans, ordered by start time. */
-  readonly below: ReadonlyArray<Told>
+  readonly children: ReadonlyArray<SpanTree>
 }
 
 /** A call that the page shows. */
-export interface Chosen {
+export interface ChosenCall {
   readonly title: string
   /** Explains why this call was chosen. */
   readonly why: string
   /** The call's span tree, or undefined if no such call was sampled. */
-  readonly call: Told | undefined
+  readonly call: SpanTree | undefined
 }
 
 export interface Outage {
@@ -26,23 +26,26 @@ export interface Outage {
 }
 
 /** Chooses three calls: the slowest, one with a dissenting vote, and one made during a replica's outage. */
-export function choose(processes: ReadonlyArray<ResourceSpans>, outage: Outage): ReadonlyArray<Chosen> {
-  const told = processes.flatMap(({ resource, scopeSpans }) =>
+export function chooseCalls(
+  processes: ReadonlyArray<ResourceSpans>,
+  outage: Outage,
+): ReadonlyArray<ChosenCall> {
+  const allSpans = processes.flatMap(({ resource, scopeSpans }) =>
     scopeSpans.flatMap(({ spans }) =>
       spans.map((span) => ({ span, service: textOf(resource.attributes, "service.name"), resource })),
     ),
   )
-  const parents = Map.groupBy(told, ({ span }) => span.parentSpanId ?? "")
-  const treeOf = ({ span, service, resource }: (typeof told)[number]): Told => ({
+  const parents = Map.groupBy(allSpans, ({ span }) => span.parentSpanId ?? "")
+  const treeOf = ({ span, service, resource }: (typeof allSpans)[number]): SpanTree => ({
     span,
     service,
     replica: service === "lockstep-replica" ? textOf(resource.attributes, "service.instance.id") : "",
-    below: (parents.get(span.spanId) ?? []).map(treeOf).toSorted(byBegin),
+    children: (parents.get(span.spanId) ?? []).map(treeOf).toSorted(byStartTime),
   })
-  const calls = told
+  const calls = allSpans
     .filter(({ span }) => span.kind === CLIENT && span.status.code !== ERROR)
     .map(treeOf)
-    .toSorted(byBegin)
+    .toSorted(byStartTime)
   // Calls that are traced only because of a dissent have an unsampled parent span.
   const sampled = calls.filter(({ span }) => (span.parentSpanId ?? "") === "")
   const slowest = sampled.toSorted((a, b) => durationMs(b.span) - durationMs(a.span))[0]
@@ -53,7 +56,7 @@ export function choose(processes: ReadonlyArray<ResourceSpans>, outage: Outage):
       votes(call, "missing") > 0 &&
       startMs(call) >= outage.fromMs &&
       startMs(call) <= outage.untilMs &&
-      !flat(call).some(({ replica }) => replica === outage.replica),
+      !flattenTree(call).some(({ replica }) => replica === outage.replica),
   )
   return [
     {
@@ -75,19 +78,19 @@ export function choose(processes: ReadonlyArray<ResourceSpans>, outage: Outage):
 }
 
 /** Returns a span and all its descendants. */
-export function flat(told: Told): ReadonlyArray<Told> {
-  return [told, ...told.below.flatMap(flat)]
+export function flattenTree(tree: SpanTree): ReadonlyArray<SpanTree> {
+  return [tree, ...tree.children.flatMap(flattenTree)]
 }
 
 /** Returns the number of dissenting or missing votes at the time the call was decided. */
-function votes({ span }: Told, of: "dissent" | "missing"): number {
+function votes({ span }: SpanTree, of: "dissent" | "missing"): number {
   return Number(textOf(span.attributes, `lockstep.votes.${of}`))
 }
 
-function startMs({ span }: Told): number {
+function startMs({ span }: SpanTree): number {
   return Number(BigInt(span.startTimeUnixNano) / 1000n) / 1000
 }
 
-function byBegin(a: Told, b: Told): number {
+function byStartTime(a: SpanTree, b: SpanTree): number {
   return Number(BigInt(a.span.startTimeUnixNano) - BigInt(b.span.startTimeUnixNano))
 }

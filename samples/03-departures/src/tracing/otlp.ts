@@ -32,9 +32,9 @@ export const KINDS = ["unspecified", "internal", "server", "client", "producer",
 /** Returns an attribute's value as text, or an empty string if it is absent. */
 export function textOf(attributes: ReadonlyArray<Attribute>, key: string): string {
   const value = attributes.find((attribute) => attribute.key === key)?.value ?? {}
-  const [said] = Object.values(value)
-  if (said === undefined) return ""
-  return typeof said === "string" ? said : JSON.stringify(said)
+  const [content] = Object.values(value)
+  if (content === undefined) return ""
+  return typeof content === "string" ? content : JSON.stringify(content)
 }
 
 export function durationMs(span: Span): number {

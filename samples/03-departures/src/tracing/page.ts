@@ -1,11 +1,11 @@
-import { type Chosen, flat, type Told } from "./chosen.ts"
+import { type ChosenCall, flattenTree, type SpanTree } from "./chosen.ts"
 import { durationMs, KINDS, textOf } from "./otlp.ts"
-import { PATIENCE, RATIO, type Sampling } from "./sampling.ts"
+import { SEEK_CALLS_MAX, RATIO, type Sampling } from "./sampling.ts"
 import { STYLE } from "./style.ts"
 
 /** Renders the chosen calls as one self-contained HTML page without scripts. */
 export function pageOf(
-  chosen: ReadonlyArray<Chosen>,
+  chosen: ReadonlyArray<ChosenCall>,
   sampling: Pick<Sampling, "calls" | "sampled" | "raisedFor">,
 ): string {
   return `<!doctype html>
@@ -48,17 +48,17 @@ function samplingOf({
     raisedFor.size === 0
       ? "This run did not need that."
       : `This run needed that for: ${[...raisedFor].map((sought) => `lockstep.votes.${sought}`).join(", ")}.`
-  return `<p>${count(sampled)} of ${count(calls)} calls were sampled: ${RATIO * 100} %, chosen by trace ID in the client. If ${count(PATIENCE)} calls pass without an example of a dissent (or later, of a missing vote), every call is sampled until one is found. ${raised}</p>`
+  return `<p>${count(sampled)} of ${count(calls)} calls were sampled: ${RATIO * 100} %, chosen by trace ID in the client. If ${count(SEEK_CALLS_MAX)} calls pass without an example of a dissent (or later, of a missing vote), every call is sampled until one is found. ${raised}</p>`
 }
 
-function section({ title, why, call }: Chosen, index: number): string {
+function section({ title, why, call }: ChosenCall, index: number): string {
   const heading = `<h2 id="call-${index}">${escaped(title)}</h2><p>${escaped(why)}</p>`
   const open = `<section aria-labelledby="call-${index}">${heading}`
   if (call === undefined) return `${open}<p><strong>This run had no such call.</strong></p></section>`
-  const all = flat(call)
+  const all = flattenTree(call)
   const scale = scaleOf(all)
-  const odd = oddReplicas(all)
-  const told = [...new Set(all.map(({ replica }) => replica))].filter(Boolean).toSorted()
+  const dissenters = dissentingReplicas(all)
+  const replicas = [...new Set(all.map(({ replica }) => replica))].filter(Boolean).toSorted()
   const { attributes, traceId } = call.span
   const vote = (of: string): string => textOf(attributes, `lockstep.votes.${of}`) || "0"
   const facts: ReadonlyArray<readonly [string, string]> = [
@@ -67,14 +67,16 @@ function section({ title, why, call }: Chosen, index: number): string {
       "Votes at the decision",
       `${vote("match")} equal, ${vote("dissent")} different, ${vote("missing")} missing; ${textOf(attributes, "lockstep.quorum.required")} of ${textOf(attributes, "lockstep.replicas")} were needed`,
     ],
-    ["Replicas with spans", told.join(", ") || "none"],
-    ...(odd.size === 0 ? [] : [["Replicas with a different answer", [...odd].join(", ")] as const]),
+    ["Replicas with spans", replicas.join(", ") || "none"],
+    ...(dissenters.size === 0
+      ? []
+      : [["Replicas with a different answer", [...dissenters].join(", ")] as const]),
     ["Trace", traceId],
   ]
   return `${open}
 <dl class="facts">${facts.map(([term, text]) => `<div><dt>${term}</dt><dd>${escaped(text)}</dd></div>`).join("")}</dl>
 <div class="scale" aria-hidden="true"><span>0</span><span>${ms(scale.spanMs / 2)}</span><span>${ms(scale.spanMs)}</span></div>
-<ol class="spans" aria-label="Spans of: ${escaped(title)}">${row(call, { scale, odd, depth: 0 })}</ol>
+<ol class="spans" aria-label="Spans of: ${escaped(title)}">${row(call, { scale, dissenters, depth: 0 })}</ol>
 </section>`
 }
 
@@ -87,14 +89,14 @@ interface Scale {
  * Returns the time range of all spans. It can outlast the call, because replicas may execute after the
  * decision.
  */
-function scaleOf(all: ReadonlyArray<Told>): Scale {
+function scaleOf(all: ReadonlyArray<SpanTree>): Scale {
   const from = all.map(({ span }) => BigInt(span.startTimeUnixNano)).reduce((a, b) => (a < b ? a : b))
   const until = all.map(({ span }) => BigInt(span.endTimeUnixNano)).reduce((a, b) => (a > b ? a : b))
   return { from, spanMs: Math.max(Number(until - from) / 1e6, 0.001) }
 }
 
 /** Returns the replicas whose result differs from the majority's. */
-function oddReplicas(all: ReadonlyArray<Told>): ReadonlySet<string> {
+function dissentingReplicas(all: ReadonlyArray<SpanTree>): ReadonlySet<string> {
   const processed = all.filter(({ span }) => textOf(span.attributes, DIGEST) !== "")
   const byDigest = [...Map.groupBy(processed, ({ span }) => textOf(span.attributes, DIGEST)).values()]
   const [most = [], ...rest] = byDigest.toSorted((a, b) => b.length - a.length)
@@ -106,31 +108,31 @@ function oddReplicas(all: ReadonlyArray<Told>): ReadonlySet<string> {
 }
 
 function row(
-  { span, service, replica, below }: Told,
-  at: { readonly scale: Scale; readonly odd: ReadonlySet<string>; readonly depth: number },
+  { span, service, replica, children: below }: SpanTree,
+  at: { readonly scale: Scale; readonly dissenters: ReadonlySet<string>; readonly depth: number },
 ): string {
-  const { scale, odd, depth } = at
-  const beginMs = Number(BigInt(span.startTimeUnixNano) - scale.from) / 1e6
+  const { scale, dissenters, depth } = at
+  const startMs = Number(BigInt(span.startTimeUnixNano) - scale.from) / 1e6
   const lastsMs = durationMs(span)
   const percent = (value: number): string => `${((value / scale.spanMs) * 100).toFixed(2)}%`
-  const isOdd = odd.has(replica) && textOf(span.attributes, DIGEST) !== ""
+  const isDissenter = dissenters.has(replica) && textOf(span.attributes, DIGEST) !== ""
   const who = replica === "" ? service : `replica ${replica}`
   const kind = KINDS[span.kind] ?? ""
-  const remark = isOdd ? `<strong class="remark">different answer</strong>` : ""
-  const label = `${span.name}, ${who}, starts at ${ms(beginMs)}, lasts ${ms(lastsMs)}${isOdd ? ", different answer" : ""}`
+  const remark = isDissenter ? `<strong class="remark">different answer</strong>` : ""
+  const label = `${span.name}, ${who}, starts at ${ms(startMs)}, lasts ${ms(lastsMs)}${isDissenter ? ", different answer" : ""}`
   const details = [
     ["kind", kind],
-    ["starts at", ms(beginMs)],
+    ["starts at", ms(startMs)],
     ["span", span.spanId],
     ...span.attributes.map(({ key }) => [key, textOf(span.attributes, key)]),
   ]
   const side = replica === "" ? "caller" : "replica"
   return `<li><details style="--depth:${depth}"><summary aria-label="${escaped(label)}">
 <span class="name">${escaped(span.name)}</span><span class="who">${escaped(who)} ${remark}</span>
-<span class="track"><span class="bar ${side}${isOdd ? " odd" : ""}" style="left:min(${percent(beginMs)}, 100% - 3px);width:${percent(lastsMs)}"></span></span>
+<span class="track"><span class="bar ${side}${isDissenter ? " odd" : ""}" style="left:min(${percent(startMs)}, 100% - 3px);width:${percent(lastsMs)}"></span></span>
 <span class="lasts">${ms(lastsMs)}</span></summary>
 <table><caption>Attributes of ${escaped(span.name)}, ${escaped(who)}</caption><tbody>${details.map(([key = "", value = ""]) => `<tr><th scope="row">${escaped(key)}</th><td>${escaped(value)}</td></tr>`).join("")}</tbody></table></details>
-${below.length === 0 ? "" : `<ol>${below.map((child) => row(child, { scale, odd, depth: depth + 1 })).join("")}</ol>`}</li>`
+${below.length === 0 ? "" : `<ol>${below.map((child) => row(child, { scale, dissenters, depth: depth + 1 })).join("")}</ol>`}</li>`
 }
 
 const DIGEST = "lockstep.output.digest"

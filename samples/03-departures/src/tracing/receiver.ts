@@ -9,8 +9,8 @@ export class Receiver {
     const parts: Array<Buffer> = []
     request.on("data", (part: Buffer) => parts.push(part))
     request.on("end", () => {
-      const isUnderstood = request.url === "/v1/traces" && this.#take(Buffer.concat(parts).toString())
-      response.writeHead(isUnderstood ? 200 : 400, { "content-type": "application/json" }).end("{}")
+      const isValid = request.url === "/v1/traces" && this.#store(Buffer.concat(parts).toString())
+      response.writeHead(isValid ? 200 : 400, { "content-type": "application/json" }).end("{}")
     })
   })
 
@@ -48,7 +48,7 @@ export class Receiver {
     await new Promise((resolve) => this.#server.close(resolve))
   }
 
-  #take(text: string): boolean {
+  #store(text: string): boolean {
     try {
       const { resourceSpans } = JSON.parse(text) as { readonly resourceSpans: ReadonlyArray<ResourceSpans> } // OTLP/JSON
       this.#received.push(...resourceSpans)

@@ -10,10 +10,10 @@ import {
 
 export const RATIO = 0.02
 /** Number of calls to wait for a sought example before sampling every call. */
-export const PATIENCE = 1000
+export const SEEK_CALLS_MAX = 1000
 
 /** The kinds of call that the page needs an example of. */
-export type Sought = "dissent" | "missing"
+export type ExampleKind = "dissent" | "missing"
 
 /**
  * Samples 2 % of the calls by trace ID. If an example is sought and 1,000 calls pass without one, samples
@@ -24,19 +24,19 @@ export class Sampling implements Sampler, SpanProcessor {
   calls = 0
   sampled = 0
   /** The examples that were not found at the normal ratio. */
-  readonly raisedFor = new Set<Sought>()
+  readonly raisedFor = new Set<ExampleKind>()
   readonly #ratio = new TraceIdRatioBasedSampler(RATIO)
-  #sought: Sought | undefined
+  #sought: ExampleKind | undefined
   #sinceSought = 0
 
-  seek(sought: Sought | undefined): void {
+  seek(sought: ExampleKind | undefined): void {
     this.#sought = sought
     this.#sinceSought = 0
   }
 
   shouldSample(context: Context, traceId: string): SamplingResult {
     this.calls++
-    const isRaised = this.#sought !== undefined && ++this.#sinceSought > PATIENCE
+    const isRaised = this.#sought !== undefined && ++this.#sinceSought > SEEK_CALLS_MAX
     if (isRaised && this.#sought !== undefined) this.raisedFor.add(this.#sought)
     const result = isRaised
       ? { decision: SamplingDecision.RECORD_AND_SAMPLED }

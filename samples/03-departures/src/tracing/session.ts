@@ -4,10 +4,10 @@ import { diag, DiagLogLevel } from "@opentelemetry/api"
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-http"
 import { NodeSDK } from "@opentelemetry/sdk-node"
 import { BatchSpanProcessor, ParentBasedSampler } from "@opentelemetry/sdk-trace"
-import { choose } from "./chosen.ts"
+import { chooseCalls } from "./chosen.ts"
 import { pageOf } from "./page.ts"
 import { Receiver } from "./receiver.ts"
-import { Sampling, type Sought } from "./sampling.ts"
+import { Sampling, type ExampleKind } from "./sampling.ts"
 
 /** Paths of the trace files of a run. */
 export interface TraceFiles {
@@ -16,9 +16,9 @@ export interface TraceFiles {
 }
 
 /** Tracing for one run. End it after the replicas have stopped, because they flush their spans on exit. */
-export interface Session {
+export interface TracingSession {
   /** Looks for an example of this kind of call, until `seek` is called again. */
-  seek(sought: Sought | undefined): void
+  seek(sought: ExampleKind | undefined): void
   /** Records when a replica was down, in milliseconds since the Unix epoch. */
   outage(replica: string, fromMs: number, untilMs: number): void
   end(): Promise<TraceFiles | undefined>
@@ -27,7 +27,7 @@ export interface Session {
 const ignore = (): void => undefined
 
 /** Exports spans as configured by the standard OTEL_ environment variables, which the replicas also read. */
-export function exportToEndpoint(env: NodeJS.ProcessEnv): Session {
+export function exportToEndpoint(env: NodeJS.ProcessEnv): TracingSession {
   const isSet = [
     env["OTEL_EXPORTER_OTLP_ENDPOINT"],
     env["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"],
@@ -66,7 +66,7 @@ export function exportToEndpoint(env: NodeJS.ProcessEnv): Session {
 }
 
 /** Receives the spans in this process, and writes spans.json and trace.html into `folder`. */
-export async function writeInto(folder: string, env: NodeJS.ProcessEnv): Promise<Session> {
+export async function writeInto(folder: string, env: NodeJS.ProcessEnv): Promise<TracingSession> {
   const directory = resolve(folder)
   await mkdir(directory, { recursive: true })
   const receiver = await Receiver.start()
@@ -99,7 +99,7 @@ export async function writeInto(folder: string, env: NodeJS.ProcessEnv): Promise
       const { document } = receiver
       const files = { spans: join(directory, "spans.json"), page: join(directory, "trace.html") }
       await writeFile(files.spans, `${JSON.stringify(document)}\n`)
-      await writeFile(files.page, pageOf(choose(document.resourceSpans, outage), sampling))
+      await writeFile(files.page, pageOf(chooseCalls(document.resourceSpans, outage), sampling))
       return files
     },
   }

@@ -4,7 +4,7 @@ import { Airport, type Flight } from "./airport.ts"
 import { percentile, type PhaseReport } from "./report.ts"
 
 /** Streams flights to their airports, and records each call's result and latency. */
-export class Stream {
+export class FlightStream {
   readonly latencies: Array<number> = []
   readonly phases: Array<PhaseReport> = []
   /** The departure numbers that each airport returned. */
