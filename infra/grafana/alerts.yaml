@@ -1,4 +1,5 @@
-# Alert rules for Prometheus, or whatever evaluates its rules. A test compares every name with framework/runtime/src/telemetry/metrics/metrics.ts.
+# Prometheus alert rules for Lockstep. A test checks every metric and label against
+# framework/runtime/src/telemetry/metrics/metrics.ts.
 groups:
   - name: lockstep
     rules:
@@ -6,28 +7,28 @@ groups:
         expr: sum by (lockstep_group, lockstep_partition, lockstep_replica) (increase(lockstep_client_votes_dissented_total[10m])) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.lockstep_replica }} votes for something else than the others in {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }}"
-          description: The answers were right. The group masks no other fault of this kind until the replica is right again.
+          summary: "{{ $labels.lockstep_replica }} was outvoted in {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }}"
+          description: Clients received correct results. The group cannot mask another such fault until this replica is correct again.
       - alert: LockstepNoVoterToSpare
         expr: min by (lockstep_group, lockstep_partition) (lockstep_client_margin <= 0 and rate(lockstep_client_commands_total[5m]) > 0)
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has no voter to spare"
-          description: Calls are answered. Once another replica fails, none is. Those that vote no more are missing among the votes that match.
+          description: Calls succeed, but will fail if one more replica fails. To find the replicas that stopped voting, see which are missing from the matching votes.
       - alert: LockstepReplicaStopped
         expr: max by (lockstep_group, lockstep_partition, lockstep_replica, lockstep_state) (lockstep_replica_state{lockstep_state=~"failed|halted"}) == 1
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.lockstep_replica }} has {{ $labels.lockstep_state }} in {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }}"
-          description: Its log says why, in the event of that name. It does not go on by itself.
+          description: The replica does not recover by itself. The event of the same name in its log gives the reason.
       - alert: LockstepReplicaBeganAnew
         expr: sum by (lockstep_group, lockstep_partition, lockstep_replica, lockstep_reason) (increase(lockstep_replica_rejoins_total[15m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.lockstep_replica }} forgot what it knew: {{ $labels.lockstep_reason }}"
-          description: It has put its evidence aside, and is on probation. Wrong once more, it halts.
+          summary: "{{ $labels.lockstep_replica }} reset its state and rejoined: {{ $labels.lockstep_reason }}"
+          description: The replica saved the evidence and is on probation. It halts if it is wrong again.
       - alert: LockstepFewerReplicasFollow
         expr: >-
           sum by (lockstep_group, lockstep_partition) (lockstep_replica_state{lockstep_state="following"})
@@ -35,68 +36,68 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has fewer replicas than within the last day"
-          description: "{{ $value }} follow the log. One that is missing can neither vote nor take over."
+          summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has fewer replicas than its peak in the last day"
+          description: "{{ $value }} replicas follow the log. A missing replica can neither vote nor take over."
       - alert: LockstepReplicaWaitsForBuild
         expr: max by (lockstep_group, lockstep_partition, lockstep_replica) (lockstep_replica_state{lockstep_state="waiting"}) == 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.lockstep_replica }} waits for an operator"
-          description: Its event `waits` says for what. Another build executes what follows, and is to be started; or the log that it has executed is gone.
+          summary: "{{ $labels.lockstep_replica }} is waiting for an operator"
+          description: The replica's `waits` event gives the reason. Either the next entries need another build, which you must start, or the log that the replica executed is gone.
       - alert: LockstepNoMaster
         expr: max by (lockstep_group, lockstep_partition) (lockstep_reign_master) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has no primary"
-          description: Nothing is answered. Too few replicas can be reached, or none may take over.
+          description: All calls fail. Too few replicas are reachable, or none is eligible to take over.
       - alert: LockstepNoBackupToSpare
         expr: (lockstep_reign_margin <= 0) and lockstep_reign_master == 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} has no in-sync backup to spare"
-          description: The next replica that fails stops writes, or is the last one.
+          description: The next replica failure will stop writes, or leave no replica.
       - alert: LockstepDegraded
         expr: (lockstep_reign_degraded == 1) and lockstep_reign_master == 1
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} acknowledges with fewer replicas than its class asks for"
-          description: What is written now may be lost with the primary.
+          summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} acknowledges writes with fewer replicas than its class requires"
+          description: New writes may be lost if the primary fails.
       - alert: LockstepWritesMayBeLost
         expr: max by (lockstep_group, lockstep_partition) (lockstep_reign_loss_window) > 0
         labels: { severity: critical }
         annotations:
-          summary: "the last failover of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} may have lost {{ $value }} acknowledged positions"
-          description: At most so many. It stays until the next term.
+          summary: "The last failover of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} may have lost {{ $value }} acknowledged positions"
+          description: The number is an upper bound. The alert stays active until the next term.
       - alert: LockstepFailsOverOften
         expr: max by (lockstep_group, lockstep_partition) (increase(lockstep_reign_failovers_total[1h])) > 2
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} lost {{ $value | humanize }} primaries within an hour"
-          description: Callers wait for each of these elections. What operators, and replicas that end, hand over is not counted.
+          description: Calls stall during each election. Hand-overs by an operator or by a replica that shuts down are not counted.
       - alert: LockstepReplicaFallsBehind
         expr: min by (lockstep_group, lockstep_partition, lockstep_replica) (min_over_time(lockstep_replica_pending[10m])) > 1000
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.lockstep_replica }} has been {{ $value | humanize }} entries behind its log, or more, for ten minutes"
-          description: It does not catch up. Its votes come too late to count, and it has none to spare for others.
+          summary: "{{ $labels.lockstep_replica }} has been at least {{ $value | humanize }} entries behind its log for ten minutes"
+          description: The replica is not catching up. Its votes arrive too late to count, so it cannot make up for another failed replica.
       - alert: LockstepReplicaIsLate
         expr: histogram_quantile(0.99, sum by (le, lockstep_group, lockstep_partition, lockstep_replica) (rate(lockstep_replica_apply_lag_seconds_bucket[5m]))) > 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.lockstep_replica }} is done with entries of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} {{ $value | humanizeDuration }} after the log took them"
-          description: By two clocks, so look at these first; then at what its commands, and its checkpoints, take.
+          summary: "{{ $labels.lockstep_replica }} executes entries of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} {{ $value | humanizeDuration }} after they were appended (p99)"
+          description: The lag compares two clocks, so check for clock skew first. Then check the duration of the replica's commands and checkpoints.
       - alert: LockstepLogSlow
         expr: histogram_quantile(0.99, sum by (le, lockstep_group, lockstep_partition) (rate(lockstep_client_append_duration_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "the log of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} takes {{ $value | humanizeDuration }} to take a batch in"
-          description: No call is quicker than that. Look at the disks of the nats-servers, and at the network between them.
+          summary: "Appending a batch to the log of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} takes {{ $value | humanizeDuration }} (p99)"
+          description: Every call waits for its append. Check the disks of the nats-servers and the network between them.
       - alert: LockstepCheckpointOld
         expr: >-
           lockstep_replica_checkpoint_age_seconds > 3600
@@ -104,47 +105,47 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.lockstep_replica }} has kept no checkpoint for {{ $value | humanizeDuration }}"
-          description: One is due long before two million commands, where the group was not made otherwise. What was executed since is executed once more when it starts.
+          summary: "{{ $labels.lockstep_replica }} has not persisted a checkpoint for {{ $value | humanizeDuration }}"
+          description: With default group settings, a checkpoint is due long before two million commands. On restart, the replica must replay every command since its last checkpoint.
       - alert: LockstepForbidden
         expr: sum by (lockstep_group, lockstep_replica) (lockstep_replica_events_total{lockstep_event="forbidden"}) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.lockstep_replica }} lacks a permission of the nats-servers"
-          description: Nobody may hear it vote, and the group masks one fault less. Give it its own user, or the permission that the event names, and start it again.
+          summary: "{{ $labels.lockstep_replica }} is missing a NATS permission"
+          description: The replica's votes may not be delivered, so the group masks one fault fewer. Give the replica its own user, or the permission named in the event, and restart it.
       - alert: LockstepDiskFails
         expr: sum by (lockstep_group, lockstep_partition, lockstep_replica, lockstep_event) (increase(lockstep_replica_events_total{lockstep_event=~"journal-failed|checkpoint-failed|checkpoint-damaged"}[10m])) > 0
         labels: { severity: critical }
         annotations:
-          summary: "the disk of {{ $labels.lockstep_replica }}: {{ $labels.lockstep_event }}"
-          description: A journal that cannot be written is tried again and again, and nothing is acknowledged meanwhile.
+          summary: "Disk error on {{ $labels.lockstep_replica }}: {{ $labels.lockstep_event }}"
+          description: A failed journal write is retried until it succeeds. The replica acknowledges nothing in the meantime.
       - alert: LockstepLogGrows
         expr: sum by (lockstep_group, lockstep_partition, lockstep_replica) (increase(lockstep_replica_events_total{lockstep_event="truncation-failed"}[1h])) > 0
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.lockstep_replica }} cannot truncate the log of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }}"
-          description: The log grows until its stream is full, and nothing can be written then. The event has the error.
+          description: The log will grow until its stream is full, and then all writes fail. The `truncation-failed` event contains the error.
       - alert: LockstepLogFillsUp
         expr: max by (lockstep_group, lockstep_partition) (lockstep_log_size_bytes / lockstep_log_limit_bytes) > 0.75
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the log of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} are used"
-          description: When it is full, nothing can be written, and it cannot be truncated before it has more room. Truncate it, or give it more.
+          summary: "The log of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }} is {{ $value | humanizePercentage }} full"
+          description: A full log rejects writes, and cannot be truncated until its size limit is raised. Truncate it now, or raise the limit.
       - alert: LockstepLogCopyDamaged
         expr: max by (lockstep_group, lockstep_partition, lockstep_log_server) (lockstep_log_missing) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.lockstep_log_server }} has lost entries of {{ $labels.lockstep_group }}/{{ $labels.lockstep_partition }}"
-          description: While it leads the log, replicas halt. The page of the replica program says how another server takes the lead, and how the copy is renewed.
+          description: Replicas halt while this server is the log's leader. docs/operating/replica.md explains how to move the leadership and rebuild the copy.
       - alert: LockstepLogAway
         expr: sum by (lockstep_group, lockstep_partition, lockstep_replica) (increase(lockstep_replica_events_total{lockstep_event=~"log-away|log-suspect"}[10m])) > 3
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.lockstep_replica }} loses the log again and again"
-          description: Its connection, or the nats-server that it is connected to.
+          summary: "{{ $labels.lockstep_replica }} repeatedly loses access to the log"
+          description: Check the replica's connection and the nats-server that it is connected to.
       - alert: LockstepCallsFail
         expr: >-
           sum by (lockstep_group) (rate(rpc_client_call_duration_seconds_count{rpc_system_name="lockstep",error_type=~"NoQuorum|OutcomeUnknown|Diverged|Overloaded|NotEnoughReplicas"}[5m]))
@@ -152,5 +153,5 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.lockstep_group }} get no answer"
-          description: What actors throw is not among them.
+          summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.lockstep_group }} fail"
+          description: Exceptions thrown by actors are not counted.

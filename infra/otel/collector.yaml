@@ -1,7 +1,8 @@
-# An OpenTelemetry Collector (a distribution with `tail_sampling`, such as otelcol-contrib) between replicas, callers and whatever keeps what they tell:
+# Configures an OpenTelemetry Collector that receives telemetry from replicas and clients, and forwards it to your
+# backends. Needs a distribution with `tail_sampling`, such as otelcol-contrib:
 #   LOCKSTEP_TRACES_URL=http://tempo:4318/v1/traces LOCKSTEP_METRICS_URL=http://prometheus:9090/api/v1/otlp/v1/metrics \
 #     LOCKSTEP_LOGS_URL=http://loki:3100/otlp/v1/logs otelcol-contrib --config infra/otel/collector.yaml
-# README.md, beside this file, says what it keeps.
+# README.md in this folder describes which traces are kept.
 receivers:
   otlp:
     protocols:
@@ -17,11 +18,11 @@ processors:
     spike_limit_percentage: 20
 
   tail_sampling:
-    # from the first span of a trace: longer than a call takes that nobody answers (`deadlineMs`, 10 s by default)
+    # Counted from a trace's first span. Must exceed the call deadline (`deadlineMs`, 10 s by default).
     decision_wait: 15s
-    # in memory at once: traces of a second, times `decision_wait`
+    # Traces held in memory: at least traces per second times `decision_wait`.
     num_traces: 100000
-    # a trace is kept where one policy says so
+    # A trace is kept if any policy matches.
     policies:
       - name: a replica was outvoted
         type: numeric_attribute

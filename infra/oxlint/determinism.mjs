@@ -1,4 +1,3 @@
-// oxlint plugin (ESLint's interface): what a replicated class may not do, told while it is written. The guard in
 // oxlint plugin (ESLint's interface) that reports non-deterministic code in replicated classes. The guard in
 // framework/actor catches the remaining cases at run time.
 //

@@ -1,4 +1,4 @@
-// A collector of just the parts that ../collector.yaml uses.
+// A minimal collector with only the components that ../collector.yaml uses.
 package main
 
 import (

@@ -1,23 +1,23 @@
 /**
- * The nats-server configuration for development. A copy of infra/nats/development.conf, which is not in the
- * published package; a test checks that the two match.
+ * The nats-server configuration for development. A copy of infra/nats/development.conf, so that it also works
+ * in a bundle; a test checks that the two match.
  */
-export const DEVELOPMENT_CONFIG = `# One nats-server for a developer's machine, for \`npm start\` and for tests. Entries are on the disk before they are
-# acknowledged; there is one copy of them. Start it by hand with
+export const DEVELOPMENT_CONFIG = `# A single nats-server for development and tests. It writes each entry to disk before acknowledging it, and keeps
+# one copy. To start it by hand:
 #   nats-server -c infra/nats/development.conf -p 4222 -sd ./store
-# (\`startServer\` of @lockstep/nats does the same, with a free port and a temporary folder.)
+# \`startServer\` from "lockstep/develop" does the same, with a free port and a temporary folder.
 host: "127.0.0.1"
 
 jetstream {
-  # The default, two minutes, loses acknowledged entries at a power failure.
+  # With the default of two minutes, a power failure loses acknowledged entries.
   sync_interval: always
-  # The default, three quarters of what is free on the disk, refuses a log that may grow larger than that, however little is in it.
+  # The default, 75 % of the free disk space, rejects any log with a larger size limit, even an empty one.
   max_file_store: 1TB
 }
 
 max_payload: 1MB
 
-# The default closes the connection of somebody behind a slow line, who is still reading after 10 s, and what he asked for begins anew.
+# By default the server disconnects a client on a slow link if a write to it takes 10 s, which restarts the transfer.
 write_timeout: retry
 
 # Lets replicas read how the servers write to disk, so that they can refuse to start on unsafe settings.

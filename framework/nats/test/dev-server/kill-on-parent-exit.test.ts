@@ -65,12 +65,15 @@ describe("a program that started a server", { timeout: 30_000 }, () => {
     rmSync(folder, { recursive: true })
   })
 
-  it("keeps the server running until it exits, if it handles the signal itself", async () => {
-    const { child, lines, port } = await start("handles")
-    child.kill("SIGTERM")
-    await expect.poll(() => lines).toContain("draining")
-    expect(await listens(port)).toBe(true)
-    expect(await once(child, "exit")).toEqual([7, null])
-    await expect.poll(() => listens(port)).toBe(false)
-  })
+  it.each(["handles", "handles-early"])(
+    "keeps the server running while it handles a signal itself (%s)",
+    async (variant) => {
+      const { child, lines, port } = await start(variant)
+      child.kill("SIGTERM")
+      await expect.poll(() => lines).toContain("draining")
+      expect(await listens(port)).toBe(true)
+      expect(await once(child, "exit")).toEqual([7, null])
+      await expect.poll(() => listens(port)).toBe(false)
+    },
+  )
 })

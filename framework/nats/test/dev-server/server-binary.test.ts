@@ -130,17 +130,17 @@ describe("when nats-server is not installed", () => {
     respond = (_, response) => response.writeHead(404).end()
     expect(await failureDetail()).toMatch(/official release: http.*: HTTP status 404/)
     vi.stubEnv("LOCKSTEP_NATS_RELEASES", "off")
-    expect(await failureDetail()).toBe(`no nats-server 2.15.1 or newer. Tried:
-  - PATH: has no nats-server
-  - Debian package: there is no apt-get on this machine
-  - official release: LOCKSTEP_NATS_RELEASES is off
-  - go install: there is no go on this machine
-Any one of these gives it; then run this again:
-  - put a nats-server 2.15.1 or newer on PATH (brew install nats-server, or a release of nats-io/nats-server)
-  - NATS_SERVER=/path/to/nats-server, for a binary that is not on PATH
-  - on Debian or Ubuntu: apt, dpkg and the package debian-archive-keyring; DEBIAN_MIRROR names another mirror
-  - access to the releases of nats-io/nats-server; LOCKSTEP_NATS_RELEASES names a mirror of them
-  - Go 1.26 or newer on PATH, with access to its module proxy`)
+    expect(await failureDetail()).toBe(`Could not find or install nats-server 2.15.1 or newer. Tried:
+  - PATH: nats-server was not found
+  - Debian package: apt-get is not on PATH
+  - official release: disabled by LOCKSTEP_NATS_RELEASES=off
+  - go install: go is not on PATH
+Do one of the following, then try again:
+  - put nats-server 2.15.1 or newer on PATH (brew install nats-server, or download a release of nats-io/nats-server)
+  - set NATS_SERVER=/path/to/nats-server to use a binary that is not on PATH
+  - on Debian or Ubuntu, install apt, dpkg and debian-archive-keyring (set DEBIAN_MIRROR to use another mirror)
+  - allow access to the GitHub releases of nats-io/nats-server, or set LOCKSTEP_NATS_RELEASES to a mirror
+  - put Go 1.26 or newer on PATH, with access to a Go module proxy`)
   })
 
   it("the error suggests LOCKSTEP_CACHE_DIR if the cache is not writable", async () => {

@@ -54,7 +54,7 @@ describe("a connection", () => {
   it("fails immediately, naming the address, if no server listens there", async () => {
     const refused = openConnection({ servers: "nats://127.0.0.1:1", name: "test" })
     await expect(refused).rejects.toThrow(LogUnavailable)
-    await expect(refused).rejects.toThrow(/127\.0\.0\.1:1.*nothing was sent/)
+    await expect(refused).rejects.toThrow(/127\.0\.0\.1:1.*Nothing was sent/)
   })
 
   it("fails if no server is given", async () => {
@@ -97,10 +97,10 @@ describe("a connection", () => {
     const received: Array<string> = []
     connection.subscribe("news", (_, bytes) => {
       received.push(Buffer.from(bytes).toString())
-      if (received.length === 1) throw new Error("a handler's own")
+      if (received.length === 1) throw new Error("handler failed")
     })
     connection.publish("news", Buffer.from("one"))
-    expect(await uncaught).toMatchObject({ message: "a handler's own" })
+    expect(await uncaught).toMatchObject({ message: "handler failed" })
     connection.publish("news", Buffer.from("two"))
     await expect.poll(() => received).toEqual(["one", "two"])
   })
