@@ -59,7 +59,7 @@ describe("a connection", () => {
 
   it("fails if no server is given", async () => {
     await expect(openConnection({ servers: [], name: "test" })).rejects.toThrow(
-      /no address.*no server was named/,
+      /empty address list.*no server address was configured/,
     )
     await expect(openConnection({ servers: "", name: "test" })).rejects.toThrow(LogUnavailable)
   })
