@@ -63,7 +63,7 @@ describe("a call with too few replies", () => {
     expect(error.testimonies).toMatchObject([
       { replica: "r0", seq: error.seq, outcome: { _tag: "Returned", value: 3 } },
     ])
-    expect(error.message).toMatch(/r0 answered 3 .*at \d+, r1 did not reply, r2 did not reply\./)
+    expect(error.message).toMatch(/r0 answered 3 .*at position \d+, r1 did not reply, r2 did not reply\./)
     expect(error.message).toMatch(/retry\(error\) to wait for its result/)
   })
 
@@ -166,7 +166,7 @@ describe("replicas that disagree", () => {
     const error = await undecided(Diverged, client.actor(Turnstile, "t").ticket())
     expect(error).toMatchObject({ tookEffect: "unknown", missing: [] })
     expect(error.testimonies.map(({ replica }) => replica).toSorted()).toEqual(replicas)
-    expect(error.message).toMatch(/r0 answered \d+ .*at \d+.*an operator must investigate/)
+    expect(error.message).toMatch(/r0 answered \d+ .*at position \d+.*an operator must investigate/)
     expect(await client.actor(Counter, "c").add(1)).toBe(1)
   })
 

@@ -12,7 +12,7 @@ describe("a fragmented peer message", () => {
       const [from, to] = [new Fragmenter(), new Fragmenter()]
       for (const [i, length] of lengths.entries()) {
         const bytes = Buffer.alloc(length, i + 1)
-        const arrived = [...from.split(bytes)].map((part) => {
+        const arrived = Array.from(from.split(bytes)).map((part) => {
           expect(part.length).toBeLessThan(1024 * 1024)
           return to.reassemble("a", part)
         })
@@ -25,18 +25,20 @@ describe("a fragmented peer message", () => {
 
   it("is dropped if a fragment is lost, and the next message arrives", () => {
     const fragmenter = new Fragmenter()
-    const [first, , ...others] = [...fragmenter.split(Buffer.alloc(3 * PART, 1))]
+    const [first, , ...others] = Array.from(fragmenter.split(Buffer.alloc(3 * PART, 1)))
     for (const part of [first, ...others]) expect(part && fragmenter.reassemble("a", part)).toBeUndefined()
     const next = Buffer.alloc(2 * PART, 2)
-    const whole = [...fragmenter.split(next)].map((part) => fragmenter.reassemble("a", part)).at(-1)
+    const whole = Array.from(fragmenter.split(next))
+      .map((part) => fragmenter.reassemble("a", part))
+      .at(-1)
     expect(whole && next.equals(whole)).toBe(true)
   })
 
   it("is reassembled separately for each sender", () => {
     const fragmenter = new Fragmenter()
     const [a, b] = [Buffer.alloc(PART + 5, 1), Buffer.alloc(PART + 7, 2)]
-    const [a1, a2] = [...fragmenter.split(a)]
-    const [b1, b2] = [...fragmenter.split(b)]
+    const [a1, a2] = Array.from(fragmenter.split(a))
+    const [b1, b2] = Array.from(fragmenter.split(b))
     const arrived = [
       ["a", a1],
       ["b", b1],

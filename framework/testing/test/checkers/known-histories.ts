@@ -88,7 +88,7 @@ const get = (call: number, sum: number): Operation => ({
 const lost = { return: undefined, output: undefined }
 
 const REGISTER = `
-  yes nothing at all: nothing contradicts itself
+  yes an empty history: it has no constraints
   yes a first read: the register begins with 0
       a 0..1 read() = 0
   no  a value from nowhere: nobody wrote 7
@@ -101,7 +101,7 @@ const REGISTER = `
       a 0..3 write(1); b 1..2 read() = 1
   no  new, then old, of one reader: reads may not go back
       a 0..9 write(1); b 1..2 read() = 1; b 3..4 read() = 0
-  no  new, then old, of two readers: what one saw has happened for the other (regular, not atomic; Lamport 1986)
+  no  new, then old, of two readers: a write that one reader saw must be visible to later readers (regular, not atomic; Lamport 1986)
       a 0..9 write(1); b 1..2 read() = 1; c 3..4 read() = 0
   yes old, then new: the write may fall between the reads
       a 0..9 write(1); b 1..2 read() = 0; c 3..4 read() = 1
@@ -117,32 +117,32 @@ const REGISTER = `
       a 0..1 write(1); b 2..3 write(2); c 4..5 read() = 1
   yes writes that overlap: either may be the last
       a 0..2 write(1); b 1..3 write(2); c 4..5 read() = 1
-  no  a change after all writes had returned: nobody was left to make it
+  no  a change after all writes had returned: no pending write explains it
       a 0..2 write(1); b 1..3 write(2); c 4..5 read() = 1; d 6..7 read() = 2
   yes a change while writes run: the second write may fall between
       a 0..9 write(1); b 0..9 write(2); c 1..2 read() = 1; d 3..4 read() = 2
-  no  there and back: each of two writes happens once
+  no  ABA with two writes: each of two writes happens once
       a 0..9 write(1); b 0..9 write(2); c 1..2 read() = 1; c 3..4 read() = 2; c 5..6 read() = 1
   no  two readers, two orders: writes happen in one order for all
       a 0..9 write(1); b 0..9 write(2)
       c 1..2 read() = 1; c 3..4 read() = 2; d 1..2 read() = 2; d 3..4 read() = 1
-  yes a long write that wins at last: it may fall anywhere within its time
+  yes a slow write that wins: it may take effect anywhere in its interval
       a 0..20 write(9); b 1..2 write(1); b 3..4 read() = 1; b 5..6 read() = 9
-  yes one winner of two: the other saw that it was too late
+  yes one of two CAS calls succeeds: the other sees the new value
       a 0..3 compareAndSet(0, 1) = true; b 1..4 compareAndSet(0, 2) = false
-  no  two winners of one: after either, the value is no longer 0 (as in write skew)
+  no  two CAS calls from 0 succeed: after either, the value is no longer 0 (as in write skew)
       a 0..3 compareAndSet(0, 1) = true; b 1..4 compareAndSet(0, 2) = true
-  no  two losers: the first of them found 0
+  no  two CAS calls from 0 fail: the first of them found 0
       a 0..3 compareAndSet(0, 1) = false; b 1..4 compareAndSet(0, 2) = false
-  yes a chain of conditions, called in the opposite order: they overlap, so the second call may go first
+  yes chained CAS calls, issued in reverse order: they overlap, so the second call may go first
       a 0..3 compareAndSet(1, 2) = true; b 1..4 compareAndSet(0, 1) = true
-  no  a chain of conditions, the end before the beginning: it had returned before its condition was made
+  no  chained CAS calls, completed in reverse order: the first returned before its expected value was written
       a 0..1 compareAndSet(1, 2) = true; b 2..3 compareAndSet(0, 1) = true
-  yes there and back by conditions: 0, 1, 0, 2
+  yes ABA through CAS calls: 0, 1, 0, 2
       a 0..9 compareAndSet(0, 1) = true; b 0..9 compareAndSet(0, 2) = true; c 0..9 compareAndSet(1, 0) = true
-  no  a won condition without effect: its value is gone although nobody else wrote
+  no  a successful CAS without effect: its value is gone although nobody else wrote
       a 0..1 compareAndSet(0, 1) = true; b 2..3 read() = 0
-  no  a lost condition with an effect: it said that it had not set 5
+  no  a failed CAS with an effect: it reported that it had not set 5
       a 0..1 compareAndSet(3, 5) = false; b 2..3 read() = 5
   yes an unknown write that happened: it may happen at any time after its call
       a 0..? write(1); b 2..3 read() = 1
@@ -163,19 +163,19 @@ const REGISTER = `
   yes three unknown writes, read in the opposite order: each may wait
       a 0..? write(1); a 1..? write(2); a 2..? write(3)
       b 3..4 read() = 3; b 5..6 read() = 2; b 7..8 read() = 1
-  yes an unknown condition that was met: otherwise 5 is not explained
+  yes an unknown CAS that succeeded: otherwise 5 is not explained
       a 0..? compareAndSet(0, 5); b 1..2 compareAndSet(5, 6) = true
-  no  an unknown condition that was never met: the register was never 3
+  no  an unknown CAS that could not succeed: the register was never 3
       a 0..? compareAndSet(3, 5); b 1..2 read() = 5
-  yes unknown conditions in a chain: each makes the next one's
+  yes chained unknown CAS calls: each writes the next one's expected value
       a 0..? compareAndSet(2, 3); b 0..? compareAndSet(1, 2); c 0..? compareAndSet(0, 1); d 1..2 read() = 3
-  no  unknown conditions in a chain, a link too late: the middle was called after the end was seen
+  no  chained unknown CAS calls, one too late: the middle was called after the end was seen
       a 0..? compareAndSet(2, 3); c 0..? compareAndSet(0, 1); d 1..2 read() = 3; b 3..? compareAndSet(1, 2)
   yes an unknown read: it changes nothing, and may be left out
       a 0..? read(); b 1..2 write(1); b 3..4 read() = 1
   yes two keys: each is a register of its own
       a 0..1 x.write(1); b 2..3 y.read() = 0; b 4..5 x.read() = 1
-  no  one key of two: the other does not excuse it
+  no  a stale read on one of two keys: every key must be linearizable
       a 0..1 x.write(1); a 2..3 y.write(1); b 4..5 x.read() = 1; b 6..7 y.read() = 0
   no  independent reads of independent writes: x goes back for the second reader (IRIW)
       a 0..9 x.write(1); b 0..9 y.write(1); c 1..2 x.read() = 1; c 3..4 y.read() = 0
@@ -192,7 +192,7 @@ const QUEUE = `
       a 0..2 enq("x"); b 1..3 enq("y"); a 4..6 deq() = "y"; c 5..7 deq() = "y"
   no  last in, first out: y was enqueued after x
       a 0..1 enq("x"); a 2..3 enq("y"); b 4..5 deq() = "y"
-  yes dequeues that overlap: who got x may have gone first
+  yes dequeues that overlap: the one that got x may have gone first
       a 0..1 enq("x"); a 2..3 enq("y"); b 4..7 deq() = "y"; c 5..6 deq() = "x"
   no  empty although it was not: x was enqueued, and nobody took it
       a 0..1 enq("x"); b 2..3 deq() = null
@@ -206,7 +206,7 @@ const COUNTER = `
       a 0..3 add(1) = 2; b 1..2 add(1) = 1
   no  a lost add: the second of them found 1
       a 0..3 add(1) = 1; b 1..2 add(1) = 1
-  no  a doubled add: it returned what two make
+  no  a doubled add: it returned the sum of two adds
       a 0..1 add(1) = 2
   no  a retry that was executed again: one add, and the sum is 2
       a 0..5 add(1) = 1; b 6..7 get() = 2
@@ -224,7 +224,7 @@ const COUNTER = `
       a 0..? add(2); a 1..? add(4); b 2..3 get() = 5
   yes the greater of the unknown adds first: then the other
       a 0..? add(2); a 1..? add(4); b 2..3 get() = 4; b 4..5 get() = 6
-  no  another of the unknown adds than before: 4 was seen, so 2 alone is past
+  no  another of the unknown adds than before: 4 was seen, so the sum cannot return to 2
       a 0..? add(2); a 1..? add(4); b 2..3 get() = 4; b 4..5 get() = 2
   yes down again by an unknown add of less than zero: 5, then 5 - 5
       a 0..? add(5); a 1..? add(-5); b 2..3 get() = 5; b 4..5 get() = 0
@@ -232,7 +232,7 @@ const COUNTER = `
       a 0..? add(5); a 1..? add(-5); b 2..3 get() = -5; b 4..5 get() = 0
   yes the unknown adds that are left: 1 and not 2 - 1 came first, as -1 - 1 came later
       a 6..8 add(0) = -3; b 6..? add(2); c 6..? add(-1); d 7..7 add(-2) = -1; e 1..? add(-1); f 7..? add(1)
-  no  a gap between answers: nobody added the missing 1
+  no  a gap between results: nobody added the missing 1
       a 0..1 add(1) = 1; a 2..3 add(1) = 3`
 
 const LIST = `
@@ -242,11 +242,11 @@ const LIST = `
       a 0..1 append("x") = 1; b 2..3 read() = ["x", "x"]
   no  a lost append: both found an empty list
       a 0..3 append("x") = 1; b 1..2 append("y") = 1
-  no  an answered append is missing: it had returned before the read
+  no  an acknowledged append is missing: it had returned before the read
       a 0..1 append("x") = 1; b 2..3 read() = []
   no  an order that time contradicts: x had returned before y was called
       a 0..1 append("x") = 1; b 2..3 append("y") = 2; c 4..5 read() = ["y", "x"]
-  no  an order that the answers contradict: x was told that it is the second
+  no  an order that the results contradict: the append of x returned position 2
       a 0..3 append("x") = 2; b 1..2 append("y") = 1; c 4..5 read() = ["x", "y"]
   no  two readers, two orders: one of x and y is the first for all
       a 0..9 append("x") = 1; b 0..9 append("y") = 2; c 1..2 read() = ["x"]; d 3..4 read() = ["y"]
@@ -262,7 +262,7 @@ const LIST = `
       a 0..? append("x"); b 1..2 append("y") = 1; b 3..4 read() = ["y"]; b 5..6 read() = ["x", "y"]
   yes an unknown append behind a gap: y is the second, so x is the first
       a 0..? append("x"); b 1..2 append("y") = 2; b 3..4 read() = ["x", "y"]
-  no  a gap and nobody in it: y is alone
+  no  an unexplained gap: y is the only item
       b 1..2 append("y") = 2
   yes one of two unknown appends: the read tells which
       a 0..? append("w"); a 0..? append("x"); b 1..2 append("y") = 2; b 3..4 read() = ["x", "y"]
@@ -276,14 +276,14 @@ const BANK = `
       a 0..1 deposit("ada", 100n) = 100n; a 2..5 transfer("ada", "bob", 30n) = 70n; b 3..4 total() = 70n
   no  an overdraft of two that overlap: 50 is enough for one of them
       a 0..1 deposit("ada", 50n) = 50n; b 2..5 transfer("ada", "bob", 40n) = 10n; c 3..4 transfer("ada", "cy", 40n) = 10n
-  no  an overdraft: the bank refuses what is not there
+  no  an overdraft: the bank rejects a transfer above the balance
       a 0..1 deposit("ada", 5n) = 5n; b 2..3 transfer("ada", "bob", 8n) = -3n
   yes refused, as another transfer went first: 10 are left
       a 0..1 deposit("ada", 50n) = 50n; b 2..5 transfer("ada", "bob", 40n) = 10n
       c 3..4 transfer("ada", "cy", 40n) ! InsufficientFunds
   no  refused although there is enough: 50 are there at all times
       a 0..1 deposit("ada", 50n) = 50n; b 2..3 transfer("ada", "bob", 40n) ! InsufficientFunds
-  no  refused for another reason than there is: the bank knows one
+  no  refused with the wrong error: the bank throws only InsufficientFunds
       a 0..1 transfer("ada", "bob", 40n) ! AccountClosed
   no  money from nowhere: bob has nothing
       a 0..1 transfer("bob", "ada", 1n) = 0n
@@ -299,7 +299,7 @@ const BANK = `
   yes an unknown transfer, refused or not yet done: bob has nothing
       a 0..? transfer("ada", "bob", 10n); b 1..2 deposit("ada", 10n) = 10n
       b 3..4 transfer("bob", "ada", 1n) ! InsufficientFunds; b 5..6 deposit("bob", 1n) = 11n
-  yes money that comes and goes unknown: 7, then 7 - 7
+  yes unknown deposits that cancel out: 7, then 7 - 7
       a 0..? deposit("ada", 7n); a 1..? deposit("ada", -7n); b 2..3 total() = 7n; b 4..5 total() = 0n`
 
 const BOARD = `
@@ -316,16 +316,16 @@ const BOARD = `
   yes one of two unknown flights: the delay tells which
       a 0..? depart({"delay": 20}); a 1..? depart({"delay": 30}); c 2..3 depart({"delay": 0}) = 2
       c 4..5 board() = {"departures": 2, "delayed": 1, "delayMinutes": 30}
-  no  neither of two unknown flights: 25 minutes are nobody's
+  no  neither of two unknown flights: no flight was 25 minutes late
       a 0..? depart({"delay": 20}); a 1..? depart({"delay": 30}); c 2..3 depart({"delay": 0}) = 2
       c 4..5 board() = {"departures": 2, "delayed": 1, "delayMinutes": 25}`
 
 const WRITES = Array.from({ length: 24 }, (_, i) => `c 0..? write(${i})`).join("; ")
 
 const MANY_UNKNOWN = `
-  yes 24 unknown writes: what is read was written by one of them each time
+  yes 24 unknown writes: one of them explains each read
       ${WRITES}; a 1..2 read() = 7; a 3..4 read() = 5; a 5..6 read() = 19
-  no  24 unknown writes, none of which can be: each happens once
+  no  24 unknown writes, one of them seen twice: each happens once
       ${WRITES}; a 1..2 read() = 7; a 3..4 read() = 5; a 5..6 read() = 7`
 
 function counted(
@@ -345,11 +345,11 @@ const LONG: ReadonlyArray<KnownHistory> = [
     ...adds(300, () => ({})),
     get(600, 299),
   ]),
-  counted("yes", "40 adds at once", "each has a place of its own", [
+  counted("yes", "40 adds at once", "each returns a distinct sum", [
     ...adds(40, () => together),
     get(1001, 40),
   ]),
-  counted("no", "12 adds at once, two with one answer", "12 adds have 12 answers", [
+  counted("no", "12 adds at once, two with the same result", "12 adds have 12 distinct results", [
     ...adds(12, (i) => ({ ...together, output: { returned: Math.max(i, 1) } })),
   ]),
   counted("yes", "200 unknown adds", "117 of them happened", [...adds(200, () => lost), get(400, 117)]),
