@@ -50,7 +50,7 @@ class Board {
 type Batch = ReadonlyArray<readonly [unknown, boolean]>
 
 /** Executes the batches, and returns the outcome of a last command that reads everything. */
-function after(batches: ReadonlyArray<Batch>): ExecutionResult["outcomes"] | undefined {
+function after(batches: ReadonlyArray<Batch>): Uint8Array | undefined {
   const world = {
     clock: () => 0,
     random: () => 0,
