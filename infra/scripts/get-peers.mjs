@@ -20,6 +20,7 @@ import {
 } from "node:fs"
 import { delimiter, dirname, join, relative } from "node:path"
 import { fileURLToPath } from "node:url"
+import which from "which"
 
 const root = join(dirname(fileURLToPath(import.meta.url)), "../..")
 const dir = join(process.env.LOCKSTEP_CACHE_DIR || join(root, ".cache"), "peers")
@@ -166,13 +167,11 @@ function getDebian(name, programs) {
 
 /** Finds a working program. Any version on PATH is accepted; a cached one must have the pinned version. */
 function findProgram(name, { versions, want, onPath = true }) {
-  const folders = [bin, ...(onPath ? [...(process.env.PATH ?? "").split(delimiter), "/usr/sbin"] : [])]
-  for (const folder of folders) {
-    const file = join(folder, name)
-    if (!existsSync(file)) continue
+  const path = [bin, ...(onPath ? [process.env.PATH, "/usr/sbin"] : [])].filter(Boolean).join(delimiter)
+  for (const file of which.sync(name, { path, all: true, nothrow: true }) ?? []) {
     const { stdout } = spawnSync(file, ["--version"], { encoding: "utf8", timeout: 10_000 })
     const version = versions.exec(stdout ?? "")?.[1]
-    if (version && (folder !== bin || !want || version === want)) return { file, version }
+    if (version && (file !== join(bin, name) || !want || version === want)) return { file, version }
   }
   return undefined
 }

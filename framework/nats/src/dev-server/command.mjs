@@ -1,7 +1,6 @@
 import { execFile } from "node:child_process"
-import { existsSync } from "node:fs"
-import { delimiter, join } from "node:path"
 import { promisify } from "node:util"
+import which from "which"
 
 /**
  * Returns a message if `tool` is not on PATH, otherwise undefined.
@@ -9,8 +8,7 @@ import { promisify } from "node:util"
  * @param {string} tool
  */
 export function describeMissingTool(tool) {
-  const folders = (process.env["PATH"] ?? "").split(delimiter)
-  return folders.some((folder) => existsSync(join(folder, tool))) ? undefined : `${tool} is not on PATH`
+  return which.sync(tool, { nothrow: true }) === null ? `${tool} is not on PATH` : undefined
 }
 
 /**

@@ -4,6 +4,7 @@ import { copyFile, mkdir, readdir, writeFile } from "node:fs/promises"
 import { delimiter, join } from "node:path"
 import { promisify } from "node:util"
 import { gunzip } from "node:zlib"
+import which from "which"
 import { describeMissingTool, describeError, runCommand, logProgress } from "./command.mjs"
 import { findBinaryProblem, isSupportedServerVersion, SERVER_VERSION_MIN } from "./server-version.mjs"
 
@@ -70,8 +71,9 @@ async function fromPath(work) {
   const folders = (process.env["PATH"] ?? "").split(delimiter).filter(Boolean)
   // Debian installs it in sbin, which is not on a regular user's PATH.
   const all = new Set([...folders, ...folders.map((folder) => join(folder, "../sbin"))])
+  const files = await which("nats-server", { path: [...all].join(delimiter), all: true, nothrow: true })
   const faults = []
-  for (const file of [...all].map((folder) => join(folder, "nats-server")).filter(existsSync)) {
+  for (const file of files ?? []) {
     const problem = await findBinaryProblem(file)
     if (problem === undefined) {
       await copyFile(file, join(work, "nats-server"))

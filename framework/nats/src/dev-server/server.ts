@@ -2,8 +2,9 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process"
 import { existsSync } from "node:fs"
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises"
 import { tmpdir } from "node:os"
-import { delimiter, dirname, join } from "node:path"
+import { dirname, join } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
+import which from "which"
 import { DEVELOPMENT_CONFIG } from "./development.ts"
 import { killOnParentExit } from "./kill-on-parent-exit.ts"
 import { findFreePorts } from "./free-ports.ts"
@@ -91,7 +92,7 @@ function candidatePaths(): ReadonlyArray<string> {
   const caches = [process.cwd(), import.meta.dirname]
     .flatMap(ancestors)
     .map((dir) => join(dir, CACHED_BINARY_PATH))
-  const onPath = (process.env["PATH"] ?? "").split(delimiter).map((dir) => join(dir, "nats-server"))
+  const onPath = which.sync("nats-server", { all: true, nothrow: true }) ?? []
   return [...caches, ...onPath]
 }
 
