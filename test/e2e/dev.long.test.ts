@@ -8,6 +8,7 @@ import axe from "axe-core"
 import { chromium } from "playwright-core"
 import { beforeAll, expect, it, vi } from "vitest"
 import { root } from "../source.ts"
+import { pack } from "./installation.ts"
 
 // Follows docs/guides/dev.md as a new user would: in an empty folder, with only the package installed.
 const folder = mkdtempSync(join(tmpdir(), "lockstep-dev-"))
@@ -34,8 +35,8 @@ function call(program: string): string {
   return run(folder, process.execPath, "caller.mjs")
 }
 
-beforeAll(() => {
-  run(root, "npm", "pack", "--silent", "--pack-destination", folder)
+beforeAll(async () => {
+  await pack(folder)
   run(folder, "npm", "init", "-y")
   run(
     folder,
@@ -54,7 +55,7 @@ beforeAll(() => {
     await closed
     rmSync(folder, { recursive: true, force: true })
   }
-}, 170_000)
+}, 480_000)
 
 function said(text: string): Promise<void> {
   return vi.waitFor(() => expect(output.stderr).toContain(text), PATIENTLY)

@@ -25,6 +25,10 @@ describe("the multi-master mode in hundreds of simulated worlds", () => {
     expect(runJob({ ...slice, from: 3699, count: 1 }).failed).toEqual([])
   })
 
+  it("explains a timeout at a replica that is behind the session", () => {
+    expect(runJob({ ...slice, from: 8110, count: 1 }).failed).toEqual([])
+  })
+
   it("encounters every kind of fault", () => {
     const kinds = Object.keys(done.totals.faults)
     expect(kinds.filter((kind) => kind.startsWith("message "))).toHaveLength(3)

@@ -44,7 +44,10 @@ export {
 } from "./modes/state-machine/checkpoint.ts"
 export { multiMaster, type MultiMasterMode, type MultiMasterOptions } from "./modes/multi-master/mode.ts"
 export { type ClockOptions, type Conflicts, crdt, lastWriteWins } from "./crdt/conflicts.ts"
-export { decodeRequest as decodeMultiMasterRequest } from "./modes/multi-master/request.ts"
+export {
+  decodeReply as decodeMultiMasterReply,
+  decodeRequest as decodeMultiMasterRequest,
+} from "./modes/multi-master/request.ts"
 export { decodeSnapshot as decodeMultiMasterSnapshot } from "./modes/multi-master/snapshot.ts"
 export { decodeJoinEntry } from "./modes/multi-master/join-entry.ts"
 export { decodeRecord as decodeOperationRecord, type OperationRecord } from "./modes/multi-master/record.ts"

@@ -157,7 +157,7 @@ const REFUSALS: ReadonlyMap<number, readonly [reason: AppendRefusal, said: strin
   [10054, ["too-large", TOO_LARGE]], // larger than max_msg_size
   // disk full, or max_file reached
   [10023, ["full", "the NATS server that leads the log is out of storage"]],
-  [10002, ["full", "the NATS account has reached its JetStream storage limit"]],
+  [10002, ["full", "the NATS account has reached its storage limit"]],
   [10047, ["full", "the NATS servers have no storage left for the log"]],
   [10120, ["closed", "the NATS account has no storage quota for a log with this number of copies"]],
   [10109, ["closed", "the log's stream has been sealed"]],

@@ -238,6 +238,9 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
     // With w = 1 there are no witnesses, so that the write waits for no other replica.
     const others =
       batch.kind === "command" && w > 1 ? present.filter((replica) => replica !== coordinator) : []
+    // The attempt would stall if no witness can persist it, so wait for an owner that may yet reply.
+    const wouldStall = others.length > 0 && !others.some((replica) => presence.isServing(replica))
+    if (wouldStall && preferred.some((replica) => presence.isProbePending(replica, nowMs))) return undefined
     batch.attempts++
     return {
       number: ++this.#lastNumber,

@@ -56,11 +56,19 @@ export class ReplicaPresence {
     return here !== undefined && nowMs < repliedAtMs + STALE_MS && nowMs < probedAtMs + PROBE_TIMEOUT_MS
   }
 
+  /** Whether the replica's latest probe reply says that it can coordinate calls and persist writes. */
+  isServing(replica: ReplicaId): boolean {
+    return this.#stateOf(replica).here?.serves === true
+  }
+
+  /** Whether the replica is not present, but its probe has not timed out yet. */
+  isProbePending(replica: ReplicaId, nowMs: number): boolean {
+    return this.#isProbedWithin(replica, nowMs, PROBE_TIMEOUT_MS)
+  }
+
   /** Whether the replica was probed so recently that its reply is still worth waiting for. */
   isAwaited(replica: ReplicaId, nowMs: number): boolean {
-    return (
-      !this.isPresent(replica, nowMs) && nowMs < (this.#stateOf(replica).probedAtMs ?? -Infinity) + GRACE_MS
-    )
+    return this.#isProbedWithin(replica, nowMs, GRACE_MS)
   }
 
   /**
@@ -70,8 +78,12 @@ export class ReplicaPresence {
   chooseCoordinator(present: ReadonlyArray<ReplicaId>, nowMs: number): ReplicaId | undefined {
     const rank = (replica: ReplicaId): number =>
       Math.max(this.#stateOf(replica).declinedAtMs, nowMs - DECLINE_PENALTY_MS)
-    const serving = present.filter((replica) => this.#stateOf(replica).here?.serves === true)
+    const serving = present.filter((replica) => this.isServing(replica))
     return serving.toSorted((a, b) => rank(a) - rank(b))[0]
+  }
+
+  #isProbedWithin(replica: ReplicaId, nowMs: number, ms: number): boolean {
+    return !this.isPresent(replica, nowMs) && nowMs < (this.#stateOf(replica).probedAtMs ?? -Infinity) + ms
   }
 
   #stateOf(replica: ReplicaId): ProbeState {

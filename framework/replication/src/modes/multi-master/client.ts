@@ -148,8 +148,8 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
     const { client } = this.#options
     const { payload: envelope, calls } = batch
     const copy = this.#nextCopy++
-    const question = { _tag: "Execute", client, ...sentTo, copy, seen: this.#seen, envelope } as const
-    const bytes = encodeRequest(question)
+    const request = { _tag: "Execute", client, ...sentTo, copy, seen: this.#seen, envelope } as const
+    const bytes = encodeRequest(request)
     batch.copies.add(copy)
     this.#session.emit({ _tag: "SendToReplica", replica: sentTo.replica, bytes, token: copy, calls })
     if (place.replica !== sentTo.replica)
@@ -204,13 +204,10 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
    * Records a replica's persisted history. Once all voters have replied to a loss check, writes that none of
    * them has are permanently lost, and are removed from the client's session.
    */
-  #updateDurable(
-    replica: ReplicaId,
-    { requestId: question, durable }: Reply & { readonly _tag: "Here" },
-  ): void {
+  #updateDurable(replica: ReplicaId, { requestId, durable }: Reply & { readonly _tag: "Here" }): void {
     this.#durable.set(replica, durable)
     const lossCheck = this.#lossCheck
-    if (lossCheck === undefined || question < lossCheck.since) return
+    if (lossCheck === undefined || requestId < lossCheck.since) return
     lossCheck.found.set(replica, durable)
     if (!this.#selector.voters.every((voter) => lossCheck.found.has(voter))) return
     const found = new CausalHistory()
@@ -231,6 +228,8 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
 
   #handleBatchReply(reply: Reply, message: ReplyMessage, nowMs: number): void {
     if (reply._tag === "Here") return
+    // also if the batch has timed out: with a short deadline, every `Behind` arrives too late
+    if (reply._tag === "Behind") this.#startLossCheck(nowMs)
     const batch = this.#session.inFlight.get(reply.number)
     if (batch === undefined) return
     switch (reply._tag) {
@@ -254,7 +253,6 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
       case "Refused": {
         if (message.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
         const detail = reply._tag === "Refused" ? reply.detail : BEHIND_DETAIL
-        if (reply._tag === "Behind") this.#startLossCheck(nowMs)
         return this.#refuse(batch, `${message.replica}: ${detail}`)
       }
     }

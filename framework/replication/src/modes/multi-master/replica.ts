@@ -346,14 +346,14 @@ export class MultiMasterReplica implements ReplicaProtocol {
    * ignored, so that one wrong clock cannot skew the others.
    */
   #observe(stamp: HlcStamp): void {
-    const { wallMs, emit: say } = this.#state
+    const { wallMs, emit } = this.#state
     if (!this.#clock.isTooFarAhead(stamp, wallMs)) {
       this.#clock.observe(stamp)
       this.#clocksAhead.delete(stamp.writer)
     } else if (!this.#clocksAhead.has(stamp.writer)) {
       this.#clocksAhead.add(stamp.writer)
       const [replica, aheadMs] = [replicaOfWriter(stamp.writer), Math.ceil(stamp.ms - wallMs)]
-      say({ _tag: "Report", event: { event: "clock-ahead", replica, aheadMs } })
+      emit({ _tag: "Report", event: { event: "clock-ahead", replica, aheadMs } })
     }
   }
 

@@ -178,7 +178,7 @@ export class RequestExecutor {
         if (!stable.isEmpty) folds = actors.map(({ id }) => ledger.planCompaction(id, stable))
       },
       end: ({ outcomes, rows }, actors) => {
-        const { identity, nowMs, wallMs, emit: say } = this.#state
+        const { identity, nowMs, wallMs, emit } = this.#state
         const writer = identity.writer(ledger.applied, nowMs)
         invariant(writer !== undefined, "a replica must have a writer name before it executes commands")
         invariant(after.covers(stable), "a record may compact only writes that its commands observed")
@@ -198,7 +198,7 @@ export class RequestExecutor {
           outcomes,
           rows: changedRows(actors, rows),
         }
-        ledger.append([{ record, bytes: encodeRecord(record) }], say)
+        ledger.append([{ record, bytes: encodeRecord(record) }], emit)
         this.#state.shipments.recorded(record.dot, { position: ledger.position, traces: batch.traces })
       },
     })
@@ -250,12 +250,12 @@ export class RequestExecutor {
     lock = this.#locks.add({
       actors,
       begin: () => {
-        const { identity, store: ledger, nowMs, emit: say } = this.#state
+        const { identity, store: ledger, nowMs, emit } = this.#state
         const writer = kind === "command" ? identity.writer(ledger.applied, nowMs) : undefined
         then.begin(actors)
         const rows = actors.map((name) => ledger.copyForExecution(name))
         const room = ledger.outcomeBytesMax(batch, kind)
-        say({
+        emit({
           _tag: "Execute",
           execution: { token, client, session, number, actors: rows, commands, room, kind, writer },
         })
@@ -307,9 +307,9 @@ export class RequestExecutor {
   }
 
   #sendReply(client: ClientId, reply: Reply, outcomes: Buffer = NO_OUTCOMES): void {
-    const { options, emit: say } = this.#state
+    const { options, emit } = this.#state
     for (const bytes of encodeVote(options.replica, encodeReply(reply), outcomes))
-      say({ _tag: "Send", to: client, bytes })
+      emit({ _tag: "Send", to: client, bytes })
   }
 }
 

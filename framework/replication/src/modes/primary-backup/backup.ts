@@ -133,7 +133,7 @@ export class Backup {
   handleRequest(request: ClientRequest & { readonly _tag: "Read" }): void {
     const { client, maxStalenessMs, atLeast } = request
     const batch = clientEnvelopeOf(client, request.envelope)
-    const { options, nowMs, store: ledger, emit: say, terms } = this.#state
+    const { options, nowMs, store: ledger, emit, terms } = this.#state
     if (batch?._tag !== "Batch" || !isQuery(batch, options.definitions)) return
     const isFresh = nowMs - this.#fresh.atMs <= (maxStalenessMs ?? -1) && ledger.committed >= atLeast
     const { term } = terms.current
@@ -155,7 +155,7 @@ export class Backup {
         const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: ledger.row(id, "committed") }))
         const room = ledger.outcomeBytesMax(batch, "query")
         const execution = { token, client, session, number, actors: rows, commands, room }
-        say({ _tag: "Execute", execution: { ...execution, kind: "query" } })
+        emit({ _tag: "Execute", execution: { ...execution, kind: "query" } })
       },
     })
   }
@@ -172,12 +172,12 @@ export class Backup {
   }
 
   #appendRecords(ship: ShipMessage): void {
-    const { store: ledger, emit: say } = this.#state
+    const { store: ledger, emit } = this.#state
     const { last } = ledger.history
     if (ship.from > last + 1 || ship.from + ship.records.length <= last + 1) return
     try {
       const records = ship.records.slice(last + 1 - ship.from)
-      say(ledger.append(records.map((bytes) => ({ record: decodeRecord(bytes), bytes }))))
+      emit(ledger.append(records.map((bytes) => ({ record: decodeRecord(bytes), bytes }))))
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
     }
@@ -197,7 +197,7 @@ export class Backup {
 
   /** Sends this replica's progress to the primary, if one is known. */
   #sendAcknowledgement(): void {
-    const { terms, store: ledger, identity: life, nowMs, emit: say } = this.#state
+    const { terms, store: ledger, identity: life, nowMs, emit } = this.#state
     const { term, primary } = terms.current
     if (primary === undefined || primary.replica === life.replica || this.#hasPromised) return
     this.#acknowledgedAtMs = nowMs
@@ -211,7 +211,7 @@ export class Backup {
       clock: nowMs,
       leaving: this.#state.isLeaving,
     })
-    say({ _tag: "SendToPeer", to: primary.replica, bytes })
+    emit({ _tag: "SendToPeer", to: primary.replica, bytes })
   }
 
   /**
@@ -244,16 +244,16 @@ export class Backup {
   }
 
   #truncate(position: number): void {
-    const { store: ledger, emit: say } = this.#state
+    const { store: ledger, emit } = this.#state
     const { last } = ledger.history
     if (position >= last) return
     this.#state.truncated += last - position
-    say(ledger.truncate(position))
+    emit(ledger.truncate(position))
   }
 
   #standForElection(): void {
     this.#truncateOrphanedRecords()
-    const { terms, store: ledger, identity: life, nowMs, rules, emit: say } = this.#state
+    const { terms, store: ledger, identity: life, nowMs, rules, emit } = this.#state
     const { term, number } = terms.current
     this.#candidacyAtMs = nowMs
     this.#silentSinceMs ??= nowMs
@@ -265,6 +265,6 @@ export class Backup {
     if (terms.isCandidate(life) && rules.replication !== "asynchronous") return
     const { last, lastTerm } = ledger.history
     const candidacy = { candidate: life, term: term + 1, after: number, lastTerm, position: last }
-    say({ _tag: "Attest", bytes: encodeCandidacy(candidacy) })
+    emit({ _tag: "Attest", bytes: encodeCandidacy(candidacy) })
   }
 }

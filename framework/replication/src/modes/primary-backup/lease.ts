@@ -230,7 +230,7 @@ export class Lease {
   }
 
   #renew(successor?: ReplicaId): void {
-    const { store: ledger, identity, terms, rules, nowMs, emit: say } = this.#state
+    const { store: ledger, identity, terms, rules, nowMs, emit } = this.#state
     const { last } = ledger.history
     const inSync = this.#inSync.next()
     const acknowledgements = terms.acknowledgementsFor(inSync.length)
@@ -253,6 +253,6 @@ export class Lease {
       successor,
       logBelow: this.#inSync.logBelow(inSync),
     }
-    say({ _tag: "Attest", bytes: encodeRenewal(renewal) })
+    emit({ _tag: "Attest", bytes: encodeRenewal(renewal) })
   }
 }

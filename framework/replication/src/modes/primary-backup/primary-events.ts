@@ -52,11 +52,11 @@ export class PrimaryEvents {
   reportServing(): void {
     if (this.#hasServed) return
     this.#hasServed = true
-    const { nowMs, terms, emit: say } = this.#state
+    const { nowMs, terms, emit } = this.#state
     const { term, lossWindow } = terms.current
     const { cause, before, silentSinceMs } = this.#accession
     const about = { term, lossWindow, cause, before: before.primary?.replica }
-    say({ _tag: "Report", event: { event: "serves", ...about, silentMs: nowMs - silentSinceMs } })
+    emit({ _tag: "Report", event: { event: "serves", ...about, silentMs: nowMs - silentSinceMs } })
   }
 
   #reasonOf(identity: Incarnation): DepartureReason {

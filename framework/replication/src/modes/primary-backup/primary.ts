@@ -375,11 +375,11 @@ export class Primary {
         hasBegun = true
         if (lock !== undefined) this.#waiting.delete(batchKeyOf(batch))
         if (isLongQuery) this.#reading.add(batchKeyOf(batch))
-        const { store: ledger, emit: say } = this.#state
+        const { store: ledger, emit } = this.#state
         const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: ledger.row(id, "all") }))
         const room = ledger.outcomeBytesMax(batch, kind)
         const execution = { token, client, session, number, actors: rows, commands, room, kind }
-        say({ _tag: "Execute", execution })
+        emit({ _tag: "Execute", execution })
       },
     })
     if (hasBegun) return
@@ -395,8 +395,8 @@ export class Primary {
   }
 
   #record(record: JournalRecord): void {
-    const { store: ledger, emit: say } = this.#state
-    say(ledger.append([{ record, bytes: encodeRecord(record) }]))
+    const { store: ledger, emit } = this.#state
+    emit(ledger.append([{ record, bytes: encodeRecord(record) }]))
     ledger.exposeUncommitted(record)
     this.#followers.recorded(record)
     this.#followers.ship(ledger.committed, this.#isFresh)

@@ -379,14 +379,14 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
   #startFetch({ from, checkpoint }: CheckpointSource): void {
     if (checkpoint === undefined)
       return this.#lagging === undefined ? this.#installEmptyCheckpoint() : undefined
-    const { nowMs, emit: say } = this.#state
+    const { nowMs, emit } = this.#state
     this.#fetch = new CheckpointDownload(from, {
       seq: checkpoint,
       staged: this.#options.staged ?? [],
       read: (header) => decodeSnapshot(header),
       nowMs,
     })
-    say(this.#fetch.begin())
+    emit(this.#fetch.begin())
   }
 
   /**

@@ -4,13 +4,13 @@ import { encodeReply, type Reply } from "./request.ts"
 
 /** Sends a reply to a client, split into several messages if the outcomes are large. */
 export function sendReply(
-  { options, emit: say }: Pick<ReplicaState, "options" | "emit">,
+  { options, emit }: Pick<ReplicaState, "options" | "emit">,
   client: ClientId,
   reply: Reply,
   outcomes: Buffer = NO_OUTCOMES,
 ): void {
   for (const bytes of encodeVote(options.replica, encodeReply(reply), outcomes))
-    say({ _tag: "Send", to: client, bytes })
+    emit({ _tag: "Send", to: client, bytes })
 }
 
 /** Creates the `Answered` reply for a batch whose outcomes are as of `position`. */

@@ -109,6 +109,21 @@ it("moves callers away from a full disk, until it works again", () => {
   expect([group.replica(first).status.caughtUp, group.states()]).toEqual([true, 1])
 })
 
+it("waits for a slow owner's probe reply rather than relying on a witness whose disk is full", () => {
+  const group = new Quorums(Register, { r: 1 })
+  const [, full, slow] = group.of("a")
+  group.node(full).disk.isStuck = true
+  group.tell(full, { _tag: "JournalFailed", error: "ENOSPC" })
+  group.advance(3000)
+  group.network.isSlow = (to) => to === slow
+  const write = group.call("write", "a", "x")
+  group.advance(200)
+  group.network.isSlow = () => false
+  group.network.toReplica.push(...group.network.slow)
+  group.advance(300)
+  expect([write.settled, write.error]).toEqual([1, undefined])
+})
+
 it("reports a clock that is a day ahead, and overwrites its write after the correction", () => {
   const group = new Quorums(Register)
   const [first] = group.of("a")

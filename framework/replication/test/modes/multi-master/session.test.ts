@@ -1,4 +1,4 @@
-import { Overloaded, ReplicaId } from "@lockstep/core"
+import { NoQuorum, Overloaded, ReplicaId } from "@lockstep/core"
 import { describe, expect, it } from "vitest"
 import { value } from "../../harness/call.ts"
 import type { Cluster } from "../../harness/cluster.ts"
@@ -42,6 +42,20 @@ describe("a caller's session", () => {
     cluster.network.partition([])
     cluster.advance(1000)
     expect(value(read)).toBe("x")
+  })
+
+  it("drops writes that every replica has lost, even if the refusal arrives after the deadline", () => {
+    const lost = notes()
+    lost.call("write", "a", "x")
+    lost.advance(1000)
+    const cluster = notes({ limits: { deadlineMs: 500 } })
+    cluster.renewClient(session(lost))
+    const late = cluster.call("get", "b")
+    cluster.advance(2000)
+    expect(late.error).toBeInstanceOf(NoQuorum)
+    const write = cluster.call("write", "b", "y")
+    cluster.advance(400)
+    expect([write.settled, write.error]).toEqual([1, undefined])
   })
 
   it("has converged once every replica has persisted its writes", () => {

@@ -1,4 +1,5 @@
 import {
+  decodeVote,
   type LockstepError,
   NoQuorum,
   OutcomeUnknown,
@@ -7,7 +8,7 @@ import {
   SESSION_LIMITS,
   SessionExpired,
 } from "@lockstep/core"
-import { decodeMultiMasterRequest } from "@lockstep/replication"
+import { decodeMultiMasterReply, decodeMultiMasterRequest } from "@lockstep/replication"
 import type { Findings } from "../../checkers/findings.ts"
 import { mayForgetBatches } from "../../simulator/session-limits.ts"
 import type { World } from "../../simulator/world.ts"
@@ -19,6 +20,8 @@ import type { CrdtScenario } from "../../crdt/scenario.ts"
 const AFTERMATH_MS = 2500
 /** Time allowed for a lagging replica to catch up, which may include fetching a checkpoint. */
 const CATCH_UP_MS = 5000
+/** How long a replica that is behind holds a call before it refuses it: 1 s on the slowest clock, and a tick. */
+const HOLD_MS = 1500
 
 interface Period {
   readonly fromMs: number
@@ -35,6 +38,8 @@ export class MultiMasterAvailabilityChecker {
   readonly #outages = new Map<string, Array<Period>>()
   /** Batches sent, by client id. */
   readonly #requests = new Map<string, Array<{ readonly replica: ReplicaId; readonly atMs: number }>>()
+  /** Times at which a replica refused a batch because it was behind the session, by client id. */
+  readonly #behindAtMs = new Map<string, Array<number>>()
 
   constructor(world: World<CrdtScenario>) {
     this.#world = world
@@ -65,6 +70,14 @@ export class MultiMasterAvailabilityChecker {
     this.#requests.set(client, requests)
   }
 
+  onReply(client: string, bytes: Uint8Array): void {
+    const reply = decodeMultiMasterReply(Buffer.from(decodeVote(bytes).statement, "latin1"))
+    if (reply._tag !== "Behind") return
+    const times = this.#behindAtMs.get(client) ?? []
+    times.push(this.#world.schedule.nowMs)
+    this.#behindAtMs.set(client, times)
+  }
+
   /**
    * Reports each unexplained error. `lossAtMs` is the time at which a disk first lost a record that a client
    * may have seen.
@@ -86,18 +99,19 @@ export class MultiMasterAvailabilityChecker {
     if (error instanceof SessionExpired)
       return mayForgetBatches(scenario.sessionLimits) ? TABLE_FULL : undefined
     const requests = (this.#requests.get(client) ?? []).filter(({ atMs }) => atMs <= period.untilMs)
-    if (error instanceof Overloaded) {
-      if (!error.message.includes("is missing writes that this client has already observed")) return undefined
-      const hasMoved = requests.some(({ replica }) => replica !== requests[0]?.replica)
-      const mayLag = lossAtMs <= period.untilMs || (hasMoved && this.#wasOut(PEERS, period, CATCH_UP_MS))
-      return mayLag ? "error: the replica is behind the session" : undefined
-    }
+    const hasMoved = requests.some(({ replica }) => replica !== requests[0]?.replica)
+    const mayLag = lossAtMs <= period.untilMs || (hasMoved && this.#wasOut(PEERS, period, CATCH_UP_MS))
+    if (error instanceof Overloaded)
+      return mayLag && error.message.includes("is missing writes that this client") ? BEHIND : undefined
     if (!(error instanceof NoQuorum || error instanceof OutcomeUnknown)) return undefined
     const wasOut = ({ replica }: { readonly replica: ReplicaId }): boolean =>
       this.#wasOut(replica, period) || this.#wasOut(linkOf(client.split("-")[0] ?? client, replica), period)
     if (requests.some((request) => request.atMs >= period.fromMs - AFTERMATH_MS && wasOut(request)))
       return "error: the caller's replica failed"
     if (replicas.every(wasOut)) return "error: no replica within reach"
+    // the deadline passed while the replica held this call, or one that this call was queued behind
+    const isDuring = (atMs: number): boolean => atMs >= period.fromMs && atMs <= period.untilMs + HOLD_MS
+    if (mayLag && this.#behindAtMs.get(client)?.some(isDuring) === true) return BEHIND
     return scenario.sessionLimits.answerBytesMax < SESSION_LIMITS.answerBytesMax ? TABLE_FULL : undefined
   }
 
@@ -116,6 +130,7 @@ export class MultiMasterAvailabilityChecker {
   }
 }
 
+const BEHIND = "error: the replica is behind the session"
 const TABLE_FULL = "error: the session table is full"
 const PEERS = "peers"
 

@@ -116,7 +116,10 @@ export class MultiMasterRun implements ModeRun {
         if (input._tag === "Tick" && this.#starting.has(index)) this.#checkStart(index, protocol.status)
         return outputs
       },
-      onOutput: (output) => journals.onOutput(index, output),
+      onOutput: (output) => {
+        journals.onOutput(index, output)
+        if (output._tag === "Send") this.availability.onReply(output.to, output.bytes)
+      },
       execute: (execution, done) => executor.run(execution, done),
     }
   }
