@@ -400,10 +400,10 @@ export class ActorTable {
     // A replica that started later would not have the module's accumulated state.
     const hasModuleChanged = this.#moduleState?.hasChanged === true
     const { actor } = resident
-    const { lastState: left } = resident
+    const { lastState } = resident
     const before = encodedStateOf(actor)
-    if (before instanceof Unsupported || left?.equals(before) === false) {
-      if (left !== undefined) resident.actor = actorFromState(target.definition, left)
+    if (before instanceof Unsupported || lastState?.equals(before) === false) {
+      if (lastState !== undefined) resident.actor = actorFromState(target.definition, lastState)
       const detail = `${target.definition.type}(${JSON.stringify(resident.key)}) has changed since its last command: ${LATE_CHANGE_HINT}`
       writeRefused(writer, "Nondeterminism", detail)
       return false

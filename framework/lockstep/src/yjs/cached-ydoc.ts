@@ -142,7 +142,7 @@ export class CachedYDoc {
   #store(ref: NodeRef): void {
     const written = this.#written.splice(0)
     if (written.length === 0) return
-    const { pendingValue: drafted } = ref
+    const { pendingValue } = ref
     const { total, largest } = sizesOf(ref)
     // The full state replaces the updates it contains, including pending ones. Concurrent updates are kept
     // alongside it.
@@ -151,7 +151,7 @@ export class CachedYDoc {
     else
       ref.put(
         toByteString(
-          mergeInRounds(drafted === undefined ? written : [updateOf(drafted), ...written]),
+          mergeInRounds(pendingValue === undefined ? written : [updateOf(pendingValue), ...written]),
           "update",
         ),
       )

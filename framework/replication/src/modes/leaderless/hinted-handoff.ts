@@ -45,7 +45,7 @@ export class HintedHandoff {
   get status(): Pick<QuorumStatus, "hints" | "foreign" | "divergedMs" | "convergedMs"> {
     const pending = [...this.#hints.values()]
     return {
-      hints: pending.reduce((sum, { ids, inFlight: sent }) => sum + ids.size + sent, 0),
+      hints: pending.reduce((sum, { ids, inFlight }) => sum + ids.size + inFlight, 0),
       foreign: this.foreign,
       divergedMs: Math.max(0, ...pending.map(({ sinceMs }) => this.#state.nowMs - sinceMs)),
       convergedMs: this.#convergedMs,

@@ -219,8 +219,15 @@ export class LeaderlessReplica implements ReplicaProtocol {
   }
 
   #sendHeartbeat(): void {
-    const { incarnation: run, placement, isReady, isFilled, wallMs, nowMs } = this.#state
-    const heartbeat = { run, roster: placement.roster, isReady, isFilled, wallMs, ahead: [...this.#ahead] }
+    const { incarnation, placement, isReady, isFilled, wallMs, nowMs } = this.#state
+    const heartbeat = {
+      run: incarnation,
+      roster: placement.roster,
+      isReady,
+      isFilled,
+      wallMs,
+      ahead: [...this.#ahead],
+    }
     const bytes = encode(LeaderlessPeerMessage, {
       _tag: "Heartbeat",
       ...heartbeat,

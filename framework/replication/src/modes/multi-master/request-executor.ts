@@ -94,7 +94,7 @@ export class RequestExecutor {
   handleRequest(request: ExecuteRequest, sinceMs = this.#state.nowMs): void {
     const batch = clientEnvelopeOf(request.client, request.envelope)
     if (batch?._tag !== "Batch") return
-    const { store: ledger, nowMs, identity, readiness } = this.#state
+    const { store, nowMs, identity, readiness } = this.#state
     const isRead = isQuery(batch, this.#state.options.definitions)
     if (!isRead && this.#handleIfDuplicate(batch, request)) return
     const key = batchKeyOf(batch)
@@ -102,12 +102,12 @@ export class RequestExecutor {
     if (refusal !== undefined) return this.#sendReply(batch.client, refusal)
     if (readiness.isUnavailable || request.copy <= (this.#redirected.get(key)?.copy ?? -1))
       return this.#redirect(batch, request)
-    const isBehind = !ledger.history.covers(request.seen)
+    const isBehind = !store.history.covers(request.seen)
     if (isBehind && nowMs >= sinceMs + SESSION_WAIT_MS)
       return this.#decline(batch, { _tag: "Behind", run: identity.run, number: batch.number })
     if (this.#isFull)
       return this.#refuse(batch, `the replica is at its limit of ${EXECUTING_MAX} pending batches`)
-    if (!readiness.isReady || isBehind || (!isRead && identity.writer(ledger.applied, nowMs) === undefined))
+    if (!readiness.isReady || isBehind || (!isRead && identity.writer(store.applied, nowMs) === undefined))
       this.#held.push({ request, sinceMs })
     else if (isRead) this.#read(batch)
     else this.#execute(batch)
@@ -162,29 +162,29 @@ export class RequestExecutor {
   }
 
   #execute(batch: Batch): void {
-    const { store: ledger, readiness } = this.#state
+    const { store, readiness } = this.#state
     invariant(
       readiness.isRecovered && readiness.role === "voter",
       "only a recovered voter may execute commands",
     )
     this.#inFlight.add(batchKeyOf(batch))
-    let [after, stable] = [ledger.applied, EMPTY_VECTOR]
+    let [after, stable] = [store.applied, EMPTY_VECTOR]
     let folds: ReadonlyArray<Uint8Array> = []
     this.#launch(batch, "command", {
       begin: (actors) => {
-        after = ledger.applied.copy()
+        after = store.applied.copy()
         this.#dependencies.set(batchKeyOf(batch), after)
         stable = this.#newlyStable()
-        if (!stable.isEmpty) folds = actors.map(({ id }) => ledger.planCompaction(id, stable))
+        if (!stable.isEmpty) folds = actors.map(({ id }) => store.planCompaction(id, stable))
       },
       end: ({ outcomes, rows }, actors) => {
         const { identity, nowMs, wallMs, emit } = this.#state
-        const writer = identity.writer(ledger.applied, nowMs)
+        const writer = identity.writer(store.applied, nowMs)
         invariant(writer !== undefined, "a replica must have a writer name before it executes commands")
         invariant(after.covers(stable), "a record may compact only writes that its commands observed")
         const { client, session, number, settledBelow, commands } = batch
         const record: OperationRecord = {
-          dot: { writer, seq: ledger.applied.last(writer) + 1 },
+          dot: { writer, seq: store.applied.last(writer) + 1 },
           stamp: { ...this.#clock.tick(wallMs), writer },
           run: identity.run,
           after,
@@ -198,8 +198,8 @@ export class RequestExecutor {
           outcomes,
           rows: changedRows(actors, rows),
         }
-        ledger.append([{ record, bytes: encodeRecord(record) }], emit)
-        this.#state.shipments.recorded(record.dot, { position: ledger.position, traces: batch.traces })
+        store.append([{ record, bytes: encodeRecord(record) }], emit)
+        this.#state.shipments.recorded(record.dot, { position: store.position, traces: batch.traces })
       },
     })
   }
@@ -250,11 +250,11 @@ export class RequestExecutor {
     lock = this.#locks.add({
       actors,
       begin: () => {
-        const { identity, store: ledger, nowMs, emit } = this.#state
-        const writer = kind === "command" ? identity.writer(ledger.applied, nowMs) : undefined
+        const { identity, store, nowMs, emit } = this.#state
+        const writer = kind === "command" ? identity.writer(store.applied, nowMs) : undefined
         then.begin(actors)
-        const rows = actors.map((name) => ledger.copyForExecution(name))
-        const room = ledger.outcomeBytesMax(batch, kind)
+        const rows = actors.map((name) => store.copyForExecution(name))
+        const room = store.outcomeBytesMax(batch, kind)
         emit({
           _tag: "Execute",
           execution: { token, client, session, number, actors: rows, commands, room, kind, writer },
@@ -272,14 +272,14 @@ export class RequestExecutor {
   }
 
   #replyWithOutcomes({ client, number }: Pick<Batch, "client" | "number">, outcomes: Buffer): void {
-    const { identity, store: ledger } = this.#state
-    const seen = ledger.history.sessionAt(ledger.durable)
+    const { identity, store } = this.#state
+    const seen = store.history.sessionAt(store.durable)
     this.#sendReply(client, { _tag: "Answered", run: identity.run, number, seen }, outcomes)
   }
 
   #replyUnrecorded({ client, number }: Batch, { replica, copy }: ExecuteRequest): void {
-    const { identity, options, store: ledger } = this.#state
-    const isFinal = replica === options.replica && identity.hasAllOwnRecords(ledger.applied)
+    const { identity, options, store } = this.#state
+    const isFinal = replica === options.replica && identity.hasAllOwnRecords(store.applied)
     this.#sendReply(client, { _tag: "Unrecorded", run: identity.run, number, copy, isFinal })
   }
 

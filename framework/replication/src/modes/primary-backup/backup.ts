@@ -84,7 +84,7 @@ export class Backup {
    * continue from its own history.
    */
   handleShip(from: ReplicaId, ship: ShipMessage): CheckpointSource | undefined {
-    const { terms, nowMs, store: ledger, identity: life } = this.#state
+    const { terms, nowMs, store, identity } = this.#state
     const { term, primary } = terms.current
     const isPrimary = primary?.replica === from && primary.incarnation === ship.incarnation
     if (ship.term !== term || !isPrimary) return undefined
@@ -92,21 +92,21 @@ export class Backup {
     this.#lastShipTerm = term
     if (this.#hasPromised) return undefined
     // addressed to an earlier incarnation, which may have acknowledged more than this message carries
-    if (ship.to !== life.incarnation) {
+    if (ship.to !== identity.incarnation) {
       this.#sendAcknowledgement()
       return undefined
     }
     if (this.#aligned?.term !== term) {
-      const agreed = ledger.history.commonPrefixWith(ship.spans)
-      const isLost = agreed === undefined || agreed < ledger.committed
+      const agreed = store.history.commonPrefixWith(ship.spans)
+      const isLost = agreed === undefined || agreed < store.committed
       if (isLost) return { from, checkpoint: ship.checkpoint }
       this.#truncate(agreed)
       this.#aligned = { term, primary: from }
       this.#sendAcknowledgement()
     }
-    if (ship.first > ledger.history.last + 1) return { from, checkpoint: ship.checkpoint }
+    if (ship.first > store.history.last + 1) return { from, checkpoint: ship.checkpoint }
     this.#appendRecords(ship)
-    this.#commit(Math.min(ship.committed, ledger.history.last))
+    this.#commit(Math.min(ship.committed, store.history.last))
     if (ship.fresh && ship.echo > this.#fresh.atMs)
       this.#pendingFresh = { atMs: ship.echo, position: ship.committed }
     this.#updateFreshness()
@@ -133,9 +133,9 @@ export class Backup {
   handleRequest(request: ClientRequest & { readonly _tag: "Read" }): void {
     const { client, maxStalenessMs, atLeast } = request
     const batch = clientEnvelopeOf(client, request.envelope)
-    const { options, nowMs, store: ledger, emit, terms } = this.#state
+    const { options, nowMs, store, emit, terms } = this.#state
     if (batch?._tag !== "Batch" || !isQuery(batch, options.definitions)) return
-    const isFresh = nowMs - this.#fresh.atMs <= (maxStalenessMs ?? -1) && ledger.committed >= atLeast
+    const isFresh = nowMs - this.#fresh.atMs <= (maxStalenessMs ?? -1) && store.committed >= atLeast
     const { term } = terms.current
     if (!isFresh || this.#executing.size >= READS_MAX)
       return sendReply(this.#state, client, { _tag: "Stale", term, number: batch.number })
@@ -151,9 +151,9 @@ export class Backup {
     lock = this.#locks.add({
       actors,
       begin: () => {
-        position = ledger.committed
-        const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: ledger.row(id, "committed") }))
-        const room = ledger.outcomeBytesMax(batch, "query")
+        position = store.committed
+        const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: store.row(id, "committed") }))
+        const room = store.outcomeBytesMax(batch, "query")
         const execution = { token, client, session, number, actors: rows, commands, room }
         emit({ _tag: "Execute", execution: { ...execution, kind: "query" } })
       },
@@ -172,42 +172,42 @@ export class Backup {
   }
 
   #appendRecords(ship: ShipMessage): void {
-    const { store: ledger, emit } = this.#state
-    const { last } = ledger.history
+    const { store, emit } = this.#state
+    const { last } = store.history
     if (ship.from > last + 1 || ship.from + ship.records.length <= last + 1) return
     try {
       const records = ship.records.slice(last + 1 - ship.from)
-      emit(ledger.append(records.map((bytes) => ({ record: decodeRecord(bytes), bytes }))))
+      emit(store.append(records.map((bytes) => ({ record: decodeRecord(bytes), bytes }))))
     } catch (cause) {
       if (!(cause instanceof Malformed)) throw cause
     }
   }
 
   #commit(position: number): void {
-    const { store: ledger } = this.#state
-    for (const _ of ledger.commit(position)) void _
+    const { store } = this.#state
+    for (const _ of store.commit(position)) void _
   }
 
   #updateFreshness(): void {
-    const { store: ledger } = this.#state
-    if (this.#pendingFresh === undefined || ledger.committed < this.#pendingFresh.position) return
+    const { store } = this.#state
+    if (this.#pendingFresh === undefined || store.committed < this.#pendingFresh.position) return
     this.#fresh = this.#pendingFresh
     this.#pendingFresh = undefined
   }
 
   /** Sends this replica's progress to the primary, if one is known. */
   #sendAcknowledgement(): void {
-    const { terms, store: ledger, identity: life, nowMs, emit } = this.#state
+    const { terms, store, identity, nowMs, emit } = this.#state
     const { term, primary } = terms.current
-    if (primary === undefined || primary.replica === life.replica || this.#hasPromised) return
+    if (primary === undefined || primary.replica === identity.replica || this.#hasPromised) return
     this.#acknowledgedAtMs = nowMs
     const isAligned = this.#aligned?.term === term
     const bytes = encodeAcknowledgement({
-      incarnation: life.incarnation,
+      incarnation: identity.incarnation,
       term: isAligned ? term : 0,
-      position: ledger.durable,
-      received: ledger.history.last,
-      log: ledger.lastCheckpoint.log,
+      position: store.durable,
+      received: store.history.last,
+      log: store.lastCheckpoint.log,
       clock: nowMs,
       leaving: this.#state.isLeaving,
     })
@@ -219,16 +219,17 @@ export class Backup {
    * the lease has really expired.
    */
   #suspectsPrimary(): boolean {
-    const { terms, rules, nowMs, identity: life } = this.#state
+    const { terms, rules, nowMs, identity } = this.#state
     const { term, primary, inSync } = terms.current
     // a removed replica also stands until a primary drops it from the in-sync set: it may hold writes that
     // the others do not
-    if (this.#state.isLeaving || !inSync.some(({ replica }) => replica === life.replica)) return false
+    if (this.#state.isLeaving || !inSync.some(({ replica }) => replica === identity.replica)) return false
     if (term === 0) return true
     const leaseMs = nowMs - this.#leaseAtMs
     if (leaseMs < rules.leaseMs) return false
     // if the primary is an earlier incarnation of this replica, it is certainly dead
-    const isSilent = primary?.replica === life.replica || nowMs - this.#lastShipAtMs >= rules.leaseMs * 0.75
+    const isSilent =
+      primary?.replica === identity.replica || nowMs - this.#lastShipAtMs >= rules.leaseMs * 0.75
     return isSilent || leaseMs > rules.leaseMs * UNRENEWED_LEASES_MAX
   }
 
@@ -244,27 +245,27 @@ export class Backup {
   }
 
   #truncate(position: number): void {
-    const { store: ledger, emit } = this.#state
-    const { last } = ledger.history
+    const { store, emit } = this.#state
+    const { last } = store.history
     if (position >= last) return
     this.#state.truncated += last - position
-    emit(ledger.truncate(position))
+    emit(store.truncate(position))
   }
 
   #standForElection(): void {
     this.#truncateOrphanedRecords()
-    const { terms, store: ledger, identity: life, nowMs, rules, emit } = this.#state
+    const { terms, store, identity, nowMs, rules, emit } = this.#state
     const { term, number } = terms.current
     this.#candidacyAtMs = nowMs
     this.#silentSinceMs ??= nowMs
     this.#promise = { term, after: number }
     // the position in a candidacy must survive a power failure
-    if (ledger.durable < ledger.history.last) return
+    if (store.durable < store.history.last) return
     // asynchronous replication needs a repeated candidacy: the first one after the grace period triggers the
     // election
-    if (terms.isCandidate(life) && rules.replication !== "asynchronous") return
-    const { last, lastTerm } = ledger.history
-    const candidacy = { candidate: life, term: term + 1, after: number, lastTerm, position: last }
+    if (terms.isCandidate(identity) && rules.replication !== "asynchronous") return
+    const { last, lastTerm } = store.history
+    const candidacy = { candidate: identity, term: term + 1, after: number, lastTerm, position: last }
     emit({ _tag: "Attest", bytes: encodeCandidacy(candidacy) })
   }
 }

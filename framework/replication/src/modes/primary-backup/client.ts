@@ -135,8 +135,8 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
         pending.calls,
       )
     }
-    const { sentInTerm: sentIn, isRetried } = pending
-    const isFirst = sentIn === undefined || sentIn === term || isRetried || kind === "opening"
+    const { sentInTerm, isRetried } = pending
+    const isFirst = sentInTerm === undefined || sentInTerm === term || isRetried || kind === "opening"
     const _tag = isRetried ? "ExecuteAgain" : isFirst ? "Execute" : "LookUp"
     if (_tag === "LookUp") return this.#sendRequest(primary, encodeRequest({ _tag, client, term, envelope }))
     pending.sentInTerm = term
@@ -269,9 +269,9 @@ export class PrimaryBackupClient<Call extends SubmittedCall> implements ClientPr
    */
   #withdraw(pending: InFlightBatch<Call>): void {
     const { primary, term } = this.#locator
-    const { kind, sentInTerm: sentIn, withdrawnMs, payload: envelope, deadlineMs } = pending
+    const { kind, sentInTerm, withdrawnMs, payload: envelope, deadlineMs } = pending
     if (withdrawnMs === deadlineMs || primary === undefined || kind === "opening") return
-    if (kind === "command" && sentIn !== term) return // the primary of another term may have started it
+    if (kind === "command" && sentInTerm !== term) return // the primary of another term may have started it
     pending.withdrawnMs = pending.retryAtMs = deadlineMs
     this.#sendRequest(
       primary,

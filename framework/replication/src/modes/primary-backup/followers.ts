@@ -153,8 +153,8 @@ export class Followers {
 
   /** Sends new records to each backup within the in-flight limits, and resends records that timed out. */
   ship(committed: number, fresh: boolean): void {
-    const { nowMs, store: ledger } = this.#state
-    const { last } = ledger.history
+    const { nowMs, store } = this.#state
+    const { last } = store.history
     for (const follower of this.#followers.values()) {
       if (follower.acknowledgedPosition >= last) follower.progressAtMs = nowMs
       const hasAll = follower.isAligned && follower.received >= follower.sent
@@ -174,7 +174,7 @@ export class Followers {
         follower.sent - follower.acknowledgedPosition < UNACKNOWLEDGED_MAX &&
         follower.inFlightBytes < IN_FLIGHT_BYTES_MAX
       ) {
-        const records = ledger.history.from(follower.sent + 1, SHIP_BYTES_MAX)
+        const records = store.history.from(follower.sent + 1, SHIP_BYTES_MAX)
         if (records.length === 0) break // the records are only in a checkpoint
         this.#send(follower, records, committed, fresh)
       }
@@ -221,8 +221,8 @@ export class Followers {
     committed: number,
     fresh: boolean,
   ): Buffer {
-    const { store: ledger, identity } = this.#state
-    const { history, checkpointed } = ledger
+    const { store, identity } = this.#state
+    const { history, checkpointed } = store
     const from = (follower?.sent ?? history.last) + 1
     return encodeShip({
       to: follower?.identity.incarnation ?? "",

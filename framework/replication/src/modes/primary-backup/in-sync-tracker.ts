@@ -54,8 +54,8 @@ export class InSyncTracker {
   get shortage(): string | undefined {
     const { rules, terms, nowMs } = this.#state
     const heard = [...this.#followers.all].filter(
-      ({ identity, lastMessageAtMs: heardAtMs }) =>
-        terms.roster.voters.includes(identity.replica) && nowMs - heardAtMs <= rules.backupTimeoutMs,
+      ({ identity, lastMessageAtMs }) =>
+        terms.roster.voters.includes(identity.replica) && nowMs - lastMessageAtMs <= rules.backupTimeoutMs,
     ).length
     if (1 + heard >= this.#sizeMin) return undefined
     return rules.replication === "synchronous"
@@ -84,10 +84,10 @@ export class InSyncTracker {
    * next renewal announces it.
    */
   logBelow(inSync: ReadonlyArray<Incarnation>): number {
-    const { store: ledger, identity } = this.#state
+    const { store, identity } = this.#state
     const others = inSync.filter((other) => !isSameIncarnation(other, identity))
     const below = Math.min(
-      ledger.lastCheckpoint.log,
+      store.lastCheckpoint.log,
       ...others.map((other) => this.#followers.get(other)?.log ?? 0),
     )
     this.#proposedLogBelow = Math.max(this.#proposedLogBelow, below)
@@ -99,10 +99,10 @@ export class InSyncTracker {
    * be dropped.
    */
   #holdsAllAcknowledged(inSync: ReadonlyArray<Incarnation>): boolean {
-    const { store: ledger, terms, options } = this.#state
+    const { store, terms, options } = this.#state
     const acknowledgements = terms.acknowledgementsFor(inSync.length)
     const at = (identity: Incarnation): number => durablePositionOf(this.#followers.get(identity))
-    const needed = Math.max(ledger.committed, terms.current.start)
+    const needed = Math.max(store.committed, terms.current.start)
     const held = { here: needed, primary: options.replica, at }
     return acknowledgedPosition({ inSync, acknowledgements }, held) >= needed
   }
@@ -118,14 +118,14 @@ export class InSyncTracker {
    * records up to the start of this term, because an earlier primary may have acknowledged them.
    */
   #hasCaughtUp(identity: Incarnation): boolean {
-    const { store: ledger, terms, nowMs, rules } = this.#state
+    const { store, terms, nowMs, rules } = this.#state
     const follower = this.#followers.get(identity)
     return (
       follower?.isAligned === true &&
       !follower.isLeaving &&
       terms.roster.voters.includes(identity.replica) &&
       !terms.isInSync(identity) &&
-      follower.acknowledgedPosition >= Math.max(ledger.committed, terms.current.start) &&
+      follower.acknowledgedPosition >= Math.max(store.committed, terms.current.start) &&
       follower.log >= Math.max(this.#proposedLogBelow, terms.current.logBelow) &&
       nowMs - follower.lastMessageAtMs <= rules.backupTimeoutMs
     )

@@ -105,11 +105,11 @@ export class Lease {
    * primary is also limited by its horizon in the log.
    */
   acknowledged(): number {
-    const { store: ledger, terms, options, rules } = this.#state
+    const { store, terms, options, rules } = this.#state
     const current = terms.current
-    if (this.#mayHaveEnded) return ledger.committed
+    if (this.#mayHaveEnded) return store.committed
     const held = {
-      here: ledger.durable,
+      here: store.durable,
       primary: options.replica,
       at: (identity: Incarnation) => durablePositionOf(this.#followers.get(identity)),
     }
@@ -123,7 +123,7 @@ export class Lease {
     // number
     const shown = { inSync, acknowledgements: Math.max(needed, terms.acknowledgementsFor(inSync.length)) }
     const positions = [shown, ...this.#proposals].map((rule) => acknowledgedPosition(rule, held))
-    return Math.max(ledger.committed, Math.min(bound, ...positions))
+    return Math.max(store.committed, Math.min(bound, ...positions))
   }
 
   /** Extends the lease after one of this primary's renewals is read back from the log. */
@@ -166,8 +166,8 @@ export class Lease {
    * persisted or acknowledged.
    */
   advance({ isBusy }: { readonly isBusy: boolean }): void {
-    const { store: ledger, nowMs } = this.#state
-    if (ledger.durable >= ledger.history.last) this.#stuckSinceMs = undefined
+    const { store, nowMs } = this.#state
+    if (store.durable >= store.history.last) this.#stuckSinceMs = undefined
     else this.#stuckSinceMs ??= nowMs
     if (this.#needsHorizon) this.#renew()
     if (!isBusy) this.#stepDown()
@@ -184,16 +184,16 @@ export class Lease {
     )
     return terms.roster.voters.some((voter) => {
       if (voter === options.replica) return false
-      const { isLeaving = false, lastMessageAtMs: heardAtMs = this.#sinceMs } = followers.get(voter) ?? {}
-      return !isLeaving && nowMs - heardAtMs <= 2 * rules.backupTimeoutMs
+      const { isLeaving = false, lastMessageAtMs = this.#sinceMs } = followers.get(voter) ?? {}
+      return !isLeaving && nowMs - lastMessageAtMs <= 2 * rules.backupTimeoutMs
     })
   }
 
   get #mostUpToDateBackup(): ReplicaId | undefined {
     const { terms, rules, nowMs } = this.#state
     const backups = [...this.#followers.all].filter(
-      ({ identity, lastMessageAtMs: heardAtMs, isLeaving }) =>
-        terms.isInSync(identity) && !isLeaving && nowMs - heardAtMs <= rules.backupTimeoutMs / 2,
+      ({ identity, lastMessageAtMs, isLeaving }) =>
+        terms.isInSync(identity) && !isLeaving && nowMs - lastMessageAtMs <= rules.backupTimeoutMs / 2,
     )
     return backups.toSorted((a, b) => durablePositionOf(b) - durablePositionOf(a))[0]?.identity.replica
   }
@@ -203,10 +203,10 @@ export class Lease {
   }
 
   get #needsHorizon(): boolean {
-    const { rules, store: ledger, terms, nowMs } = this.#state
+    const { rules, store, terms, nowMs } = this.#state
     if (rules.replication !== "asynchronous" || !this.isHealthy) return false
     const proposedHorizon = Math.max(terms.current.horizon, ...this.#proposals.map(({ horizon }) => horizon))
-    return proposedHorizon - ledger.history.last < this.#stride / 2 && nowMs - this.#renewedAtMs >= HORIZON_MS
+    return proposedHorizon - store.history.last < this.#stride / 2 && nowMs - this.#renewedAtMs >= HORIZON_MS
   }
 
   /**
@@ -214,15 +214,15 @@ export class Lease {
    * effect.
    */
   #stepDown(): void {
-    const { store: ledger, terms } = this.#state
+    const { store, terms } = this.#state
     const successor = this.#successor
     if (successor === undefined || successor.named) return
-    const { last } = ledger.history
+    const { last } = store.history
     const identity = terms.current.inSync.find(({ replica }) => replica === successor.replica)
     if (
       identity === undefined ||
       durablePositionOf(this.#followers.get(identity)) < last ||
-      ledger.committed < last
+      store.committed < last
     )
       return
     successor.named = true
@@ -230,8 +230,8 @@ export class Lease {
   }
 
   #renew(successor?: ReplicaId): void {
-    const { store: ledger, identity, terms, rules, nowMs, emit } = this.#state
-    const { last } = ledger.history
+    const { store, identity, terms, rules, nowMs, emit } = this.#state
+    const { last } = store.history
     const inSync = this.#inSync.next()
     const acknowledgements = terms.acknowledgementsFor(inSync.length)
     this.#stride = Math.max(HORIZON_MIN, 4 * (last - this.#lastAtRenewal))
@@ -248,7 +248,7 @@ export class Lease {
       leaseMs: rules.leaseMs,
       inSync,
       acknowledgements,
-      committed: ledger.committed,
+      committed: store.committed,
       horizon,
       successor,
       logBelow: this.#inSync.logBelow(inSync),

@@ -140,12 +140,12 @@ export class Primary {
   }
 
   get lag(): ReadonlyMap<ReplicaId, number> {
-    const { store: ledger, terms, options } = this.#state
+    const { store, terms, options } = this.#state
     const backups = terms.current.inSync.filter(({ replica }) => replica !== options.replica)
     return new Map(
       backups.map((life) => [
         life.replica,
-        Math.max(0, ledger.history.last - (this.#followers.get(life)?.acknowledgedPosition ?? 0)),
+        Math.max(0, store.history.last - (this.#followers.get(life)?.acknowledgedPosition ?? 0)),
       ]),
     )
   }
@@ -197,13 +197,13 @@ export class Primary {
   }
 
   tick(): void {
-    const { nowMs, store: ledger } = this.#state
+    const { nowMs, store } = this.#state
     this.#lease.tick()
     this.#resumeHeld()
     if (this.#lease.isHealthy && nowMs - this.#heartbeatAtMs >= HEARTBEAT_MS) {
       this.#heartbeatAtMs = nowMs
       this.#followers.announce(this.#peers)
-      this.#followers.sendHeartbeats(ledger.committed, this.#isFresh)
+      this.#followers.sendHeartbeats(store.committed, this.#isFresh)
     }
     this.#advance()
   }
@@ -375,9 +375,9 @@ export class Primary {
         hasBegun = true
         if (lock !== undefined) this.#waiting.delete(batchKeyOf(batch))
         if (isLongQuery) this.#reading.add(batchKeyOf(batch))
-        const { store: ledger, emit } = this.#state
-        const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: ledger.row(id, "all") }))
-        const room = ledger.outcomeBytesMax(batch, kind)
+        const { store, emit } = this.#state
+        const rows = actors.map(({ type, key, id }) => ({ type, key, id, row: store.row(id, "all") }))
+        const room = store.outcomeBytesMax(batch, kind)
         const execution = { token, client, session, number, actors: rows, commands, room, kind }
         emit({ _tag: "Execute", execution })
       },
@@ -395,11 +395,11 @@ export class Primary {
   }
 
   #record(record: JournalRecord): void {
-    const { store: ledger, emit } = this.#state
-    emit(ledger.append([{ record, bytes: encodeRecord(record) }]))
-    ledger.exposeUncommitted(record)
+    const { store, emit } = this.#state
+    emit(store.append([{ record, bytes: encodeRecord(record) }]))
+    store.exposeUncommitted(record)
     this.#followers.recorded(record)
-    this.#followers.ship(ledger.committed, this.#isFresh)
+    this.#followers.ship(store.committed, this.#isFresh)
     this.#advance()
   }
 
@@ -408,8 +408,8 @@ export class Primary {
    * them.
    */
   #advance(): void {
-    const { store: ledger } = this.#state
-    for (const { record, answer } of ledger.commit(this.#lease.acknowledged())) {
+    const { store } = this.#state
+    for (const { record, answer } of store.commit(this.#lease.acknowledged())) {
       this.#inFlight.delete(batchKeyOfRecord(record))
       if (this.#lease.isDegraded) this.#state.degradedCommands += record.count
       const { client, count } = record
@@ -419,15 +419,15 @@ export class Primary {
       sendReply(this.#state, client, reply, outcomes)
     }
     if (this.leased) {
-      const ready = this.#reads.filter((read) => read.position <= ledger.committed)
-      this.#reads = this.#reads.filter((read) => read.position > ledger.committed)
+      const ready = this.#reads.filter((read) => read.position <= store.committed)
+      this.#reads = this.#reads.filter((read) => read.position > store.committed)
       for (const { client, reply, outcomes } of ready) sendReply(this.#state, client, reply, outcomes)
     }
     if (this.#isFresh) {
       this.#events.reportServing()
       this.#resumeHeld()
     }
-    this.#followers.ship(ledger.committed, this.#isFresh)
+    this.#followers.ship(store.committed, this.#isFresh)
     this.#lease.advance({ isBusy: this.#executing.size > 0 })
   }
 
@@ -454,9 +454,9 @@ export class Primary {
 
   /** Returns the reason to refuse new batches now, or undefined if they can start. */
   #refusal(): BatchRefusal | undefined {
-    const { store: ledger, rules, nowMs } = this.#state
+    const { store, rules, nowMs } = this.#state
     if (this.#executing.size >= EXECUTING_MAX) return PRIMARY_BUSY
-    if (ledger.history.last - ledger.committed >= UNACKNOWLEDGED_MAX) return PRIMARY_BUSY
+    if (store.history.last - store.committed >= UNACKNOWLEDGED_MAX) return PRIMARY_BUSY
     // backups have not had time to respond yet
     if (nowMs - this.#sinceMs < rules.backupTimeoutMs) return undefined
     const detail = this.#lease.shortage

@@ -98,7 +98,7 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
 
   get status(): ReplicaStatus {
     const { seq: applied, chain } = this.#logCursor
-    const { lastCheckpoint: shelved, actors, sessions } = this.#store
+    const { lastCheckpoint, actors, sessions } = this.#store
     return {
       applied,
       chain,
@@ -109,8 +109,8 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
       resident: actors,
       sessions,
       executed: this.#state.executed,
-      stable: shelved.position,
-      durable: shelved.position,
+      stable: lastCheckpoint.position,
+      durable: lastCheckpoint.position,
       roster: this.#terms.roster,
       role: rosterRoleOf(this.#state),
       onProbation: this.#options.probation === "open",
@@ -261,10 +261,10 @@ export class PrimaryBackupReplica implements ReplicaProtocol {
    * primary.
    */
   #termChanged(change: "elected" | "renewed", how: Omit<Promotion, "silentSinceMs">): void {
-    const { identity: life } = this.#state
+    const { identity } = this.#state
     const { primary } = this.#terms.current
     const role = this.#role
-    const isPrimary = primary !== undefined && isSameIncarnation(primary, life)
+    const isPrimary = primary !== undefined && isSameIncarnation(primary, identity)
     this.#state.emit({ _tag: "Truncatable", below: this.#terms.current.logBelow })
     if (change === "renewed" && role instanceof Primary) return isPrimary ? role.renewed() : undefined
     if (change === "elected") {

@@ -66,8 +66,8 @@ export class Ballot {
 
   /** The statement that reached the quorum; undefined while undecided. */
   get statement(): VoteStatement | undefined {
-    const { status: standing } = this.#tally
-    return standing._tag === "Decided" ? this.#statements.get(standing.statement) : undefined
+    const { status } = this.#tally
+    return status._tag === "Decided" ? this.#statements.get(status.statement) : undefined
   }
 
   /** Returns the statement of this replica's latest vote. */
@@ -101,10 +101,10 @@ export class Ballot {
 
   /** Replicas that voted for the decision, and so have its outcome bytes. */
   get holders(): ReadonlyArray<ReplicaId> {
-    const standing = this.#tally.status
-    if (standing._tag !== "Decided") return []
+    const status = this.#tally.status
+    if (status._tag !== "Decided") return []
     const holders: Array<ReplicaId> = []
-    for (const [replica, voted] of this.#tally.votes) if (voted === standing.statement) holders.push(replica)
+    for (const [replica, voted] of this.#tally.votes) if (voted === status.statement) holders.push(replica)
     return holders
   }
 

@@ -26,7 +26,7 @@ import { checkTail } from "../../checkers/tail.ts"
 
 /** Runs all checkers on a finished primary-backup simulation. */
 export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
-  const { world, recorder: chronicle } = run
+  const { world, recorder } = run
   const { scenario, records } = world
   const findings = new Findings()
   const survives = scenario.purpose === "survive"
@@ -38,7 +38,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
     findings.report("a broken log is noticed", checkBrokenLogDetected(world))
   else {
     findings.report("replicas that read one log agree on it", run.agreement.disagreements)
-    findings.report("a record has one history, everywhere", chronicle.disagreements)
+    findings.report("a record has one history, everywhere", recorder.disagreements)
     findings.report("no command stands twice in a history", findDuplicateCommands(run))
     findings.report(
       "what is acknowledged is on as many disks as it should be",
@@ -55,7 +55,7 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
     if (!mayReturn)
       findings.report(
         "what a primary begins with is a prefix of the history",
-        checkSuccession(chronicle.terms, chronicle.announcements, {
+        checkSuccession(recorder.terms, recorder.announcements, {
           // any replica that holds all acknowledged writes may become the next primary, even one that missed
           // an election
           mayPassOver: scenario.setting.replication !== "asynchronous",
@@ -88,13 +88,13 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
  * account for, which asynchronous replication allows: lost commands, and queries that saw them.
  */
 function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<CallRecord> {
-  const { recorder: chronicle } = run
+  const { recorder } = run
   const { records, scenario, workload } = run.world
   const { setting } = scenario
   const { actorClass, invariants } = workload
   const definition = defineActor(actorClass)
   const primary = lastPrimary(run)
-  const history = primary === undefined ? [] : chronicle.historyOf(primary)
+  const history = primary === undefined ? [] : recorder.historyOf(primary)
   const final = replayHistory(history, { records, definition, invariants })
   for (const [name, detail] of final.broken) findings.report(`the class's own invariant: ${name}`, [detail])
   findings.report("commands come to what their class says", final.wrong)
@@ -120,14 +120,14 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
   )
   findings.report(
     "what is lost was reported",
-    checkLossWasReported([...lost, ...queriesOfLostWrites], chronicle.announcements),
+    checkLossWasReported([...lost, ...queriesOfLostWrites], recorder.announcements),
   )
   findings.report("every answer is the history's, once", [
     ...checkResultsAgainstLog(commands, final.executions),
     ...findQueriesMatchingNoHistory(queries, [
       final,
       // a query may have read a history that was later abandoned
-      ...chronicle.branchTips.map((end) =>
+      ...recorder.branchTips.map((end) =>
         replayHistory(historyUpTo(end), { records, definition, invariants }),
       ),
     ]),
@@ -153,12 +153,12 @@ function findQueriesMatchingNoHistory(
  * disagree.
  */
 function announcementsOf(run: PrimaryBackupRun): ReadonlyArray<TermAnnouncement> {
-  const { recorder: chronicle } = run
+  const { recorder } = run
   const { scenario, replicas } = run.world
   const { brokenLog } = scenario
-  if (brokenLog === undefined) return chronicle.announcements
+  if (brokenLog === undefined) return recorder.announcements
   const reading = replicas.filter(({ halts }, i) => halts.length === 0 && i !== brokenLog.target)
-  return chronicle.announcements.filter(({ replica }) => reading.some((other) => other.replica === replica))
+  return recorder.announcements.filter(({ replica }) => reading.some((other) => other.replica === replica))
 }
 
 /** Reports commands that appear twice in a replica's final history. */
