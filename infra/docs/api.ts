@@ -10,7 +10,9 @@ export interface Entry {
   readonly name: string
   readonly declaration: Declaration
   readonly isExported: boolean
-  /** The members to show, or with `-` to hide. Undefined shows all. An empty list also hides the signature. */
+  /**
+   * The members to show, or with `-` to hide. Undefined shows all. An empty list also hides the signature.
+   */
   readonly only: ReadonlyArray<string> | undefined
 }
 

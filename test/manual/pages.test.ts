@@ -90,8 +90,9 @@ function exists(target: string): boolean {
 }
 
 /**
- * Lists the cited paths that do not exist. A citation starts at a top-level folder (`docs/…`) or at a workspace
- * (`core/src/…`), and may contain `*`. In docs/internals/, every file name in backticks is a citation too.
+ * Lists the cited paths that do not exist. A citation starts at a top-level folder (`docs/…`) or at a
+ * workspace (`core/src/…`), and may contain `*`. In docs/internals/, every file name in backticks is a
+ * citation too.
  */
 function missingPathsIn(file: Source, lines: ReadonlyArray<string>): ReadonlyArray<string> {
   const rooted =

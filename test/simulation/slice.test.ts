@@ -3,7 +3,7 @@ import { replays, SLICES } from "./slices.ts"
 import { runJob } from "./worker.ts"
 
 describe.each([
-  { ...SLICES["state-machine"].quick, answers: 20_000, purposes: 3 },
+  { ...SLICES["state-machine"].quick, answers: 10_000, purposes: 3 },
   { ...SLICES["primary-backup"].quick, answers: 8000, purposes: 3 },
   { ...SLICES["multi-master"].quick, answers: 1500, purposes: 1 },
   { ...SLICES.leaderless.quick, answers: 1500, purposes: 1 },

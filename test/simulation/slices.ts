@@ -6,8 +6,8 @@ import type { Done, Job } from "./worker.ts"
  */
 export const SLICES = {
   "state-machine": {
-    quick: { from: 0, count: 200, limits: { mode: "state-machine" } },
-    long: { from: 200, count: 800, limits: { mode: "state-machine" } },
+    quick: { from: 0, count: 100, limits: { mode: "state-machine" } },
+    long: { from: 100, count: 900, limits: { mode: "state-machine" } },
   },
   "primary-backup": {
     quick: { from: 0, count: 100, limits: { mode: "primary-backup" } },

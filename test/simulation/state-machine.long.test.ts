@@ -13,7 +13,7 @@ describe("the state machine mode in hundreds of simulated worlds", () => {
   it("breaks no rule, and is deterministic", () => {
     const { totals } = done
     expect(replays(done, slice)).toEqual([])
-    expect(totals.repeated).toBe(8)
+    expect(totals.repeated).toBe(9)
     expect(totals.outOfSteps).toBe(0)
     expect(totals.answered).toBeGreaterThan(80_000)
   })

@@ -12,7 +12,10 @@ export interface Relay extends AsyncDisposable {
   readonly deliveredBytes: number
   /** That it gave to the server. */
   readonly sentBytes: number
-  /** As a firewall does: nothing comes through the connections that are open, and nobody says so. New ones are well. */
+  /**
+   * As a firewall does: nothing comes through the connections that are open, and nobody says so. New ones are
+   * well.
+   */
   forget(): void
 }
 

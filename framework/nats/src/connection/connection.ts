@@ -230,16 +230,19 @@ async function hasJetStream(nats: NatsConnection): Promise<boolean> {
 const REQUEST_TIMEOUT_MS = 2000
 const CLOSE_TIMEOUT_MS = 2000
 
+interface Credentials {
+  readonly login: Parameters<typeof openReconnectingConnection>[0]
+  readonly key: NatsKey | undefined
+}
+
 function connectionOf(
   { nats, line }: { readonly nats: NatsConnection; readonly line: ReconnectingConnection },
-  {
-    login,
-    key,
-  }: { readonly login: Parameters<typeof openReconnectingConnection>[0]; readonly key: NatsKey | undefined },
+  { login, key }: Credentials,
   onForbidden: ForbiddenListener,
 ): Connection {
   const onReconnect = new Set<() => void>()
   let closing: Promise<void> | undefined
+  const close = (): Promise<void> => (closing ??= disconnect(nats))
   void watchStatus(nats, onReconnect, onForbidden)
   const publish = publisherOn(nats, onForbidden)
   // The client library forgets the limit while it reconnects.
@@ -290,11 +293,6 @@ function connectionOf(
     flush: () => nats.flush(),
     [Symbol.asyncDispose]: close,
     close,
-  }
-
-  function close(): Promise<void> {
-    closing ??= disconnect(nats)
-    return closing
   }
 }
 

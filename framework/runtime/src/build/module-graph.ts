@@ -31,8 +31,8 @@ export function dependenciesOfFiles(entries: ReadonlyArray<string>): ModuleDepen
 /** Maximum number of modules to analyse. A larger service must set an explicit build name. */
 const FILES_MAX = 5000
 /**
- * Matches Lockstep's own packages. They are skipped, because the build includes the `SEMANTICS_VERSION` version
- * instead.
+ * Matches Lockstep's own packages. They are skipped, because the build includes the `SEMANTICS_VERSION`
+ * version instead.
  */
 const LOCKSTEP_PACKAGE = /^(lockstep|@lockstep\/[^/]+)(\/|$)/
 /** Matches dependencies that are only needed for types, and may be absent from a production install. */

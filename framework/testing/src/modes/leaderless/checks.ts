@@ -123,14 +123,26 @@ function checkWriteOps(
   )
   const seen = new Set(observations.flatMap(({ deed }) => deed ?? []))
   for (const { saw } of views) for (const deed of saw) seen.add(deed)
-  const byName = Map.groupBy(recorder.lookUp(seen), ({ name }) => name)
-  const commands = world.records.map((record) => ({
+  return checkEffects(world.records, recorder.lookUp(seen), findings)
+}
+
+/**
+ * Checks that each command took effect at most once, and never after a refusal. Returns those that took
+ * effect without returning a result.
+ */
+function checkEffects(
+  records: LeaderlessRun["world"]["records"],
+  observed: ReturnType<LeaderlessRun["recorder"]["lookUp"]>,
+  findings: Findings,
+): ReadonlyArray<Observation> {
+  const byName = Map.groupBy(observed, ({ name }) => name)
+  const commands = records.map((record) => ({
     record,
-    deeds: byName.get(String(record.call.args[0])) ?? [],
+    ops: byName.get(String(record.call.args[0])) ?? [],
   }))
   findings.report(
     "no command is applied twice",
-    commands.flatMap(({ record, deeds: ops }) =>
+    commands.flatMap(({ record, ops }) =>
       ops.length > 1
         ? `call ${record.id} took effect more than once, as writes ${ops.map(({ deed }) => deed).join(" and ")}`
         : [],
@@ -138,11 +150,11 @@ function checkWriteOps(
   )
   findings.report(
     "what was reported as not executed never appears",
-    commands.flatMap(({ record, deeds: ops }) =>
+    commands.flatMap(({ record, ops }) =>
       record.tookEffect === "no" && ops.length > 0 ? `${record.id}: ${record.errors.at(-1)?.message}` : [],
     ),
   )
-  return commands.flatMap(({ record, deeds: ops }) =>
+  return commands.flatMap(({ record, ops }) =>
     record.output === undefined ? ops.map(({ deed, saw }) => ({ record, deed, saw })) : [],
   )
 }

@@ -20,7 +20,9 @@ import type { CrdtScenario } from "../../crdt/scenario.ts"
 const AFTERMATH_MS = 2500
 /** Time allowed for a lagging replica to catch up, which may include fetching a checkpoint. */
 const CATCH_UP_MS = 5000
-/** How long a replica that is behind holds a call before it refuses it: 1 s on the slowest clock, and a tick. */
+/**
+ * How long a replica that is behind holds a call before it refuses it: 1 s on the slowest clock, and a tick.
+ */
 const HOLD_MS = 1500
 
 interface Period {

@@ -59,13 +59,11 @@ export function replayHistory(
   history: ReadonlyArray<Pick<HistoryNode, "record">>,
   of: ReplayOptions,
 ): ReplayResult {
-  const { definition, invariants } = of
+  const { definition, invariants, records } = of
   const broken = new Map<string, string>()
-  const calls = new Map(of.records.map(({ id, call }) => [id, call]))
-  const queries = Map.groupBy(
-    of.records.filter(({ reads, output }) => reads !== undefined && output !== undefined),
-    ({ seq }) => seq ?? 0,
-  )
+  const calls = new Map(records.map(({ id, call }) => [id, call]))
+  const answered = records.filter(({ reads, output }) => reads !== undefined && output !== undefined)
+  const queries = Map.groupBy(answered, ({ seq }) => seq ?? 0)
   const executions = new Map<string, ReadonlyArray<ReferenceExecution>>()
   const wrong: Array<string> = []
   const actors = new Map<string, object>()
@@ -103,18 +101,14 @@ export function replayHistory(
         continue
       }
       const expected = trustedKeys.has(call.key) ? recorded : perform(call, recorded)
+      const command = `command ${id} (${call.member}) at position ${position}`
       if (expected === undefined || !encode(expected).equals(encode(recorded)))
-        wrong.push(
-          `command ${id} (${call.member}) at position ${position} has a different outcome than in a sequential replay`,
-        )
+        wrong.push(`${command} has a different outcome than in a sequential replay`)
       note(id, { seq: position, index, ...call, output: recorded })
       const actor = actors.get(call.key)
       for (const [name, holds] of invariants)
         if (actor !== undefined && !broken.has(name) && !holds(actor))
-          broken.set(
-            name,
-            `violated by actor ${call.key} after command ${id} (${call.member}) at position ${position}`,
-          )
+          broken.set(name, `violated by actor ${call.key} after ${command}`)
     }
     query(position)
   }
