@@ -23,7 +23,7 @@ describe("a permanently lost replica", () => {
     await gone.kill()
     const tooFew = await rejection(changeMembership({ servers, mode, voters: ["r1", "r2"] }))
     expect(tooFew).toMatchObject({ margin: -1, unfit: [{ replica: "r2" }] })
-    expect(tooFew.message).toMatch(/1 short of a healthy quorum: r2 /)
+    expect(tooFew.message).toMatch(/need 1 more healthy replica\(s\) to form a quorum: r2 /)
     expect((await group.replica("r0").status())[0]).toMatchObject({ epoch: 1, role: "voter" })
 
     const spare = await group.add("r3", { settings: { standby: "true" } })

@@ -93,7 +93,9 @@ describe("a group of rendered units, step by step", () => {
 
   it("fails the doctor while a copy of the log is not current", async () => {
     await supervisor.stop("server-n2")
-    const stdout = expect.stringMatching(/server n2 does not respond.*2 of 3 copies of log 0 are up to date/s)
+    const stdout = expect.stringMatching(
+      /server n2 does not respond.*2 of 3 copies of the log of partition 0 are up to date/s,
+    )
     await expect.poll(doctor, LONG_POLL).toMatchObject({ code: 1, stdout })
   })
 

@@ -28,7 +28,7 @@ describe("a state-machine group", { timeout: 180_000 }, () => {
     for (const [change, why] of [
       [{ partitions: 2 }, "partitions of an existing group cannot be changed"],
       [{ log: { ...log, maxBytes: "32MiB" } }, "higher maxBytes, which cannot be lowered"],
-      [{ log: { ...log, servers: renamed } }, "name its replacement n2"],
+      [{ log: { ...log, servers: renamed } }, "list a server named n2 in the manifest again"],
       [
         { replicas: [...manifest.replicas, { name: "r3", host: "localhost", zone: "d" }] },
         "r3 does not respond",

@@ -79,7 +79,7 @@ const SETTINGS = {
   HEALTH_HOST: "the address for the health server to listen on (default: 127.0.0.1)",
   HEALTH_PORT: "a port from 0 to 65535 for the health server (0 picks a free port)",
   STANDBY:
-    "true or false: whether this replica may start outside the roster, and follow without voting until an operator adds it",
+    "true or false: whether this replica may start before it is a member of the group. It then replicates without voting until an operator adds it",
   CREATE_REPLICAS: "a comma-separated list of replica names, used when creating the group",
   CREATE_CHECKPOINT_EVERY_BATCHES:
     "an integer: the number of batches between checkpoints, used when creating the group",
@@ -87,17 +87,18 @@ const SETTINGS = {
   CREATE_PARTITIONS: "an integer: the number of partitions, used when creating the group",
   ACCEPT: `a comma-separated list of unsafe settings to accept, from: ${Object.keys(RISKS).join(", ")}`,
   FORGET_LOGS:
-    "a comma-separated list of ids of permanently lost logs, from the `waits` event. This replica discards its state from those logs",
+    "a comma-separated list of ids of permanently lost logs, as printed in this replica's `waits` event. The replica sets aside the state that it built from those logs",
   ACCEPT_DATA_LOSS:
-    "a comma-separated list of disk loss ids, from the `disk-lost` event. This replica gives up acknowledged writes that only its disk and unreachable peers held",
+    "a comma-separated list of ids from this replica's `disk-lost` event. The replica then recovers without waiting for unreachable replicas, which may lose acknowledged writes",
   DATA_DIR: "a folder for checkpoints and the journal, used only by this replica",
   ACTOR_BYTES_MAX:
-    "an integer: the approximate number of bytes of actors to cache in memory per partition when they are stored in DATA_DIR",
+    "an integer: the approximate size, in bytes per partition, of the in-memory cache for actors stored in DATA_DIR",
   TRUNCATE_MARGIN_ENTRIES:
-    "a non-negative integer: the number of entries to keep when this replica truncates the log behind a checkpoint",
+    "a non-negative integer: how many log entries before the checkpoint to keep when this replica truncates the log",
   DRAIN_MS:
     "a non-negative integer: the milliseconds that asynchronous commands may keep running during shutdown",
-  DETERMINISM: "guarded or checked, with the same value on all replicas",
+  DETERMINISM:
+    '"guarded" or "checked": how strictly commands are checked for nondeterminism. Use the same value on all replicas',
   BUILD:
     "a name for this build, used instead of a digest of its code. All replicas with this build must use the same name",
   TRACE_KEYS: "true or false: whether command spans may include actor keys, which can be personal data",

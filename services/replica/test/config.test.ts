@@ -157,7 +157,7 @@ describe("a setting is rejected by name", () => {
     ["CREATE_PARTITIONS", "many", /Expected an integer: the number of partitions/],
     ["CREATE_REPLICAS", "r0,,r2", /Expected a comma-separated list of replica names/],
     ["TRUNCATE_MARGIN_ENTRIES", "-1", /Expected a non-negative integer: .* this replica truncates/],
-    ["DETERMINISM", "yes", /Expected guarded or checked, with the same value on all replicas/],
+    ["DETERMINISM", "yes", /Expected "guarded" or "checked": .* Use the same value on all replicas/],
     [
       "ACCEPT",
       "all",

@@ -32,7 +32,7 @@ export async function planGroupCreation({
   if (survivor !== undefined)
     throw new Failure(
       "refused",
-      `a log of group ${group} is missing, but replica ${survivor.replica} has used it before. Nothing was changed.`,
+      `a log of group ${group} is missing from the NATS servers, but replica ${survivor.replica} is running, so the log existed before. Nothing was changed.`,
       "restore the log from a backup (docs/operating/backup.md)",
     )
   return {
@@ -58,7 +58,7 @@ export function checkNoServerRemoved(
   throw new Failure(
     "refused",
     `${placeOf("log", "servers")}: server ${gone.server} holds a copy of the log but is not in the manifest. Nothing was changed.`,
-    `name its replacement ${gone.server} too (any host will do), run lockstep keys and lockstep render, then run the same command again`,
+    `list a server named ${gone.server} in the manifest again (a replacement on another host must reuse the name), run lockstep keys and lockstep render, then run the same command again`,
   )
 }
 
@@ -100,7 +100,7 @@ export function describeStaleCopies({ logs }: GroupSurvey): ReadonlyArray<string
   return logs.flatMap(({ partition, copies, copiesWanted }) => {
     const { length } = copies.filter(({ isCurrent }) => isCurrent)
     return length < copiesWanted
-      ? `log ${partition} has only ${length} of ${copiesWanted} copies up to date`
+      ? `the log of partition ${partition} has only ${length} of ${copiesWanted} copies up to date`
       : []
   })
 }

@@ -35,7 +35,7 @@ function unreadyReasonOf(name: string, own: PartitionReport, survey: GroupSurvey
   const isLate = survey.replicas.some(
     ({ partitions }) => (partitions[partition]?.build?.since ?? 0) > build.since,
   )
-  return isLate ? "has not read the latest build change from the log" : undefined
+  return isLate ? "has not yet reached the log entry that switches the group to its latest build" : undefined
 }
 
 /** Whether the voters of every partition are exactly `names`. */

@@ -67,7 +67,8 @@ export class Reloader {
     try {
       await this.#compile()
       if (this.#code !== this.#folder.read(ACCEPTED_MODULE)) await this.#replace(replicas)
-      else if (this.problem !== undefined) printStderr("The sources match the running code again.")
+      else if (this.problem !== undefined)
+        printStderr("The source files are back to the code that is already running, so no reload is needed.")
       this.problem = undefined
     } catch (cause) {
       if (this.#signal.aborted || cause instanceof Failure) throw cause
@@ -112,7 +113,7 @@ export class Reloader {
     const kept = this.#folder.read(SHAPE_FILE) ?? shapeOf(needs)
     if (kept !== shapeOf(needs))
       throw new Error(
-        `the saved state is for ${kept}, but the classes need ${shapeOf(needs)}. Restart with --fresh to delete the state.`,
+        `the saved state was created with ${kept}, but the classes now need ${shapeOf(needs)}. Restart with --fresh to delete the state.`,
       )
   }
 }

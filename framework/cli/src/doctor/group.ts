@@ -18,18 +18,19 @@ export function* checkLogCopies(
     const current = all.filter(({ isCurrent }) => isCurrent).map(({ server }) => server)
     if (copiesWanted < log.copies)
       yield {
-        found: `log ${partition} is configured with ${copiesWanted} copies, but the manifest specifies ${log.copies}`,
+        found: `the log of partition ${partition} is configured with ${copiesWanted} copies, but the manifest specifies ${log.copies}`,
         remedy: "lockstep apply",
       }
     if (current.length < copiesWanted)
       yield {
-        found: `only ${current.length} of ${copiesWanted} copies of log ${partition} are up to date (${current.join(", ")})`,
-        remedy: "start the other servers and let them catch up; do not restart the listed servers until then",
+        found: `only ${current.length} of ${copiesWanted} copies of the log of partition ${partition} are up to date (${current.join(", ")})`,
+        remedy:
+          "start the servers whose copies are out of date; until they have caught up, do not restart the up-to-date servers",
       }
     const damaged = replicas.flatMap(({ partitions }) => partitions[partition]?.log?.damaged ?? [])
     for (const server of new Set(damaged.map((copy) => copy.server)))
       yield {
-        found: `the copy of log ${partition} on server ${server} is missing entries`,
+        found: `server ${server} is missing entries in its copy of the log of partition ${partition}`,
         remedy:
           'make the server fetch its copy again (docs/operating/replica.md, "A copy of the log that lacks entries")',
       }
@@ -46,7 +47,7 @@ export function* checkReplicaHealth({ replicas, silent, rosters }: GroupSurvey):
     if (rosters.some((roster) => !roster.voters.some((voter) => voter === replica)))
       yield {
         found: `replica ${replica} is running but is not a voter`,
-        remedy: "run lockstep apply, or stop the replica if it was replaced",
+        remedy: "run lockstep apply to make the replica a voter, or stop the replica if it was replaced",
       }
     for (const report of partitions) {
       const trouble = partitionFindingOf(replica, report)
@@ -107,7 +108,7 @@ export function* checkDiskSpace(
   for (const { partition, bytes, bytesMax } of logs)
     if (bytes > LOG_USED_MAX * bytesMax)
       yield {
-        found: `log ${partition} uses ${formatBytes(bytes)} of ${formatBytes(bytesMax)}; calls will be rejected when it is full`,
+        found: `the log of partition ${partition} uses ${formatBytes(bytes)} of ${formatBytes(bytesMax)}; calls will be rejected when it is full`,
         remedy:
           'raise log.maxBytes, run `lockstep apply`, and find out why the log is not being truncated (docs/operating/replica.md, "A log that fills up")',
       }
@@ -135,8 +136,9 @@ export function* checkDrainTimes({ replicas }: GroupSurvey, killMs: number): Gen
   for (const { replica, drainMs } of replicas)
     if (drainMs + MARGIN_MS > killMs)
       yield {
-        found: `replica ${replica} drains for up to ${drainMs / 1000} s and needs another ${MARGIN_MS / 1000} s to exit, but is killed after ${killMs / 1000} s`,
-        remedy: "set drainMs only in the manifest, run lockstep render, and restart the replica",
+        found: `on shutdown, replica ${replica} waits up to ${drainMs / 1000} s for running commands and needs another ${MARGIN_MS / 1000} s to exit, but is killed after ${killMs / 1000} s`,
+        remedy:
+          "set drainMs in the manifest and remove any override of it, run lockstep render, and restart the replica",
       }
 }
 

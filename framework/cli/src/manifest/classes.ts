@@ -52,7 +52,7 @@ export function findFaultToleranceGaps(
       )
     else if (faults > 0 && crowded.size > spare)
       found.push(
-        `${placeOf("replicas")}: zone ${crowded.zone} holds ${crowded.size} replicas, but ${name} survives the loss of only ${spare}: use more zones`,
+        `${placeOf("replicas")}: zone ${crowded.zone} holds ${crowded.size} replicas, but class ${name} survives the loss of only ${spare}: spread the replicas over more zones`,
       )
     if (!mode.uses.includes("log") || faults === 0) return found
     if (log.copies < copies)

@@ -49,4 +49,7 @@ export const truncateCommand = Command.make(
     const { runTruncationLoop } = await import("./truncation.ts")
     await runTruncationLoop(readManifest(manifest), shutdownSignal())
   }),
-).pipe(Command.withDescription("Continuously truncate log entries that checkpoints cover."), Command.unlisted)
+).pipe(
+  Command.withDescription("Keep deleting old log entries that are already included in a checkpoint."),
+  Command.unlisted,
+)

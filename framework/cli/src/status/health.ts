@@ -74,7 +74,7 @@ function* partitionProblems({ replicas, rosters }: GroupSurvey, partition: numbe
     if (new Set(level.map(({ chain }) => chain)).size > 1)
       yield {
         health: "diverged",
-        text: `replicas have read different logs up to entry ${applied} of partition ${partition}`,
+        text: `replicas disagree about the contents of partition ${partition}'s log, at or before entry ${applied}`,
       }
 }
 
@@ -99,9 +99,11 @@ function* logProblems({
 }: LogState): Generator<HealthProblem> {
   const current = copies.filter(({ isCurrent }) => isCurrent).length
   if (current < copiesWanted)
-    yield degraded(`log ${partition} has only ${current} of ${copiesWanted} copies up to date`)
+    yield degraded(
+      `the log of partition ${partition} has only ${current} of ${copiesWanted} copies up to date`,
+    )
   if (bytes >= LOG_USED_WARNING * bytesMax)
-    yield degraded(`log ${partition} is ${Math.floor((100 * bytes) / bytesMax)}% full`)
+    yield degraded(`the log of partition ${partition} is ${Math.floor((100 * bytes) / bytesMax)}% full`)
 }
 
 function degraded(text: string): HealthProblem {

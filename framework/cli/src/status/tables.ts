@@ -114,7 +114,7 @@ function dissentTable({ dissents, replicas: [first] }: GroupOverview): StatusTab
     const [most = 0, next = 0] = answers.map(({ replicas }) => replicas.length)
     const isDecided = most > next && most >= (first?.mode.quorum ?? 1)
     return answers.map(({ replicas, text }, place): ReadonlyArray<TableCell> => [
-      `${formatCount(seq)} of log ${partition}`,
+      `${formatCount(seq)} of partition ${partition}`,
       { text: call, tone: "code" },
       replicas.join(", "),
       isDecided && place === 0
@@ -125,7 +125,7 @@ function dissentTable({ dissents, replicas: [first] }: GroupOverview): StatusTab
   })
   const empty =
     dissents === undefined
-      ? "Dissents cannot be shown: this key is not allowed to subscribe to votes."
+      ? "Dissenting votes cannot be shown: the NATS key in use has no permission to subscribe to the replicas' votes."
       : "No dissenting votes were seen while this command ran."
   return { title: "Dissents", columns: ["Entry", "Call", "Replicas", "Vote", "Answer"], rows, empty }
 }

@@ -15,7 +15,7 @@ export const upgradeCommand = Command.make(
     ),
     old: Flag.String("old").pipe(
       Flag.withDescription(
-        "Path to a copy of the currently running module, so that calls since the last checkpoint are compared too",
+        "Path to a copy of the actors module that the replicas run now; lets the upgrade also compare past calls, back to the last checkpoint",
       ),
       Flag.optional,
     ),
@@ -23,8 +23,16 @@ export const upgradeCommand = Command.make(
       Flag.withDescription("Method whose results are expected to change, as Type.method (repeatable)"),
       Flag.atLeast(0),
     ),
-    watch: wholeNumberFlag("watch", "Seconds to spend comparing the results of live calls", 10),
-    minCalls: wholeNumberFlag("min-calls", "Refuse to upgrade if fewer calls than this were compared", 1),
+    watch: wholeNumberFlag(
+      "watch",
+      "Seconds to spend comparing the old and new builds' results on live calls",
+      10,
+    ),
+    minCalls: wholeNumberFlag(
+      "min-calls",
+      "Minimum number of calls on which the old and new builds must be compared; with fewer, the upgrade is refused",
+      1,
+    ),
     timeout: timeoutFlag,
     dryRun: dryRunFlag,
   },

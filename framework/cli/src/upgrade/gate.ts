@@ -60,7 +60,7 @@ export async function runUpgradeGate(
   })
   const findings = statuses.flatMap(({ methods }) => [...methods])
   const compared = sum(findings.map(([, found]) => found.compared))
-  print(`gate: ${sum(statuses.map(({ executed }) => executed))} calls executed, ${compared} compared`)
+  print(`new build: ${sum(statuses.map(({ executed }) => executed))} calls executed, ${compared} compared`)
   for (const [method, all] of Map.groupBy(findings, ([name]) => name)) {
     const [calls, differing] = [
       sum(all.map(([, one]) => one.compared)),
@@ -100,14 +100,16 @@ async function runComparison(
   const readStatuses = (): ReadonlyArray<BuildGateStatus> => {
     if (forbidden.size > 0)
       throw new Error(
-        `the operator is not permitted to use ${[...forbidden].join(", ")} (with --old, access to votes is not needed)`,
+        `the operator's key has no permission for the NATS subjects ${[...forbidden].join(", ")} (to compare results without reading the replicas' votes, pass the running module with --old)`,
       )
     return gates.map((gate) => gate.status())
   }
   try {
     if (!(await waitUntil(timeoutMs, () => readStatuses().every(({ caughtUp }) => caughtUp))))
       throw new Error("the new build did not fetch a checkpoint and catch up with the log within --timeout")
-    printStderr("The new build has caught up. Comparing its results with the voters'.")
+    printStderr(
+      "The new build has caught up with the log. Comparing its results with those of the running replicas.",
+    )
     await waitUntil(options.watchMs, () => firstDifference(readStatuses(), options) !== undefined)
     return readStatuses()
   } finally {
@@ -129,7 +131,9 @@ async function findStartPositions(deployment: Deployment): Promise<ReadonlyArray
       )
       return Math.max(1, firstSeq, Math.min(...positions))
     })
-    return found.every(Number.isFinite) ? [] : ["no replica is executing the build recorded in the log"]
+    return found.every(Number.isFinite)
+      ? []
+      : ["no replica is executing commands with the group's current build"]
   })
   if (obstacles !== undefined) throw new Error(obstacles)
   return found
@@ -162,14 +166,14 @@ function differenceFailure({
   first: { seq, type, key, member, voted, own },
 }: PartitionDifference): Failure {
   const lines = [
-    "the new build returned a different result than the voters. Nothing was changed.",
+    "the new build returned a different result than the running replicas. Nothing was changed.",
     `entry   ${seq} of partition ${partition}`,
     `actor   ${type} ${JSON.stringify(key)}`,
     `method  ${member}`,
     `voted   ${formatOutcome(voted)}`,
     `new     ${formatOutcome(own)}`,
   ]
-  const next = `fix the code (the cause may be an earlier call or a migration); if the change is intended, add --accept ${type}.${member}`
+  const next = `fix the new build (the difference may stem from an earlier call or a migration); if the different result is intended, add --accept ${type}.${member}`
   return new Failure("refused", lines.join("\n  "), next)
 }
 

@@ -23,7 +23,7 @@ export async function checkClassChanges(
   }
   if (running.length === 0)
     printStderr(
-      "No replica reports the fields of its classes. To compare them, pass the running module with --old.",
+      "Cannot check the new classes' fields against the running ones, because no replica reports its fields. To run this check, pass the running module with --old.",
     )
   try {
     for (const shapes of running) checkClassShapes(classes.actors.map(defineActor), shapes)

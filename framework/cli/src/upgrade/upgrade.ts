@@ -39,7 +39,7 @@ export async function upgradeGroup(options: UpgradeOptions): Promise<void> {
   const engine = survey.replicas.find((one) => one.engine !== candidate.build.parts.get("Node"))?.engine
   if (engine !== undefined)
     printStderr(
-      `Replicas run Node ${engine}. Restart them with Node ${process.versions.node}, which this command uses: the Node version is part of the build.`,
+      `The replicas run Node ${engine}, but this command runs Node ${process.versions.node}. The Node version is part of a build's identity, so restart the replicas with Node ${process.versions.node}.`,
     )
   if (classes.mode.traits.decides !== "votes")
     printStderr(`Skipping the comparison of results: mode ${classes.mode.kind} has no votes to compare with.`)
@@ -90,7 +90,7 @@ async function loadRunningBuild(
   const build = old.build.digest.slice(0, 8)
   if (executing.has(build)) return old
   throw refusal(
-    `--old is build ${build} on this Node version, but the voters run ${[...executing].join(" and ") || "none"}`,
+    `the module passed with --old is build ${build} on this Node version, but the voters run ${[...executing].join(" and ") || "none"}`,
     "pass a copy of the module that the voters run, or omit --old",
   )
 }

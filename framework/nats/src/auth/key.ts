@@ -32,7 +32,7 @@ export function parseKey(text: string): NatsKey {
   const credential = Buffer.from(encoded, "base64url")
   const identity = authority === undefined ? undefined : verifyCredential(credential, authority)
   if (authority === undefined || !identity || publicKeyOf(identity.key) !== publicKeyOf(key.secret))
-    throw new TypeError("its credential is corrupt or belongs to a different key")
+    throw new TypeError("the signing credential in the key file is corrupt or belongs to a different key")
   return { ...key, issued: { authority, holder: identity.holder, credential } }
 }
 

@@ -49,9 +49,11 @@ export function checkSigningKey(
   if (issued?.authority === authority && isHolder === true) return
   const owner = issued?.authority === authority ? issued.holder : "a different authority"
   const found =
-    issued === undefined ? "no key with a credential was provided" : `the provided key belongs to ${owner}`
+    issued === undefined
+      ? "no key file with a signing credential was provided"
+      : `the provided key belongs to ${owner}`
   throw new TypeError(
-    `The group is signed, but ${found}. Nothing was sent. Use the ${holder} key that \`lockstep keys\` created for this group.`,
+    `This group accepts only signed messages, but ${found}. Nothing was sent. Use the ${holder} key that \`lockstep keys\` created for this group.`,
   )
 }
 

@@ -40,7 +40,10 @@ export function recordStart(connection: Connection, log: LogRef, replica: Replic
       }
       // The first read may have been stale. A read that includes this entry also includes all earlier ones.
       const { state } = await streams.info(stream, { subjects_filter: subject })
-      if (state.last_seq < ownSeq) throw new Error("the server's copy of the log is behind")
+      if (state.last_seq < ownSeq)
+        throw new Error(
+          "the NATS server that replied has not yet received the entry that records this replica's start",
+        )
       const isComplete = state.messages === state.last_seq
       return isComplete && state.subjects?.[subject] === 1
     },

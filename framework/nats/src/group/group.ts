@@ -186,7 +186,7 @@ function checkSameGroup(log: StreamInfo, { group, replicas, partitions, authorit
 function checkAuthority(group: GroupName, log: StreamInfo, wanted = "nobody"): void {
   const { authority = "nobody" } = parseLogIdentity(log.config.metadata)
   const remedy =
-    "the signing authority is fixed when a group is created, so use the original keys or a different group name"
+    "a group's signing keys cannot be replaced by keys from another issuer, so use the original keys or a different group name"
   if (authority !== wanted)
     throw new GroupMismatch(group, "signing keys issued by", authority, wanted, remedy)
 }
@@ -301,9 +301,9 @@ async function awaitLog(
   }
   throw new GroupMismatch(
     group,
-    "no log for partition",
+    "a missing log stream for partition",
     String(partition),
-    "one log per partition",
+    "a log stream for every partition",
     "if createGroup() was interrupted, call it again; if the log was deleted, the writes acknowledged in that partition were lost with it",
   )
 }

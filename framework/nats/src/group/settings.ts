@@ -133,7 +133,7 @@ export function checkLogConfig(
       setting: "metadata.log_id",
       found: config.metadata?.["log_id"],
       wanted: "a UUID",
-      why: "without it a recreated log cannot be distinguished from the original",
+      why: "without that id, replicas cannot tell a deleted and recreated log from the original",
     })
   const { environment, accept } = options
   if (found["persist_mode"] === "async" && environment !== "development" && !accept.includes("sync-interval"))
@@ -255,7 +255,7 @@ export function checkSyncSettings(
     where: silent === undefined ? "the NATS servers" : `server ${silent.server}`,
     found:
       silent === undefined
-        ? "unreadable with these credentials (see infra/nats/production.conf for the required import)"
+        ? "not readable by this NATS user (infra/nats/production.conf shows the account import that allows it)"
         : "unknown (the server replied without its settings)",
     accept: "unverified-sync-interval",
   })
@@ -295,9 +295,12 @@ const REQUIRED: Readonly<Record<string, { readonly wanted: ReadonlyArray<unknown
     deny_delete: { wanted: [true], why: "deleting an entry would leave a gap in the log" },
     allow_direct: {
       wanted: DISABLED,
-      why: "otherwise followers could return a stale end of the log",
+      why: "otherwise a lagging NATS server could answer reads and omit the newest log entries",
     },
-    mirror: { wanted: [undefined], why: "a mirror does not order entries through its own consensus" },
+    mirror: {
+      wanted: [undefined],
+      why: "a mirror only copies another stream, and cannot accept and order new entries itself",
+    },
     sources: { wanted: [undefined], why: "otherwise entries from other streams would enter the log" },
     sealed: { wanted: DISABLED, why: "a sealed stream accepts no new entries" },
   }

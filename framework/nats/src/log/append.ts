@@ -160,7 +160,7 @@ const REFUSALS: ReadonlyMap<number, readonly [reason: AppendRefusal, said: strin
   [10002, ["full", "the NATS account has reached its storage limit"]],
   [10047, ["full", "the NATS servers have no storage left for the log"]],
   [10120, ["closed", "the NATS account has no storage quota for a log with this number of copies"]],
-  [10109, ["closed", "the log's stream has been sealed"]],
+  [10109, ["closed", "the log's JetStream stream is sealed, so it accepts no new entries"]],
 ])
 
 function refusalOf(error: { readonly err_code?: number; readonly description?: string }): AppendResult {

@@ -137,7 +137,7 @@ function describeViews(
   views: ReadonlyMap<string, PrimaryView>,
   newest: PrimaryView | undefined,
 ): string {
-  if (newest === undefined) return "no primaryBackup replica replied"
+  if (newest === undefined) return "no replica in primaryBackup mode replied to the status request"
   const { term, primary, inSync } = newest
   const silent = views.has(to) ? "" : `; ${to} did not reply`
   return `the primary in term ${term} is ${primary ?? "unknown"} (in sync: ${inSync.join(", ") || "none"})${silent}`

@@ -92,7 +92,7 @@ export class MarginTooSmall extends Error {
     })
     const why =
       margin < 0
-        ? `the requested voters are ${-margin} short of a healthy quorum`
+        ? `the requested voters would need ${-margin} more healthy replica(s) to form a quorum`
         : "a new voter is not ready"
     super(
       `Membership was not changed. In partition ${partition}, ${why}: ${who.join(", ")}. Start the missing replicas (new ones as standbys), let them catch up, then retry.`,

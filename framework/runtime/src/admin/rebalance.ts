@@ -113,7 +113,10 @@ export class RebalanceMonitor {
         const report = this.#reportOf(replica)
         if (report === undefined) found.set(replica, NOT_RESPONDING)
         else if (report.roster.epoch !== epoch)
-          found.set(replica, `is still on roster epoch ${report.roster.epoch}`)
+          found.set(
+            replica,
+            `has not yet applied the membership change (it is still on roster epoch ${report.roster.epoch})`,
+          )
         else if (report.foreign > 0) found.set(replica, `still has ${report.foreign} actors to transfer`)
       }
       // An actor must reach all its new owners, so any unreachable voter blocks the transfer.
@@ -137,9 +140,15 @@ export class RebalanceMonitor {
       const report = this.#reportOf(replica)
       if (report === undefined) found.set(replica, NOT_RESPONDING)
       else if (report.roster.epoch !== epoch)
-        found.set(replica, `is still on roster epoch ${report.roster.epoch}`)
+        found.set(
+          replica,
+          `has not yet applied the membership change (it is still on roster epoch ${report.roster.epoch})`,
+        )
       else if (!report.isFilled || !report.isReady)
-        found.set(replica, `is still fetching its actors for roster epoch ${epoch}`)
+        found.set(
+          replica,
+          `is still fetching the actors that the membership change (roster epoch ${epoch}) assigned to it`,
+        )
     }
     return found
   }

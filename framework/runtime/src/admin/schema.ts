@@ -150,7 +150,7 @@ export async function upgradeSchema(options: UpgradeOptions): Promise<ReadonlyAr
   const { kind, traits } = defineActor(first).mode
   if (traits.executes !== "all")
     throw new TypeError(
-      `upgradeSchema() does not apply to ${kind} classes. Restart the replicas with the new build one at a time, the primary (if any) last; it hands over as it drains. Each actor is migrated on its next write, and the old build cannot read migrated actors.`,
+      `upgradeSchema() does not apply to ${kind} classes. Instead, restart the replicas with the new build one at a time. If there is a primary, restart it last. Each actor is migrated on its next write, and the old build cannot read migrated actors.`,
     )
   const connection = await openConnection({ ...options, name: "lockstep-upgrade-schema" })
   try {
@@ -306,7 +306,8 @@ class PartitionUpgrade {
       if (result._tag === "Refused") throw this.#unavailable(result.detail)
       await this.#readLoggedSchemas()
     }
-    if (this.#current.number === before) throw this.#unavailable("the log did not confirm the schema entry")
+    if (this.#current.number === before)
+      throw this.#unavailable("NATS did not acknowledge the log entry that records the schema upgrade")
     if (!isSameSchema(this.#current, next)) throw new SchemaConflict(this.#log.partition, this.#current)
   }
 

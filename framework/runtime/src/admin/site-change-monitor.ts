@@ -77,7 +77,8 @@ export class SiteChangeMonitor {
     const report = this.#reports.get(subject)
     if (report === undefined)
       return `is not responding (it is down, or is not permitted to publish on ${subject})`
-    if (report.followsRosters !== true) return "runs an earlier release, and must be upgraded first"
+    if (report.followsRosters !== true)
+      return "runs an earlier release of Lockstep, and must be upgraded first"
     return report.live ? undefined : "has halted"
   }
 
@@ -85,7 +86,8 @@ export class SiteChangeMonitor {
     const absent = this.#whyAbsent(replica)
     const status = this.#reports.get(reportSubject(this.#group, replica))?.partitions[partition]
     if (absent !== undefined || status === undefined) return absent ?? "does not host this partition"
-    if (status.epoch < epoch) return `is still on roster epoch ${status.epoch}`
+    if (status.epoch < epoch)
+      return `has not yet applied the membership change (it is still on roster epoch ${status.epoch})`
     return status.caughtUp ? undefined : `is not ready (${status.waits ?? "still catching up"})`
   }
 

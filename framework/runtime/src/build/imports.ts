@@ -23,7 +23,10 @@ export function importsOf(file: string, text: string): FileImports {
   const add = (source: Parser.ESTree.Argument, kind: ModuleImport["kind"]): void => {
     const specifier = constantOf(source)
     if (specifier !== undefined) imports.push({ specifier, kind })
-    else problems.push(`computes a module name in ${kind}(${text.slice(source.start, source.end)})`)
+    else
+      problems.push(
+        `loads a module whose name is only known at run time: ${kind}(${text.slice(source.start, source.end)})`,
+      )
   }
   new Visitor({
     ImportDeclaration({ source, importKind }) {

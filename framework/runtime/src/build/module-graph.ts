@@ -84,7 +84,7 @@ class ModuleGraph {
   walk(): ModuleDependencies {
     for (const path of this.#queue) {
       if (this.#files.length === FILES_MAX) {
-        this.#warn(path, `is beyond the limit of ${FILES_MAX} modules`)
+        this.#warn(path, `was not analysed, because the build has more than ${FILES_MAX} modules`)
         break
       }
       this.#attempt(path, "cannot be analysed", () => this.#addFile(path))
@@ -166,7 +166,7 @@ class ModuleGraph {
 
   #warn(path: string, problem: string): void {
     this.#warnings.add(
-      `${path} ${problem}. Replicas will not notice changes to code loaded that way. If commands depend on it, name the build with LOCKSTEP_BUILD or the build option of host().`,
+      `${path} ${problem}. The code concerned is left out of the build's digest, so replicas cannot detect that it differs between them. If commands depend on that code, name each build yourself with LOCKSTEP_BUILD or the build option of host().`,
     )
   }
 }

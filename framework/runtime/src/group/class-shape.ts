@@ -71,7 +71,7 @@ function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<Clas
   if (!isInLog && last < version && !definition.migrations.has(last))
     throw new WrongBuild(
       type,
-      `at version ${last}, which version ${version} of this build cannot read`,
+      `at version ${last}, but this build has version ${version} of the class and no migration from ${last}`,
       `add a migration from version ${last} to the class`,
     )
   for (const stored of history) {
@@ -86,7 +86,7 @@ function checkVersioned(definition: ActorDefinition, history: ReadonlyArray<Clas
     if (changes.length > 0)
       throw new WrongBuild(
         type,
-        `at version ${version}, but this build changes the fields of that version: ${changes.join(", ")}`,
+        `at version ${version}, but this build changes the class's fields without raising its version: ${changes.join(", ")}`,
         `raise the class to version ${version + 1}, and add a migration from version ${version} that produces the new fields`,
       )
   }
@@ -101,7 +101,7 @@ function checkMerging(next: ClassShape, history: ReadonlyArray<ClassShape>): voi
   if (changes.size > 0)
     throw new WrongBuild(
       next.type,
-      `that this build would misread: ${[...changes].join(", ")}`,
+      `whose stored fields this build would misread: ${[...changes].join(", ")}`,
       "leave the existing field unchanged, and add a field with a new name",
     )
   const last = history.at(-1) ?? next
@@ -111,8 +111,8 @@ function checkMerging(next: ClassShape, history: ReadonlyArray<ClassShape>): voi
   if (removed !== undefined && added !== undefined)
     throw new WrongBuild(
       next.type,
-      `that this build would misread: \`${removed}\` was removed, and the new field \`${added}\` would not inherit its data`,
-      "keep the old field alongside the new one and read both, or remove it in a later deployment",
+      `whose stored fields this build would misread: \`${removed}\` was removed, and the new field \`${added}\` would not inherit its data`,
+      "to rename a field, keep the old field alongside the new one and read both; to drop it, remove it in a later deployment",
     )
 }
 

@@ -72,7 +72,8 @@ export function modeNotHostedError(
   return new DefinitionError({
     actorClass: type,
     problem: `its mode is ${mode.kind}, but group ${hosted.group} hosts only ${hosted.kind} classes. Nothing was executed`,
-    remedy: "Use the group's version of the class, or connect to the group that hosts this one",
+    remedy:
+      "Use the same version of the class as the group's replicas, or connect to a group that hosts this class",
   })
 }
 
@@ -161,7 +162,7 @@ function differenceOf(mode: Mode, other: Mode): readonly [string, string] | unde
 }
 
 function checkpointsOf({ kind, rules }: ReplicationMode): string {
-  return `${kind} with checkpoints ${JSON.stringify(rules["checkpoints"] ?? "as copies")}`
+  return `${kind} with checkpoints ${JSON.stringify(rules["checkpoints"] ?? "stored as full copies")}`
 }
 
 function ruleOf({ kind, rules }: ReplicationMode): string {

@@ -351,6 +351,9 @@ const DISK_LOST = "the replica's disk is new or damaged, and may be missing ackn
 
 /** Asserts that the component needed for a protocol output was opened. */
 function requirePart<Part>(part: Part | undefined): Part {
-  invariant(part !== undefined, "the protocol needs a component that its mode does not list in `uses`")
+  invariant(
+    part !== undefined,
+    "the protocol requested a runtime component that was not opened: add the component to the mode's `uses` list",
+  )
   return part
 }

@@ -77,15 +77,16 @@ export class DiskMarker {
 
   /** Recovery instructions for operators, shown while the disk is marked as lost. */
   get advice(): string {
-    const cost = "This gives up acknowledged writes that only this disk and the absent peers held"
+    const cost =
+      "With acceptDataLoss, an acknowledged write is lost if its only copies were on this disk and on unreachable replicas"
     if (this.acceptsDataLoss)
-      return `Data loss was accepted, so the replica does not wait for absent peers. ${cost}`
+      return `acceptDataLoss is set, so this replica recovers without waiting for unreachable replicas. ${cost}`
     const id = this.#state?.slice("lost-".length)
     const override =
       this.#disk.dataDir === undefined
-        ? "a dataDir, and then with the acceptDataLoss id that it reports"
+        ? "dataDir set. It then reports an id: restart it once more with that id in acceptDataLoss"
         : `acceptDataLoss: ["${id}"] (LOCKSTEP_ACCEPT_DATA_LOSS=${id})`
-    return `Start the peers that this replica recovers from. If they are permanently gone, restart the replica with ${override}. ${cost}`
+    return `Start the other replicas, so that this replica can copy their data. If they are permanently gone, restart this replica with ${override}. ${cost}`
   }
 
   /**

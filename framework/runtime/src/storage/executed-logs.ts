@@ -158,7 +158,7 @@ export function describeLostLog(
   const { logId, seq, checkpoint } = lost
   const has =
     checkpoint === undefined || checkpoint === 0
-      ? `this replica has executed ${seq} entries of that log, without a checkpoint`
-      : `this replica holds a checkpoint of that log at entry ${checkpoint}`
+      ? `this replica has executed ${seq} entries of the expected log, without a checkpoint`
+      : `this replica holds a checkpoint of the expected log at entry ${checkpoint}`
   return `the log of ${log.group}/${log.partition} on the servers is not the expected log ${logId}, and ${has}. Execution is paused to protect that data. If \`servers\` (LOCKSTEP_SERVERS) points to the wrong servers, correct it. If the servers have lost the log, restore it (docs/operating/backup.md). To abandon it, start all replicas with forgetLogs: ["${logId}"] (LOCKSTEP_FORGET_LOGS=${logId}); their old data is then set aside`
 }

@@ -18,7 +18,10 @@ export class ProbationMarker {
   begin(): void {
     const file = openSync(this.#file, "w")
     try {
-      writeSync(file, "this replica was wrong: it does not vote before f+1 others attest what it computes\n")
+      writeSync(
+        file,
+        "This replica's state diverged. While this file exists, the replica does not vote. The replica deletes the file once enough other replicas confirm its state.\n",
+      )
       fsyncSync(file)
     } finally {
       closeSync(file)

@@ -47,13 +47,13 @@ function answerOf(fields: Fields): TransferReply {
 
 function record(value: CanonicalValue): Fields {
   if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype)
-    throw new Malformed("expected a plain object")
+    throw new Malformed("a checkpoint transfer message or one of its parts is not a plain object")
   return value as Fields // a plain object of canonical values
 }
 
 function natural(value: unknown): number {
   if (Number.isSafeInteger(value) && Number(value) >= 0) return Number(value)
-  throw new Malformed("expected a non-negative integer")
+  throw new Malformed("a numeric field of a checkpoint transfer message is not a non-negative integer")
 }
 
 function text(value: unknown): string {

@@ -161,7 +161,7 @@ describe("a group", () => {
     await streams.delete("LOG_cut_1")
     const error = await rejection(connect({ servers: server.url, group: "cut" }))
     expect(error.message).toMatch(
-      /no log for partition 1.* if createGroup\(\) was interrupted, call it again/,
+      /missing log stream for partition 1.* if createGroup\(\) was interrupted, call it again/,
     )
     expect(await create("cut")).toMatchObject({ partitions: 2 })
   })

@@ -92,7 +92,7 @@ describe("the modules of a build", () => {
   it("report everything that cannot be followed", () => {
     const main = `await import(name); await import("optional").catch(() => {}); import "fees"; import "./odd.js"`
     expect(walk(FEES, { "main.ts": main, "odd.js": "let = = 1" }).warnings).toEqual([
-      expect.stringContaining("main.ts computes a module name in import(name)"),
+      expect.stringContaining("main.ts loads a module whose name is only known at run time: import(name)"),
       expect.stringContaining('main.ts imports "optional", which cannot be resolved'),
       expect.stringContaining('package.json depends on "rates", which cannot be resolved'),
       expect.stringContaining("odd.js cannot be parsed"),

@@ -317,7 +317,7 @@ describe("a hand-over", () => {
     const only = await start("r0")
     await only.drain()
     const error = await rejection(handOver({ servers: server.url, group, to: "r0", deadlineMs: 300 }))
-    expect(error.message).toMatch(/no primaryBackup replica replied/)
+    expect(error.message).toMatch(/no replica in primaryBackup mode replied/)
   })
 
   it("is rejected for a non-voter or an unknown partition", async () => {

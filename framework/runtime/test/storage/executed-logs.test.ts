@@ -51,7 +51,7 @@ describe("ExecutedLogs", () => {
     const lost = logs("b").findLostLog([])
     expect(lost).toEqual({ logId: "a", seq: 12, checkpoint: 12 })
     expect(lost && describeLostLog(lost, place)).toMatch(
-      /log of g\/0 .* checkpoint of that log at entry 12.*FORGET_LOGS=a\)/,
+      /log of g\/0 .* checkpoint of the expected log at entry 12.*FORGET_LOGS=a\)/,
     )
   })
 })

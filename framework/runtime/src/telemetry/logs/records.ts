@@ -51,7 +51,7 @@ export class DissentLogger {
         eventName: EVENTS.dissent,
         severityNumber: SeverityNumber.WARN,
         severityText: "WARN",
-        body: `Replica ${replica} voted differently from the decision at log position ${seq}`,
+        body: `Replica ${replica} returned a different result than the quorum at log position ${seq}`,
         attributes: {
           ...this.#attributes,
           [ATTRIBUTES.replica]: replica,
@@ -125,13 +125,13 @@ export class HostEventLogger {
         ? {
             eventName: EVENTS.degraded,
             severityNumber: WARN,
-            body: `${body}, which is fewer than the class requires`,
+            body: `${body}, which is fewer backups than the actor class requires`,
             attributes,
           }
         : {
             eventName: EVENTS.restored,
             severityNumber: INFO,
-            body: `${body}, which meets the class's requirement again`,
+            body: `${body}, which is again as many backups as the actor class requires`,
             attributes,
           },
     ]
@@ -173,7 +173,7 @@ function successionRecordsOf({
         },
       ]
     case "failover": {
-      const lost = `up to ${lossWindow} acknowledged positions may have been lost`
+      const lost = `up to ${lossWindow} acknowledged journal records may have been lost`
       return [
         {
           eventName: EVENTS.failover,
@@ -226,7 +226,7 @@ function recordOf(event: HostEvent): LogRecordFields | undefined {
       return {
         eventName: EVENTS.trusted,
         severityNumber: INFO,
-        body: "Probation ended: f+1 other replicas confirmed this replica's state, so it votes again",
+        body: "This replica is voting again: enough other replicas confirmed that its state matches theirs, which ends its probation",
         attributes: {},
       }
     case "log-suspect":

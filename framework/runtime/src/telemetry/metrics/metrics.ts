@@ -39,7 +39,7 @@ export const METRICS = {
     name: "lockstep.client.vote.duration",
     kind: "histogram",
     unit: "s",
-    meaning: "Time from the first vote on a batch until the batch is decided.",
+    meaning: "Time from the first replica's vote on a batch of commands until a quorum of votes agree.",
     attributes: CLIENT,
   },
   appendDuration: {
@@ -60,7 +60,7 @@ export const METRICS = {
     name: "lockstep.client.batches.unsent",
     kind: "gauge",
     unit: "{batch}",
-    meaning: "Batches waiting to be sent.",
+    meaning: "Batches of commands that the client has not yet sent.",
     attributes: CLIENT,
   },
   margin: {
@@ -89,14 +89,14 @@ export const METRICS = {
     kind: "counter",
     unit: "{vote}",
     meaning:
-      "Votes from this replica that matched the decision. In primary-backup mode, replies from this replica.",
+      "Votes (results) from this replica that matched the quorum's result. In primary-backup mode, counts all its replies.",
     attributes: REPLICA,
   },
   votesDissented: {
     name: "lockstep.client.votes.dissented",
     kind: "counter",
     unit: "{vote}",
-    meaning: "Votes from this replica that differed from the decision.",
+    meaning: "Votes (results) from this replica that differed from the result that the quorum agreed on.",
     attributes: REPLICA,
   },
   votesStrange: {
@@ -104,14 +104,14 @@ export const METRICS = {
     kind: "counter",
     unit: "{vote}",
     meaning:
-      "Votes ignored because they were malformed, or came from a non-voter, another epoch or another group.",
+      "Votes ignored because they were malformed, or came from a non-voter, another membership epoch or another group.",
     attributes: CLIENT,
   },
   appendsRepeated: {
     name: "lockstep.client.appends.repeated",
     kind: "counter",
     unit: "{batch}",
-    meaning: "Batches resent by the client.",
+    meaning: "Batches of commands that the client sent again.",
     attributes: CLIENT,
   },
   votesAsked: {
@@ -125,21 +125,23 @@ export const METRICS = {
     name: "lockstep.replica.state",
     kind: "gauge",
     unit: "{state}",
-    meaning: "1 for the replica's current state, 0 for all other states.",
+    meaning:
+      "The replica's state: 1 for the series whose state attribute is the current state, 0 for the others.",
     attributes: [...REPLICA, ATTRIBUTES.state],
   },
   role: {
     name: "lockstep.replica.role",
     kind: "gauge",
     unit: "{role}",
-    meaning: "1 for the replica's current role, 0 for all other roles.",
+    meaning:
+      "The replica's role: 1 for the series whose role attribute is the current role, 0 for the others.",
     attributes: [...REPLICA, ATTRIBUTES.role],
   },
   applied: {
     name: "lockstep.replica.applied",
     kind: "gauge",
     unit: "{position}",
-    meaning: "Last position that the replica has executed.",
+    meaning: "Sequence number of the last entry that the replica has executed.",
     attributes: REPLICA,
   },
   pending: {
@@ -167,7 +169,7 @@ export const METRICS = {
     name: "lockstep.log.missing",
     kind: "gauge",
     unit: "{entry}",
-    meaning: "Lower bound on the entries lost from one NATS server's copy of the log.",
+    meaning: "Minimum number of entries known to be missing from one NATS server's copy of the log.",
     attributes: [...REPLICA, ATTRIBUTES.server],
   },
   applyDuration: {
@@ -188,14 +190,15 @@ export const METRICS = {
     name: "lockstep.replica.commands",
     kind: "counter",
     unit: "{command}",
-    meaning: "Commands executed since the replica started or last rejoined.",
+    meaning: "Commands that the replica has executed since it started or last reset its state.",
     attributes: REPLICA,
   },
   repeated: {
     name: "lockstep.replica.batches.repeated",
     kind: "counter",
     unit: "{batch}",
-    meaning: "Duplicate batches answered from the session table without being executed again.",
+    meaning:
+      "Duplicate batches of commands that the replica answered with stored results instead of executing them again.",
     attributes: REPLICA,
   },
   malformed: {
@@ -223,21 +226,23 @@ export const METRICS = {
     name: "lockstep.replica.sessions",
     kind: "gauge",
     unit: "{session}",
-    meaning: "Client sessions in the replica's session table.",
+    meaning: "Client sessions that the replica tracks in order to detect duplicate commands.",
     attributes: REPLICA,
   },
   checkpointStable: {
     name: "lockstep.replica.checkpoint.stable",
     kind: "gauge",
     unit: "{position}",
-    meaning: "Position of the latest checkpoint that f+1 replicas agree on.",
+    meaning:
+      "Log position of the latest checkpoint that f+1 replicas agree on (f is the number of faults tolerated).",
     attributes: REPLICA,
   },
   checkpointDurable: {
     name: "lockstep.replica.checkpoint.durable",
     kind: "gauge",
     unit: "{position}",
-    meaning: "Position of the latest checkpoint that f+1 replicas have on disk.",
+    meaning:
+      "Log position of the latest checkpoint that f+1 replicas have on disk (f is the number of faults tolerated).",
     attributes: REPLICA,
   },
   checkpointDuration: {
@@ -273,21 +278,23 @@ export const METRICS = {
     name: "lockstep.replica.events",
     kind: "counter",
     unit: "{event}",
-    meaning: "Host events emitted by the replica, by event name.",
+    meaning: "Operational events that the replica has reported, labelled with the event name.",
     attributes: [...REPLICA, ATTRIBUTES.event],
   },
   rejoins: {
     name: "lockstep.replica.rejoins",
     kind: "counter",
     unit: "{rejoin}",
-    meaning: "Times the replica reset its state and rejoined because that state or its log was faulty.",
+    meaning:
+      "Times the replica discarded its state and rejoined the group, after detecting a corrupt state or log.",
     attributes: [...REPLICA, ATTRIBUTES.reason],
   },
   termNumber: {
     name: "lockstep.reign.epoch",
     kind: "gauge",
     unit: "{reign}",
-    meaning: "Current term number. Increases by one with each failover or hand-over.",
+    meaning:
+      "Number of the current term (one primary's time in office). Increases by one with each failover or hand-over.",
     attributes: REPLICA,
   },
   termFailovers: {
@@ -322,7 +329,7 @@ export const METRICS = {
     name: "lockstep.reign.committed",
     kind: "gauge",
     unit: "{position}",
-    meaning: "Last acknowledged position known to the replica.",
+    meaning: "Sequence number of the last acknowledged journal record, as far as this replica knows.",
     attributes: REPLICA,
   },
   termMargin: {
@@ -337,14 +344,16 @@ export const METRICS = {
     name: "lockstep.reign.lag",
     kind: "gauge",
     unit: "{position}",
-    meaning: "Positions by which an in-sync backup trails the primary. Reported by the primary only.",
+    meaning:
+      "Number of journal records by which an in-sync backup lags behind the primary. Reported by the primary only.",
     attributes: [...REPLICA, ATTRIBUTES.backup],
   },
   termTruncated: {
     name: "lockstep.reign.truncated",
     kind: "counter",
     unit: "{position}",
-    meaning: "Positions that the replica discarded because a later primary does not have them.",
+    meaning:
+      "Journal records that the replica discarded after a failover because the new primary does not have them.",
     attributes: REPLICA,
   },
   termDegraded: {
@@ -372,21 +381,22 @@ export const METRICS = {
     name: "lockstep.peer.missing",
     kind: "gauge",
     unit: "{record}",
-    meaning: "Records that this replica has and the peer is missing.",
+    meaning: "Number of write records that this replica has and the peer replica has not yet received.",
     attributes: [...REPLICA, ATTRIBUTES.peer],
   },
   peerRepaired: {
     name: "lockstep.peer.repaired",
     kind: "counter",
     unit: "By",
-    meaning: "Bytes of records resent to peers that had missed them.",
+    meaning: "Bytes of writes that this replica resent to other replicas that had missed them.",
     attributes: REPLICA,
   },
   peerRetained: {
     name: "lockstep.peer.retained",
     kind: "gauge",
     unit: "{record}",
-    meaning: "Records retained for peers, including removals. These are the only tombstones.",
+    meaning:
+      "Write records, including deletions, that this replica retains because other replicas may still need them.",
     attributes: REPLICA,
   },
   quorumStale: {
@@ -400,42 +410,46 @@ export const METRICS = {
     name: "lockstep.quorum.repairs",
     kind: "counter",
     unit: "{copy}",
-    meaning: "Stale actor copies brought up to date, by repair mechanism.",
+    meaning:
+      "Outdated copies of actors that were brought up to date, labelled with the mechanism that repaired them.",
     attributes: [...REPLICA, ATTRIBUTES.repair],
   },
   quorumHints: {
     name: "lockstep.quorum.hints",
     kind: "gauge",
     unit: "{hint}",
-    meaning: "Hints stored for owner replicas that missed writes (hinted handoff).",
+    meaning:
+      "Leaderless mode: hints (reminders to deliver a write to a replica that missed it) that this replica stores.",
     attributes: REPLICA,
   },
   quorumForeign: {
     name: "lockstep.quorum.foreign",
     kind: "gauge",
     unit: "{actor}",
-    meaning: "Actors that this replica stores but does not own.",
+    meaning: "Leaderless mode: actors that this replica stores although they are assigned to other replicas.",
     attributes: REPLICA,
   },
   quorumDiverged: {
     name: "lockstep.quorum.divergence",
     kind: "gauge",
     unit: "s",
-    meaning: "Age of the oldest hint not yet handed off to its owner replica.",
+    meaning:
+      "Leaderless mode: age of the oldest write still waiting for delivery to a replica that missed it.",
     attributes: REPLICA,
   },
   quorumConverged: {
     name: "lockstep.quorum.convergence",
     kind: "gauge",
     unit: "s",
-    meaning: "Time that the most recent stale owner replica took to catch up.",
+    meaning:
+      "Leaderless mode: time that the latest delivery of missed writes to a replica took, from miss to catch-up.",
     attributes: REPLICA,
   },
   termLossWindow: {
     name: "lockstep.reign.loss_window",
     kind: "gauge",
     unit: "{position}",
-    meaning: "Upper bound on the acknowledged positions lost in the last failover.",
+    meaning: "Maximum number of acknowledged journal records that the last failover may have lost.",
     attributes: REPLICA,
   },
 } as const satisfies Readonly<Record<string, MetricDefinition>>
