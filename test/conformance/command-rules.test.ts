@@ -123,7 +123,9 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
       "shop",
       "office",
     ])
-    await expect(shop.actor(Older, "who").whoAmI({ callerName: "office" })).rejects.toThrow("0 are taken")
+    await expect(shop.actor(Older, "who").whoAmI({ callerName: "office" })).rejects.toThrow(
+      "expected 0 arguments, got 1",
+    )
   })
 
   it("rejects callers that a method does not allow", async () => {
@@ -142,7 +144,9 @@ describe.each(FOUR_MODES)("a signed %s group", (_name, mode) => {
     const options = { idempotencyKey: "order-1" }
     for (const Class of [Till, Shared, Till])
       expect(await office.actor(Class, "k", options).debit(1, "")).toBe(99)
-    await expect(shop.actor(Till, "k", options).debit(1, "")).rejects.toThrow("belongs to another caller")
+    await expect(shop.actor(Till, "k", options).debit(1, "")).rejects.toThrow(
+      "already used by another caller",
+    )
     expect(await shop.actor(Shared, "k", options).debit(1, "")).toBe(99)
     expect(await shop.actor(Till, "k").state()).toEqual([99, [1]])
   })

@@ -48,7 +48,7 @@ const simulated: SimulatedMode<Scenario, ModeRun & { readonly world: World }> = 
   }),
   check: ({ world }) => {
     const findings = new Findings()
-    findings.report("everybody is served after the last fault", checkTail(countCallsAfterHealing(world)))
+    findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
     const checked = { order: 0, linearizability: 0, convergence: 0, tail: world.callers.length }
     const { failures } = findings
     return { failures, ...countCalls(world.records), checked, primaries: {}, outOfSteps: 0 }

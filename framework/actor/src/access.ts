@@ -22,8 +22,9 @@ export function accessDenialReason(
   callers: CallerIdentityMode | undefined,
 ): string | undefined {
   if (allow === undefined || callers === "unrestricted") return undefined
-  if (callers !== "named") return "the method has an `allow` list, and only a signed group knows its callers"
+  if (callers !== "named")
+    return "the method has an `allow` list, but the group is not signed, so callers cannot be authenticated"
   const name = callerOf(client)
-  if (name === undefined) return "the method has an `allow` list, and the client has no `callerName`"
+  if (name === undefined) return "the method has an `allow` list, but the client has no `callerName`"
   return allow.has(name) ? undefined : `caller ${JSON.stringify(name)} is not in the method's \`allow\` list`
 }

@@ -38,6 +38,8 @@ import {
 } from "./row.ts"
 import { UndoLog } from "./undo-log.ts"
 
+// Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
+
 /**
  * How strictly a replica enforces determinism.
  *
@@ -132,7 +134,7 @@ export class ActorTable {
         this.#invoker.report({
           target: `${type}(${JSON.stringify(key)})`,
           seq,
-          error: `the actor's state cannot be checkpointed unchanged, so it was converted to plain data or, failing that, the actor was frozen: ${message}`,
+          error: `the actor's state cannot be stored in a checkpoint as it is. It was converted to plain data if possible; otherwise the actor now refuses all calls. Cause: ${message}`,
         }),
     ))
   }
@@ -156,7 +158,7 @@ export class ActorTable {
   restore({ type, key, bytes }: ActorRow): void {
     const [definition, residents] = [this.#definitions.get(type), this.#residents.get(type)]
     if (definition === undefined || residents === undefined)
-      throw new WrongBuild(type, "which is not hosted here", "start the build that hosts it")
+      throw new WrongBuild(type, "whose class is not in this build", "start a build that includes the class")
     checkRowVersion(definition, bytes)
     if (this.#passivation === undefined) add(residents, key, new EncodedActor(bytes))
     this.#size++

@@ -3,6 +3,8 @@ import type { ActorMethod } from "./actor-class.ts"
 import { type IdempotentCall, readIdempotentCall } from "./idempotency.ts"
 import { hasRehydrationList } from "./rehydrate.ts"
 
+// Replicas vote on the error texts in this file. Change these texts only with `SEMANTICS_VERSION`.
+
 /**
  * Decodes a call's arguments, and a command's idempotency key if it has one. Returns an error text for
  * invalid bytes, since a forged envelope may contain anything.

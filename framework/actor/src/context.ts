@@ -1,6 +1,9 @@
 import { createHash } from "node:crypto"
 import { callerNameOf, type CallerIdentityMode } from "./access.ts"
 
+// Replicas vote on this file's error messages if a command catches and returns them. Change these texts only
+// with `SEMANTICS_VERSION`.
+
 /**
  * Gives a command the time, randomness and its caller's identity. In a state machine all values derive from
  * the log, so they are the same on every replica. A method receives the context by declaring it as its last

@@ -140,7 +140,10 @@ function readOptions(actorClass: ActorClass): ReplicatedOptions {
       'Add one to @Replicated, such as mode: stateMachine({ faults: 1, faultModel: "byzantine" })',
     )
   if (isMode(own) && own !== mode)
-    fail("@Replicated and the static `mode` property specify different modes", "Remove one of them")
+    fail(
+      "@Replicated and the static `mode` property specify different modes",
+      "Specify the mode in only one of the two places",
+    )
   if (actorClass.length > 0)
     fail(
       "the constructor takes arguments",

@@ -114,7 +114,9 @@ export class Executor {
       return { definition, actor, answers: undefined, row, cached }
     } catch (error) {
       const reason =
-        error instanceof WrongBuild ? error.message : `a new actor cannot be constructed: ${String(error)}`
+        error instanceof WrongBuild
+          ? error.message
+          : `the actor cannot be constructed or loaded: ${String(error)}`
       return { definition, actor: new FrozenActor(reason, { error }), answers: undefined, row, cached }
     }
   }
@@ -132,7 +134,7 @@ export class Executor {
     if (definition === undefined || actor === undefined || member === undefined)
       return refuse(
         definition === undefined ? "UnknownActor" : "UnknownMethod",
-        `this group hosts no ${execution.actors[command.actor]?.type}/${command.member}`,
+        `this group has no actor method ${execution.actors[command.actor]?.type}/${command.member}`,
       )
     const denied = accessDenialReason(member, execution.client, callers)
     if (denied !== undefined) return refuse("Forbidden", denied)
@@ -294,13 +296,19 @@ export class Executor {
       return undefined
     }
     if (next instanceof Unsupported)
-      return refuse("StateUnsupported", `the commands on this actor were undone: ${next.message}`)
+      return refuse(
+        "StateUnsupported",
+        `the actor's state cannot be stored, so the batch's commands on this actor were rolled back: ${next.message}`,
+      )
     if (next === undefined) return undefined
     const isChanged = state !== undefined || row === undefined || !isSame(row, next)
     const existed = state !== undefined || (row !== undefined && isOfVersion(row, next))
     const isCommand = execution.kind === "command" && isWritten === true
     if (!isCommand && hasRun === true && isChanged && existed)
-      return refuse("QueryChangedState", "a query changed the actor, which was undone: make it a command")
+      return refuse(
+        "QueryChangedState",
+        "a query changed the actor's state, and the change was rolled back. Use @Command() for a method that changes state",
+      )
     if (state === undefined && wasAsync !== true) {
       const left = cached ?? { row: undefined, instance: actor, answers }
       left.row = isChanged ? next : row
@@ -313,7 +321,7 @@ export class Executor {
 }
 
 const NO_KEYS =
-  "replicas of this mode may execute at the same time, so an idempotency key cannot be used: leave it out"
+  "idempotency keys are not supported in this mode, because several replicas may execute commands concurrently. Omit the key"
 
 /** A decoded actor, cached between executions. */
 interface CachedActor {

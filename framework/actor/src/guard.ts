@@ -3,6 +3,9 @@ import { syncBuiltinESMExports } from "node:module"
 import os from "node:os"
 import timers from "node:timers"
 
+// Replicas vote on the `Nondeterminism` messages in this file. Change these texts only with
+// `SEMANTICS_VERSION`.
+
 /**
  * A command called an API whose result can differ between replicas, such as `Date.now` or `Math.random`. The
  * error is thrown inside the command. The caller receives an ActorError with the code `"Nondeterminism"`,

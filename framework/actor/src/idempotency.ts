@@ -15,6 +15,8 @@ import {
 } from "@lockstep/core"
 import type { ActorDefinition, ActorMethod } from "./actor-class.ts"
 
+// Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
+
 // A call with an idempotency key sends { args, key } instead of its argument array. The actor's row stores
 // the outcome in a field that is hidden from the class and changes atomically with the command. Sessions and
 // protocols therefore know nothing about these keys.
@@ -131,7 +133,7 @@ export class IdempotencyCache {
       writeRefused(
         writer,
         "InvalidArgument",
-        `the idempotency key ${JSON.stringify(key)} belongs to another caller: use another key, or give the class idempotencyKeys: "shared"`,
+        `the idempotency key ${JSON.stringify(key)} was already used by another caller: use a different key, or set idempotencyKeys: "shared" in @Replicated`,
       )
     else if (answer.callDigest === requestedDigest) writer.raw(answer.outcome)
     else

@@ -13,6 +13,8 @@ import type { ResidentActor } from "./resident-actor.ts"
 import { actorFromState, encodedStateOf } from "./row.ts"
 import { enforceArguments } from "./validation/enforcement.ts"
 
+// Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
+
 /** A method to call, and the version of the execution rules that applies. */
 export interface InvokedMethod {
   readonly definition: ActorDefinition

@@ -1,6 +1,9 @@
 import { type CanonicalValue, decodeState, encodeState, Unsupported } from "@lockstep/core"
 import { determinismGuard } from "./guard.ts"
 
+// Replicas vote on the `MigrationFailed` reasons in this file. Change these texts only with
+// `SEMANTICS_VERSION`.
+
 /** An actor's state as a plain object of canonical values, by field name. */
 export type ActorFields = { readonly [field: string]: CanonicalValue }
 
@@ -64,14 +67,14 @@ export function checkVersion({ type, version, migrations }: ClassVersions, found
     throw new WrongBuild(
       type,
       `at version ${found}, but this build has only version ${version} of its class`,
-      "start the build that wrote it, or a later one",
+      "start the build that wrote the checkpoint, or a later build",
     )
   const oldest = Math.min(version, ...migrations.keys())
   if (found < oldest)
     throw new WrongBuild(
       type,
       `at version ${found}, but the oldest version that this build can read is ${oldest}`,
-      `start a build of its class with a migration from version ${found}`,
+      `start a build in which the class has a migration from version ${found}`,
     )
 }
 

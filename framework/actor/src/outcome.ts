@@ -8,6 +8,8 @@ import {
   writeThrew,
 } from "@lockstep/core"
 
+// Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
+
 /** Maximum size of one command's encoded outcome. */
 export const RESULT_BYTES_MAX = 1024 * 1024
 /**

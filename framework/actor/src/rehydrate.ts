@@ -54,7 +54,7 @@ export function callMethod(member: ActorMethod, actor: object, args: Array<unkno
     const [indexes] = args.splice(schemas.length, 1) as [ReadonlyArray<number>] // just checked
     for (const index of indexes) {
       const rehydrated = rehydrate(schemas[index], args[index])
-      if (rehydrated === undefined) throw new TypeError(`argument ${index + 1} is refused by its schema`)
+      if (rehydrated === undefined) throw new TypeError(`argument ${index + 1} does not match its schema`)
       args[index] = rehydrated.value
     }
   }
@@ -116,7 +116,7 @@ function fieldsOf(value: unknown, budget: Budget, depth = 0): unknown {
   if (typeof value !== "object" || value === null) return value
   // Each object level takes two steps: the [name, value] pair and the value.
   if (depth > 2 * NESTING_DEPTH_MAX || budget.values-- <= 0)
-    throw new Unsupported("it", "is cyclic, or too large")
+    throw new Unsupported("the argument", "is cyclic or too large")
   if (value instanceof Date || value instanceof Uint8Array) return value
   const parts = partsOf(value)
   const fields = parts.map((part) => fieldsOf(part, budget, depth + 1))

@@ -70,7 +70,7 @@ export class Savepoints {
 
   #copyContainer(value: object, visited: Set<object>, depth: number): CanonicalValue {
     if (depth > NESTING_DEPTH_MAX || visited.has(value) || !CONTAINERS.has(Object.getPrototypeOf(value)))
-      throw new TypeError("not a tree of data")
+      throw new TypeError("the state is nested too deeply, references an object twice, or is not plain data")
     visited.add(value)
     const copy = (item: CanonicalValue): CanonicalValue => this.#copy(item, visited, depth + 1)
     if (Array.isArray(value)) return value.map(copy)

@@ -162,7 +162,7 @@ describe("a class is rejected, with its name and a remedy,", () => {
       }
     }
     expect(definitionErrorOf(Account)).toMatch(
-      /^Account: @Replicated and the static `mode` property specify different modes\. Remove one/,
+      /^Account: @Replicated and the static `mode` property specify different modes\. Specify the mode in only one/,
     )
   })
 

@@ -231,7 +231,7 @@ describe("a build rejects a checkpoint", () => {
         _tag: "WrongBuild",
         type: "bank/Account",
         message:
-          "the checkpoint has an actor of type bank/Account at version 3, but this build has only version 1 of its class. Nothing was executed, and the checkpoint is unchanged; start the build that wrote it, or a later one.",
+          "the checkpoint has an actor of type bank/Account at version 3, but this build has only version 1 of its class. Nothing was executed, and the checkpoint is unchanged; start the build that wrote the checkpoint, or a later build.",
       }),
     )
   })
@@ -241,14 +241,14 @@ describe("a build rejects a checkpoint", () => {
     [accountV3({ 2: toCurrency }), 2],
   ])("older than its oldest migration", (Account, oldest) => {
     expect(() => restore(new Stage("guarded", Account).actors, depositedV1(5, 7))).toThrow(
-      `bank/Account at version 1, but the oldest version that this build can read is ${oldest}. Nothing was executed, and the checkpoint is unchanged; start a build of its class with a migration from version 1.`,
+      `bank/Account at version 1, but the oldest version that this build can read is ${oldest}. Nothing was executed, and the checkpoint is unchanged; start a build in which the class has a migration from version 1.`,
     )
   })
 
   it("with an actor type that it does not host", () => {
     const stage = new Stage("guarded", account())
     expect(() => restore(stage.actors, depositedV1(5, 7))).toThrow(
-      "the checkpoint has an actor of type bank/Account which is not hosted here. Nothing was executed",
+      "the checkpoint has an actor of type bank/Account whose class is not in this build. Nothing was executed",
     )
   })
 })

@@ -82,7 +82,11 @@ describe("rollback", () => {
     stage.client = "c1-0"
     expect(calls()).toEqual([
       { _tag: "Threw", code: "Zero", data: undefined },
-      { _tag: "Refused", reason: "InvalidArgument", detail: expect.stringContaining("only a signed group") },
+      {
+        _tag: "Refused",
+        reason: "InvalidArgument",
+        detail: expect.stringContaining("the group is not signed"),
+      },
     ])
   })
 })

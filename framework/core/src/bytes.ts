@@ -210,6 +210,8 @@ export class ByteWriter {
 /**
  * Reads values written by {@link ByteWriter}. Throws {@link Malformed} for bytes that the writer could not
  * have produced.
+ *
+ * Replicas vote on the messages for malformed arguments. Change these texts only with `SEMANTICS_VERSION`.
  */
 export class ByteReader {
   readonly #buffer: Buffer
@@ -242,7 +244,7 @@ export class ByteReader {
 
   flag(): boolean {
     const value = this.byte()
-    if (value > 1) throw new Malformed("a yes or no is one or zero")
+    if (value > 1) throw new Malformed("a boolean byte is neither 0 nor 1")
     return value === 1
   }
 

@@ -3,6 +3,8 @@ import { readFields, readValue } from "./canonical/decoder.ts"
 import { Unsupported, writeArray, writeFields, writeValue, type EncoderState } from "./canonical/encoder.ts"
 import type { CanonicalValue } from "./canonical/format.ts"
 
+// Replicas vote on the `Unsupported` messages in this file. Change these texts only with `SEMANTICS_VERSION`.
+
 export { Unsupported } from "./canonical/encoder.ts"
 export { type CanonicalValue, NESTING_DEPTH_MAX } from "./canonical/format.ts"
 

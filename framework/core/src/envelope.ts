@@ -422,7 +422,10 @@ function readBatch(reader: ByteReader, bytes: Buffer): Batch {
   const session = SessionId(reader.varint())
   const number = reader.varint()
   const settledBelow = reader.varint()
-  if (settledBelow > number) throw new Malformed("the batch's settledBelow is above its first command number")
+  if (settledBelow > number)
+    throw new Malformed(
+      "the batch marks its own first command as already completed (settledBelow is too high)",
+    )
   const traces: Array<string> = []
   for (let left = reader.count(); left > 0; left--) traces.push(reader.string())
   const methods: Array<MethodName> = []

@@ -237,7 +237,7 @@ export class OutcomeUnknown extends UndecidedError {
 
   constructor(
     undecided: UndecidedDetails,
-    advice = "The command may or may not take effect; call client.retry(error) to settle it without executing it twice.",
+    advice = "The command may or may not take effect; call client.retry(error) to get its result without executing it twice.",
   ) {
     super(undecided, advice)
   }

@@ -10,7 +10,7 @@ export function multiply(a: number, b: number): number {
 
 /** Returns the multiplicative inverse in GF(2⁸). Throws RangeError for zero. */
 export function inverse(a: number): number {
-  if (a === 0) throw new RangeError("zero has no inverse")
+  if (a === 0) throw new RangeError("zero has no multiplicative inverse in GF(2⁸)")
   return EXPONENTIALS[255 - (LOGARITHMS[a] as number)] as number // 255 is the order of the generator
 }
 

@@ -54,7 +54,7 @@ export function writeReturned(writer: ByteWriter, value: unknown): void {
  * not a string.
  */
 export function writeThrew(writer: ByteWriter, code: string, data: unknown): void {
-  if (typeof code !== "string") throw new Unsupported("code", `is a ${typeof code}, and not a text`)
+  if (typeof code !== "string") throw new Unsupported("code", `must be a string, but has type ${typeof code}`)
   const start = writer.length
   writer.byte(Kind.Threw)
   try {

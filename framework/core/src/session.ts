@@ -194,7 +194,10 @@ export class SessionTable {
 
   record(answer: StoredBatchResult): void {
     const session = this.#sessions.get(answer.session)
-    invariant(session !== undefined, "a result must be recorded in the session that admitted its batch")
+    invariant(
+      session !== undefined,
+      "a batch's result must be stored in the client session that accepted the batch",
+    )
     const before = session.memoryBytes
     session.record(answer, this.#limits)
     this.#answerBytes += session.memoryBytes - before

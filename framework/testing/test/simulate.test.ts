@@ -198,7 +198,7 @@ describe("simulate", () => {
     const put: SimulateOptions<Till>["commands"] = [(till) => till.put(1)]
     const totals = simulate(Till, { commands: put, seeds: 4 })
     expect(totals.primaries["failovers"]).toBeGreaterThan(0)
-    expect(totals.primaries["answers lost within windows"] ?? 0).toBe(0)
+    expect(totals.primaries["results lost in asynchronous failovers"] ?? 0).toBe(0)
   })
 
   it("rejects a class with asynchronous commands", () => {
@@ -226,7 +226,7 @@ describe("the loss window of an asynchronous group", () => {
   it("also covers queries that saw a command not yet acknowledged", () => {
     const run = runSeed(30_009_902, { mode: "primary-backup" })
     expect(run.failures).toEqual([])
-    expect(run.judgement.primaries["answers lost within windows"]).toBeGreaterThan(0)
+    expect(run.judgement.primaries["results lost in asynchronous failovers"]).toBeGreaterThan(0)
   })
 })
 

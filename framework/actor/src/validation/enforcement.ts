@@ -8,6 +8,8 @@ import { hasRehydrationList, rehydrate } from "../rehydrate.ts"
 import type { ArgumentValidator } from "./validator.ts"
 import { validatorOf } from "./vendors.ts"
 
+// Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
+
 /**
  * Validates a call's arguments against the replica's own class, and fills in defaults in place. Returns the
  * reason to refuse the call, if any.
@@ -27,7 +29,8 @@ export function enforceArguments(member: ActorMethod, args: Array<unknown>): str
     if (i >= given || instances?.includes(i) === true) {
       // The client did not send this schema's output, so run the full schema, including transforms.
       const made = rehydrate(schemas[i], args[i])
-      if (made === undefined) return `argument ${i + 1} is ${i < given ? "refused by its schema" : "missing"}`
+      if (made === undefined)
+        return `argument ${i + 1} ${i < given ? "does not match its schema" : "is missing"}`
       args[i] = i < given ? made.value : unshared(made.value)
       continue
     }
@@ -66,7 +69,7 @@ function validate(validator: ArgumentValidator, args: Array<unknown>, index: num
   }
 }
 
-const THREW = "its schema threw at the replica, or needs a default that depends on the clock or on chance"
+const THREW = "the schema threw an error on the replica, or has a default that uses the clock or randomness"
 
 function isSameData(validated: unknown, sent: unknown): boolean {
   return !Object.isFrozen(sent) && isDeepStrictEqual(validated, sent)
@@ -101,7 +104,7 @@ function contextProblem(
   const last = args.at(-1)
   const isForged = typeof last === "object" && last !== null && "callerName" in last
   return lastParameter === "context" || isForged
-    ? `${args.length} arguments were given, and ${parameters - 1} are taken`
+    ? `expected ${parameters - 1} arguments, got ${args.length}`
     : undefined
 }
 
@@ -126,5 +129,5 @@ function validatorsOf(
 }
 
 function warning({ target }: ActorMethod, index: number, gap: string): string {
-  return `${target}, argument ${index + 1}: replicas cannot enforce ${gap}. Only clients built with this version of the class apply it. If it protects the actor's state, move it into the method.`
+  return `${target}, argument ${index + 1}: replicas cannot enforce ${gap}. Only clients built with this version of the class run this validation. If the actor's state depends on it, validate in the method instead.`
 }

@@ -55,7 +55,9 @@ function make(schema: EffectSchema, value: unknown): ValidationResult {
   try {
     return { value: schema.make(value) }
   } catch (cause) {
-    return { issues: [{ message: cause instanceof Error ? cause.message : "it does not fit its schema" }] }
+    return {
+      issues: [{ message: cause instanceof Error ? cause.message : "the value does not match the schema" }],
+    }
   }
 }
 

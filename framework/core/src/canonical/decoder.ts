@@ -7,6 +7,8 @@ import {
   ValueTag,
 } from "./format.ts"
 
+// Replicas vote on the `Malformed` messages of `readValue`. Change these texts only with `SEMANTICS_VERSION`.
+
 /** Reads the next value. Throws {@link Malformed} unless its encoding is canonical. */
 export function readValue(reader: ByteReader, purpose: EncodingPurpose, depth: number): CanonicalValue {
   const tag = reader.byte()
@@ -48,7 +50,9 @@ export function readValue(reader: ByteReader, purpose: EncodingPurpose, depth: n
 
 /** Reads the fields of an encoded state. */
 export function readFields(reader: ByteReader): { readonly [key: string]: CanonicalValue } {
-  return reader.byte() === ValueTag.Object ? readObject(reader, "state", 0) : raise("a state is an object")
+  return reader.byte() === ValueTag.Object
+    ? readObject(reader, "state", 0)
+    : raise("the encoded state is not an object")
 }
 
 function readContainer(

@@ -1,6 +1,8 @@
 import type { ByteWriter } from "../bytes.ts"
 import { SMALL_BIGINT_MAX, NESTING_DEPTH_MAX, type EncodingPurpose, ValueTag } from "./format.ts"
 
+// Replicas vote on the `Unsupported` messages in this file. Change these texts only with `SEMANTICS_VERSION`.
+
 /** A value cannot be encoded canonically. `path` locates the offending part. */
 export class Unsupported extends TypeError {
   readonly _tag = "Unsupported"

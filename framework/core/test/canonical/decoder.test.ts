@@ -185,7 +185,7 @@ describe("the decoder", () => {
 
   it("rejects a state that is not an object", () => {
     for (const other of [[], new Map(), "text", undefined] satisfies ReadonlyArray<CanonicalValue>)
-      expect(() => decodeState(encode(other))).toThrow(/a state is an object/)
+      expect(() => decodeState(encode(other))).toThrow(/the encoded state is not an object/)
     expect(() => decodeState(new Uint8Array(0))).toThrow(Malformed)
   })
 })

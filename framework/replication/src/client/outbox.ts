@@ -168,7 +168,10 @@ export class Outbox<Call extends SubmittedCall> {
    */
   putBack(payload: Buffer, of: Pick<BatchDraft<Call>, "calls" | "deadlineMs">, from = 0): void {
     const batch = decodeEnvelope(payload)
-    invariant(batch._tag === "Batch", "a requeued payload must be a batch")
+    invariant(
+      batch._tag === "Batch",
+      "a payload put back in the send queue must decode as a batch of commands",
+    )
     const drafts = new Map<string | undefined, OpenDraft<Call>>()
     for (const [index, command] of batch.commands.entries()) {
       const [method, call] = [batch.methods[command.method], of.calls[index]]

@@ -50,10 +50,13 @@ function problemOf(value: unknown, another: unknown): FieldProblem | undefined {
   if (!isCrdt(value))
     return [
       `the field is ${describeValue(value)}, not a CRDT, so concurrent writes would not converge`,
-      `Make it ${suggestedCrdtFor(value)}, or use conflicts: lastWriteWins()`,
+      `Change the field to ${suggestedCrdtFor(value)}, or use conflicts: lastWriteWins()`,
     ]
   if (value === another)
-    return ["all instances share the same CRDT object", "Create a new one for each instance"]
+    return [
+      "all instances share the same CRDT object",
+      "Create the CRDT in the field's initialiser, so that each instance has its own",
+    ]
   if (hasCrdtProperty(value))
     return [
       "the field's CRDT has another CRDT as a property, which would not be stored",

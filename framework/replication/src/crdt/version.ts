@@ -76,7 +76,7 @@ export class VersionVector {
 
   /** Marks a record as seen. The record must be its writer's next one. */
   advance({ writer, seq }: Dot): void {
-    invariant(seq === this.last(writer) + 1, "records of one writer are applied without gaps")
+    invariant(seq === this.last(writer) + 1, "a writer's records must be applied in order, without gaps")
     this.#last.set(writer, seq)
   }
 

@@ -121,8 +121,8 @@ export function batchKeyOf(batch: {
 export function encodeRefusals(batch: Batch, found: "Expired" | "Overlapping"): Buffer {
   const [reason, detail] =
     found === "Expired"
-      ? (["SessionExpired", "the session or the answer is no longer kept"] as const)
-      : (["NumberReused", "numbers of this batch belong to another one"] as const)
+      ? (["SessionExpired", "the client's session or the batch's cached result was evicted"] as const)
+      : (["NumberReused", "this batch reuses command numbers of a different batch"] as const)
   writer.reset()
   for (let i = 0; i < batch.commands.length; i++) writeRefused(writer, reason, detail)
   return writer.take()

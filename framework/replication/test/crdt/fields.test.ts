@@ -38,13 +38,15 @@ describe("a class under crdt()", () => {
     const told = (make: () => unknown): string => definitionErrorOf(crdt, make)
     expect(told(() => 0)).toBe(
       "DefinitionError: Cart.field: the field is a number, not a CRDT, so concurrent writes would not converge. " +
-        "Make it a PNCounter or an LWWRegister, or use conflicts: lastWriteWins().",
+        "Change the field to a PNCounter or an LWWRegister, or use conflicts: lastWriteWins().",
     )
-    expect(told(() => new Map())).toMatch(/is of type Map, .* Make it an ORMap,/)
-    expect(told(() => new Set())).toMatch(/is of type Set, .* Make it an ORSet,/)
-    expect(told(() => false)).toMatch(/is a boolean, .* Make it an EWFlag,/)
-    expect(told(() => "")).toMatch(/is a string, .* Make it an LWWRegister or an MVRegister,/)
-    expect(told(() => undefined)).toMatch(/is undefined, .* Make it an LWWRegister or an MVRegister,/)
+    expect(told(() => new Map())).toMatch(/is of type Map, .* Change the field to an ORMap,/)
+    expect(told(() => new Set())).toMatch(/is of type Set, .* Change the field to an ORSet,/)
+    expect(told(() => false)).toMatch(/is a boolean, .* Change the field to an EWFlag,/)
+    expect(told(() => "")).toMatch(/is a string, .* Change the field to an LWWRegister or an MVRegister,/)
+    expect(told(() => undefined)).toMatch(
+      /is undefined, .* Change the field to an LWWRegister or an MVRegister,/,
+    )
     expect(told(() => ({ tags: new ORSet() }))).toMatch(/is a plain object, /)
     expect(told(() => new ORSet())).toBe("none")
   })

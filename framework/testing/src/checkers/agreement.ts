@@ -35,7 +35,8 @@ export class AgreementChecker {
   checkpoint(seq: number, state: string): void {
     const known = this.#checkpoints.get(seq)
     if (known === undefined) this.#checkpoints.set(seq, state)
-    else if (known !== state) this.disagreements.push(`checkpoints differ at position ${seq}`)
+    else if (known !== state)
+      this.disagreements.push(`the replicas' checkpoints differ at log position ${seq}`)
   }
 
   /** Checks that correct replicas have the same chain at each position and the same voters in each epoch. */
@@ -43,11 +44,13 @@ export class AgreementChecker {
     const known = this.#chains.get(seq)
     const actual = `${chain} in ${roster.epoch}`
     if (known === undefined) this.#chains.set(seq, actual)
-    else if (known !== actual) this.disagreements.push(`chains or epochs differ at position ${seq}`)
+    else if (known !== actual)
+      this.disagreements.push(`the replicas' log hash chains or roster epochs differ at log position ${seq}`)
     const voters = roster.voters.join()
     const others = this.#voters.get(roster.epoch)
     if (others === undefined) this.#voters.set(roster.epoch, voters)
-    else if (others !== voters) this.disagreements.push(`voter lists differ in epoch ${roster.epoch}`)
+    else if (others !== voters)
+      this.disagreements.push(`the replicas' voter lists differ in roster epoch ${roster.epoch}`)
   }
 
   /**
@@ -61,6 +64,7 @@ export class AgreementChecker {
     const place = `${seq} ${status.build?.own ?? ""} ${status.build?.since ?? ""}`
     const knownDigest = this.#digests.get(place)
     if (knownDigest === undefined) this.#digests.set(place, digest)
-    else if (knownDigest !== digest) this.disagreements.push(`states differ at position ${seq}`)
+    else if (knownDigest !== digest)
+      this.disagreements.push(`the replicas' states differ at log position ${seq}`)
   }
 }

@@ -33,6 +33,8 @@ export function checkConvergence(
       ({ replica, applied }) =>
         `${replica} has applied the log up to position ${applied}, but the log ends at ${log.lastSeq}`,
     ),
-    ...different.map(({ replica }) => `${replica} has a different chain or state than ${first?.replica}`),
+    ...different.map(
+      ({ replica }) => `${replica} has a different log hash chain or state digest than ${first?.replica}`,
+    ),
   ]
 }

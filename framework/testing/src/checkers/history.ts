@@ -138,16 +138,16 @@ export function assertOperation(fields: {
   readonly [Field in keyof Operation]: unknown
 }): asserts fields is Operation {
   const { client, key, call, return: returned, output } = fields
-  if (typeof client !== "string") throw new TypeError("client must be a string")
-  if (typeof key !== "string") throw new TypeError("key must be a string")
-  if (!isTime(call)) throw new TypeError("call must be a finite number")
+  if (typeof client !== "string") throw new TypeError("the field `client` must be a string")
+  if (typeof key !== "string") throw new TypeError("the field `key` must be a string")
+  if (!isTime(call)) throw new TypeError("the field `call` must be a finite number")
   if ((returned === undefined) !== (output === undefined))
     throw new TypeError(
-      "return and output must both be set (completed call) or both be unset (unknown outcome)",
+      "the fields `return` and `output` must both be set (completed call) or both be unset (unknown outcome)",
     )
   if (returned === undefined) return
-  if (!isTime(returned)) throw new TypeError("return must be a finite number")
-  if (returned < call) throw new TypeError("the return time is before the call time")
+  if (!isTime(returned)) throw new TypeError("the field `return` must be a finite number")
+  if (returned < call) throw new TypeError("the operation's `return` time is before its `call` time")
 }
 
 function messageOf(cause: unknown): string {

@@ -23,6 +23,6 @@ export class InvariantChecker {
 
   check(findings: Findings): void {
     for (const [name, member] of this.#broken)
-      findings.report(`the class's own invariant: ${name}`, [`after ${member}`])
+      findings.report(`user-defined invariant: ${name}`, [`after ${member}`])
   }
 }

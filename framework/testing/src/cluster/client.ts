@@ -231,7 +231,7 @@ export class SimulatedClient {
   }
 
   #settle(pending: PendingCall, settlement: CommandSettlement): void {
-    if (!this.#pending.delete(pending)) throw new Error(`${pending.command.id} was settled twice`)
+    if (!this.#pending.delete(pending)) throw new Error(`call ${pending.command.id} was completed twice`)
     pending.settle(settlement)
   }
 

@@ -211,7 +211,8 @@ export class SimulatedLog {
 
   #branch(node: string): Branch {
     const branch = this.#branches[this.#branchOf.get(node) ?? 0]
-    if (branch === undefined) throw new RangeError(`the log has no branch for ${node}`)
+    if (branch === undefined)
+      throw new RangeError(`the simulated log has no branch (view of the entries) for ${node}`)
     return branch
   }
 

@@ -49,7 +49,8 @@ function mergedClass(onError: OnError): ActorClass {
       const deed = newOpId(name, context)
       this.deeds.add(deed)
       change(this, { act, of, amount })
-      if (amount === FAILING_AMOUNT) throw new RangeError("the command fails after its changes")
+      if (amount === FAILING_AMOUNT)
+        throw new RangeError("simulated failure after the command changed the actor")
       return { deed, name, key: context.key, act, of, amount, saw }
     }
 
@@ -136,7 +137,8 @@ function latestClass(onError: OnError): ActorClass {
       const saw = opIdsOf(this)
       const deed = newOpId(name, context)
       Object.assign(this, { [deed]: true, [act]: of })
-      if (amount === FAILING_AMOUNT) throw new RangeError("the command fails after its changes")
+      if (amount === FAILING_AMOUNT)
+        throw new RangeError("simulated failure after the command changed the actor")
       return { deed, name, key: context.key, act, of, amount, saw }
     }
 

@@ -104,11 +104,19 @@ describe("a history file", () => {
     ["an array", `["c1","k"]`, "an operation must be a JSON object"],
     ["a missing field", addLine.replace(`"key":"k",`, ""), "the field key is missing"],
     ["an extra field", addLine.replace(`"key"`, `"id":1,"key"`), "unknown field id"],
-    ["a client that is not a string", addLine.replace(`"c1"`, "1"), "client must be a string"],
-    ["a key that is not a string", addLine.replace(`"k"`, "null"), "key must be a string"],
-    ["no time of the call", addLine.replace(`"call":1`, `"call":null`), "call must be a finite number"],
-    ["a time out of range", addLine.replace("2.5", "1e999"), "return must be a finite number"],
-    ["a return before its call", addLine.replace("2.5", "0"), "the return time is before the call time"],
+    ["a client that is not a string", addLine.replace(`"c1"`, "1"), "the field `client` must be a string"],
+    ["a key that is not a string", addLine.replace(`"k"`, "null"), "the field `key` must be a string"],
+    [
+      "no time of the call",
+      addLine.replace(`"call":1`, `"call":null`),
+      "the field `call` must be a finite number",
+    ],
+    ["a time out of range", addLine.replace("2.5", "1e999"), "the field `return` must be a finite number"],
+    [
+      "a return before its call",
+      addLine.replace("2.5", "0"),
+      "the operation's `return` time is before its `call` time",
+    ],
     ["an output without a return", addLine.replace("2.5", "null"), "must both be set"],
     [
       "a return without an output",
@@ -126,7 +134,7 @@ describe("a history file", () => {
 
   it("is not written with data that could not be read back", () => {
     expect(() => writeHistory([add, { ...add, return: 0 }])).toThrow(
-      "operation 1: the return time is before the call time",
+      "operation 1: the operation's `return` time is before its `call` time",
     )
     expect(() => writeHistory([{ ...add, input: [() => 1] }])).toThrow(
       "operation 0: a history cannot hold a function",

@@ -412,6 +412,6 @@ export class LeaderlessClient<Call extends SubmittedCall> implements ClientProto
 const TOO_FEW_CONFIRMED = "Too few replicas confirmed the command in time."
 const COORDINATOR_LOST =
   "The command's coordinator is unreachable. The command changed no actor, but may have had external side effects."
-const SUPERSEDED_BY_RETRY = "A later retry of the same command replaced this call."
+const SUPERSEDED_BY_RETRY = "This call was superseded by another retry of the same command."
 const ADVICE =
-  "The command may or may not take effect. Call client.retry(error) to resolve it; it is never applied twice."
+  "The command may or may not take effect. Call client.retry(error) to get its result; the command is never applied twice."

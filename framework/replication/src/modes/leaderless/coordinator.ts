@@ -124,7 +124,7 @@ export class Coordinator {
 
   #run(job: Job): void {
     const { store, writer, isLost } = this.#state
-    invariant(!isLost, "a replica executes nothing before it has recovered")
+    invariant(!isLost, "a replica that lost its disk must not execute calls before it has recovered")
     const { batch, commands, kind } = job
     const { client, session, number } = batch
     const token = this.#state.nextToken()
@@ -221,7 +221,8 @@ export class Coordinator {
       ...this.#confirmationWrite(job, rows),
       observed: this.#observe("write-back", job),
       onQuorum: () => this.#replyToQuery(job, outcomes),
-      onFailed: () => this.#decline(job.request, "could not write the rows it read back to a quorum"),
+      onFailed: () =>
+        this.#decline(job.request, "could not write the state that it had read back to a quorum of replicas"),
     })
   }
 

@@ -143,7 +143,10 @@ export class HintedHandoff {
         const used = state.actorsInUse()
         const held = rows.filter(([id, row]) => !used.has(id) && store.row(id).hasVersionOf(row.head))
         if (epoch !== state.epoch || held.length === 0) return
-        invariant(!route.owners.includes(state.replica), "an owner never drops a row")
+        invariant(
+          !route.owners.includes(state.replica),
+          "a replica must not drop the row of an actor that it owns",
+        )
         for (const [id] of held) ids.delete(id)
         store.drop(held.map(([id]) => id))
         state.rotateWriterId()

@@ -62,7 +62,7 @@ export function leaderless<const Options extends LeaderlessOptions>(
     },
     defaultReads: "eventual",
     lacks: {
-      converged: `A client only learns that ${w} of an actor's ${n} owners have a write. Read with { r: ${n} } to query all owners`,
+      converged: `A client cannot tell when all ${n} replicas of an actor have a write, because it waits for only ${w}. To read from all of them, pass { r: ${n} }`,
       ...(!supportsLinearizableReads(rules) && {
         linearizable: `Linearizable reads need r + w > n, w > n/2 and no sloppy quorum, but the class has n = ${n}, r = ${r}, w = ${w}${sloppy ? ", sloppy" : ""}`,
       }),

@@ -65,7 +65,7 @@ export class Recovery {
     }
     this.#isSyncing = true
     state.store.whenSynced(() => {
-      invariant(!state.isReady, "a replica with a lost disk is not ready before it has recovered")
+      invariant(!state.isReady, "a replica that lost its disk must not be ready before it has recovered")
       state.isLost = false
       state.isReady = true
       state.emit({ _tag: "Recovered" })
@@ -104,12 +104,15 @@ export class Recovery {
       const former = new Set(open.flatMap((range) => placement.formerOwners(range)))
       const gone = [...former].filter((peer) => !answered.has(peer) && peers.isGone(peer))
       if (gone.length > 0)
-        this.#waitReason = `acknowledged writes to the replica's actors may exist only on their former owners, so it must first fetch rows from ${gone.join(", ")} (starting a former owner with an empty data folder gives up the writes that only it held)`
+        this.#waitReason = `acknowledged writes to the replica's actors may exist only on their former owners, so it must first fetch rows from ${gone.join(", ")}. If a former owner is gone for good, start it as a standby with an empty data directory; writes that no other replica stored are then lost`
       return
     }
     store.recordRosterState({ roster: placement.roster, isFilled: true })
     store.whenSynced(() => {
-      invariant(state.placement === placement, "a replica is filled in the epoch in which it fetched")
+      invariant(
+        state.placement === placement,
+        "the roster epoch must not change between fetching rows and marking the fetch complete",
+      )
       state.isFilled = true
       this.#onProgress()
     })

@@ -112,7 +112,7 @@ export class Row {
    */
   withChange({ writer, wallMs, stable, operations }: BatchChange): Row {
     const [time, after] = [this.#decoded, this.version]
-    invariant(stable <= after.last(writer), "a row holds all changes that are stable")
+    invariant(stable <= after.last(writer), "a row must contain every change that is marked stable")
     const [ms, count] = wallMs > time.ms ? [wallMs, 0] : [time.ms, time.count + 1]
     const compacts = stable > 0 && this.#isCompactionDue(writer, stable)
     return this.#applied({ after, writer, ms, count, stable: compacts ? stable : 0, operations })

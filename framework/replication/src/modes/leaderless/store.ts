@@ -135,7 +135,10 @@ export class ReplicaStore {
       if (before.version.covers(made.version)) continue
       const update = made.updateSince(before.version)
       const row = made.version.covers(before.version) ? made : before.joined(update)
-      invariant(row !== undefined, "an update applies to the version that it was made for")
+      invariant(
+        row !== undefined,
+        "a row update must be applied to the row version that it was computed from",
+      )
       steps.push([id, row, update])
     }
     this.#write(steps)
@@ -150,7 +153,10 @@ export class ReplicaStore {
   }
 
   recordRosterState(rosterState: RosterState): void {
-    invariant(rosterState.roster.epoch >= this.#rosterState.roster.epoch, "a replica's epoch never decreases")
+    invariant(
+      rosterState.roster.epoch >= this.#rosterState.roster.epoch,
+      "a replica's roster epoch must not decrease",
+    )
     this.#append({ _tag: "Standing", position: this.#position + 1, standing: rosterState }, [])
   }
 
@@ -161,7 +167,10 @@ export class ReplicaStore {
   }
 
   handleJournaled(write: number): void {
-    invariant(this.#startPosition + write <= this.#position, "only journaled records are synced")
+    invariant(
+      this.#startPosition + write <= this.#position,
+      "the synced position must not exceed the journal position",
+    )
     this.#synced = this.#startPosition + write
     while ((this.#syncWaiters[0]?.position ?? Infinity) <= this.#synced) this.#syncWaiters.shift()?.callback()
   }

@@ -168,7 +168,7 @@ export class WriteRounds {
   #applyLocally(round: Round): void {
     const { store, replica, epoch } = this.#state
     const { write, asked, rejected } = round
-    invariant(round.stage === "proposed", "a write is applied locally only once")
+    invariant(round.stage === "proposed", "the coordinator must apply a write only once")
     round.stage = "taken"
     if (round.isDoubted) {
       // A new token invalidates all earlier confirmations.
@@ -201,7 +201,10 @@ export class WriteRounds {
   #recordHolder(round: Round, by: ReplicaId, epoch: number): void {
     const { write, holders } = round
     if (epoch !== write.epoch || !write.route.preferred.includes(by)) return
-    invariant(round.stage !== "proposed", "a write has holders only after its coordinator has applied it")
+    invariant(
+      round.stage !== "proposed",
+      "the coordinator must apply a write before other replicas confirm storing it",
+    )
     holders.add(by)
     if (round.stage === "taken" && holders.size >= write.needed) {
       round.stage = "acknowledged"

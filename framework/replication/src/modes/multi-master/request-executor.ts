@@ -181,7 +181,10 @@ export class RequestExecutor {
         const { identity, nowMs, wallMs, emit } = this.#state
         const writer = identity.writer(store.applied, nowMs)
         invariant(writer !== undefined, "a replica must have a writer name before it executes commands")
-        invariant(after.covers(stable), "a record may compact only writes that its commands observed")
+        invariant(
+          after.covers(stable),
+          "a journal record must not compact writes that its commands have not seen",
+        )
         const { client, session, number, settledBelow, commands } = batch
         const record: OperationRecord = {
           dot: { writer, seq: store.applied.last(writer) + 1 },

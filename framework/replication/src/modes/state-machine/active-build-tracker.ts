@@ -287,7 +287,7 @@ export class ActiveBuildTracker {
    */
   #successor(): Build | undefined {
     const stated = this.#stated?.build
-    invariant(stated !== undefined, "a successor requires an active build")
+    invariant(stated !== undefined, "a next build can be chosen only if the group has an active build")
     let found: { readonly build: Build; readonly count: number; readonly at: number } | undefined
     for (const build of new Map(
       this.#roster.voters.flatMap((voter) => {

@@ -24,6 +24,8 @@ import {
 } from "@lockstep/core"
 import type { LogCursor } from "../../replica/log-cursor.ts"
 
+// Replicas vote on the refusal details in this file. Change these texts only with `SEMANTICS_VERSION`.
+
 /**
  * Executes the batches and session openings in the log, at the cursor's position. A batch is executed once,
  * however often it appears.

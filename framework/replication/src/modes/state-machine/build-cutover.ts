@@ -293,12 +293,12 @@ function assertCanSucceed(own: Build, stated: Build, seq: number): void {
   for (const [type, { version, fields }] of stated.classes) {
     const next = own.classes.get(type)
     if (next === undefined)
-      throw new WrongBuild(type, "which is not hosted here", "start the build that hosts it")
+      throw new WrongBuild(type, "whose class is not in this build", "start a build that includes the class")
     if (next.version < version)
       throw new WrongBuild(
         type,
         `at version ${version}, but this build has only version ${next.version} of its class`,
-        "start the build that wrote it, or a later one",
+        "start the build that wrote the checkpoint, or a later build",
       )
     if (next.version > version) continue
     const missing = fields.filter((field) => !next.fields.includes(field))

@@ -166,7 +166,7 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     // An earlier copy may have been accepted unnoticed. Only the refusal of a first copy proves "not
     // executed".
     if (pending.appends > 1) return this.#appendUnknown(token, nowMs, detail)
-    const what = pending.kind === "opening" ? "a session" : "the command"
+    const what = pending.kind === "opening" ? "the request to open a session" : "the command"
     this.#session.refuse(pending, () => new Overloaded(`The log refused ${what}: ${detail}`))
     this.#dispatch(nowMs)
   }
@@ -246,7 +246,10 @@ export class StateMachineClient<Call extends SubmittedCall> implements ClientPro
     const outcomes = pending.outcomesIn(bytes)
     if (outcomes === undefined) return pending.restartVote()
     const { decision, statement } = pending.ballot
-    invariant(statement !== undefined, "a batch must be decided before it is settled")
+    invariant(
+      statement !== undefined,
+      "a batch must have a quorum of matching votes before its calls complete",
+    )
     for (const dissent of this.#audit.decided(pending, decision, nowMs)) this.#session.emit(dissent)
     if (pending.kind === "opening") {
       this.#session.handleOpened(pending, statement.session)

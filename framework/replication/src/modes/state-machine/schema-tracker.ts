@@ -143,7 +143,7 @@ export class SchemaTracker {
         ? `class ${type} is not part of the schema`
         : `class ${type} is at version ${theirs}`
     const where = since === 0 ? "the group's replicas report that" : `log entry ${since} declares that`
-    const here = own === undefined ? "this build does not host it" : `this build has version ${own}`
+    const here = own === undefined ? "this build does not include the class" : `this build has version ${own}`
     const isOld = (theirs ?? 0) > (own ?? 0)
     const remedy = isOld
       ? "start a build with that version"
@@ -171,10 +171,10 @@ interface VersionMismatch {
 
 function wrongBuild({ type, theirs, own }: VersionMismatch): WrongBuild {
   return own === undefined
-    ? new WrongBuild(type, "which is not hosted here", "start the build that hosts it")
+    ? new WrongBuild(type, "whose class is not in this build", "start a build that includes the class")
     : new WrongBuild(
         type,
         `at version ${theirs}, but this build has only version ${own} of its class`,
-        "start the build that wrote it, or a later one",
+        "start the build that wrote the checkpoint, or a later build",
       )
 }

@@ -94,7 +94,10 @@ export class VoteAudit {
     countOne(this.#dissents, replica)
     this.#health.differed(replica)
     const [decided, voted] = [ballot.statement, ballot.statementOf(replica)]
-    invariant(decided !== undefined && voted !== undefined, "a dissent requires a decision and a vote")
+    invariant(
+      decided !== undefined && voted !== undefined,
+      "reporting a dissenting vote requires both that vote and the quorum's result",
+    )
     return {
       _tag: "Dissent",
       replica,

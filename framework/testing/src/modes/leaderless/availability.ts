@@ -15,7 +15,7 @@ const SLOWING_FAULTS: ReadonlySet<string> = new Set(["slow", "disk-slow"])
 const CAUSES = [
   "too few owners",
   "failover",
-  "slow or half-connected replica",
+  "slow or partially connected replica",
   "lost messages",
   "slow command",
   "full buffer",
@@ -64,7 +64,7 @@ export class LeaderlessAvailabilityChecker {
     const endMs = Math.min(this.#world.schedule.nowMs + durationMs, this.#world.scenario.durationMs)
     this.#addPeriod("failover")
     this.#periods.push({ cause: "failover", fromMs: endMs, untilMs: endMs })
-    if (SLOWING_FAULTS.has(kind)) this.#addPeriod("slow or half-connected replica", durationMs)
+    if (SLOWING_FAULTS.has(kind)) this.#addPeriod("slow or partially connected replica", durationMs)
     // to a replica with a slow clock, the other clocks appear to be ahead
     if (kind.startsWith("clock")) this.#addPeriod("too few owners", durationMs)
   }
@@ -88,7 +88,7 @@ export class LeaderlessAvailabilityChecker {
         if (cause === undefined) unexplained.push(`${record.id} at ${Math.round(atMs)} ms: ${message}`)
         else findings.excuse(`error: ${cause}`)
       }
-    findings.report("every error is explained by a fault", unexplained)
+    findings.report("an injected fault explains every client error", unexplained)
   }
 
   #faultBefore({ caller }: CallRecord, atMs: number): Cause | undefined {
@@ -163,7 +163,7 @@ export class LeaderlessAvailabilityChecker {
       (a) =>
         reached.every((b) => isLinked(a, b)) && up.every((b) => network.isCut(a, b) === network.isCut(b, a)),
     )
-    return isWhole ? undefined : "slow or half-connected replica"
+    return isWhole ? undefined : "slow or partially connected replica"
   }
 
   #addPeriod(cause: Cause, durationMs = 0, client?: string): void {

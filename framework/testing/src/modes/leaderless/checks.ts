@@ -15,9 +15,9 @@ import { runFinalQueries, type Observation, observationsOf } from "./observation
 import { LEADERLESS_WORKLOADS } from "./workloads.ts"
 
 /** Names of the documented limits of the leaderless mode, as counted in `excused`. */
-const LOST = "w disks lost: write gone"
-const STALE = "w disks lost: write missed"
-const PARTLY_REMOVED = "w disks lost: sum not removed"
+const LOST = "acknowledged write lost after w disk losses"
+const STALE = "stale read after w disk losses"
+const PARTLY_REMOVED = "counter not removed after w disk losses"
 
 /**
  * Runs all checkers on a finished leaderless run. Checks of individual writes only apply to the mode's
@@ -31,16 +31,16 @@ export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
   const problems = runUntilConverged(run)
   const { model } = Object.values(LEADERLESS_WORKLOADS).find(({ name }) => name === workload.name) ?? {}
   const last = model === undefined ? new Map<string, QueryReport>() : runFinalQueries(world)
-  findings.report("no invariant of the framework is broken", brokenInvariants(world))
-  findings.report("every command may be replicated", refusedCommands(records))
+  findings.report("no internal assertion of the framework fails", brokenInvariants(world))
+  findings.report("no command is rejected by the framework", refusedCommands(records))
   run.invariants.check(findings)
   run.availability.check(findings, run.attempts.stranded)
   for (const limit of [LOST, STALE, PARTLY_REMOVED]) findings.excuse(limit, 0)
   findings.report(
-    "nobody halts",
+    "no replica halts unexpectedly",
     replicas.flatMap(({ replica, halts }) => halts.map(({ detail }) => `${replica}: ${detail}`)),
   )
-  findings.report("everybody is served after the last fault", [
+  findings.report("every caller is served after the last fault", [
     ...unserved.map(
       ({ name }) => `caller ${name} completed fewer than ${CALLS_AFTER_HEALING} calls after the last fault`,
     ),
@@ -48,7 +48,10 @@ export function checkLeaderlessRun(run: LeaderlessRun): CheckReport {
       view === undefined ? `the final query of actor ${key} got no reply` : [],
     ),
   ])
-  findings.report("owners come to equal bytes, and nobody else keeps any", problems)
+  findings.report(
+    "an actor's owners converge to identical state, and no other replica stores the actor",
+    problems,
+  )
   const observations = model === undefined ? [] : observationsOf(records)
   const unanswered = model === undefined ? [] : checkWriteOps(run, { model, observations, last }, findings)
   const { isFresh } = guaranteesOf(scenario.setting)
@@ -99,7 +102,7 @@ function checkWriteOps(
     })),
   ]
   findings.report(
-    "an actor is what its commands have made of it",
+    "each actor's state matches the commands applied to it",
     views.flatMap(({ who, saw, value }) => {
       if (value === undefined) return []
       const ops = recorder.lookUp(saw)
@@ -112,7 +115,7 @@ function checkWriteOps(
     }),
   )
   findings.report(
-    "what was acknowledged is kept",
+    "no acknowledged write is lost",
     observations.flatMap(({ record: { id, call }, deed }) => {
       if (deed === undefined || kept.includes(deed)) return []
       if (!losses.forfeited.has(deed))
@@ -149,7 +152,7 @@ function checkEffects(
     ),
   )
   findings.report(
-    "what was reported as not executed never appears",
+    "a command reported as not executed never takes effect",
     commands.flatMap(({ record, ops }) =>
       record.tookEffect === "no" && ops.length > 0 ? `${record.id}: ${record.errors.at(-1)?.message}` : [],
     ),
@@ -186,19 +189,25 @@ function checkOrdering(
   }
   const commands = observations.filter(({ deed }) => deed !== undefined)
   const queries = observations.filter(({ record }) => record.call.member === "look")
-  checkVisibility("a query sees what was acknowledged before it began", { earlier: commands, later: queries })
+  checkVisibility("a query sees every write acknowledged before the query began", {
+    earlier: commands,
+    later: queries,
+  })
   const unchanging = observations.filter(({ record }) => record.call.member === "confirm")
-  checkVisibility("a query sees what a command that changed nothing saw", {
+  checkVisibility("a query sees every write that an earlier no-op command saw", {
     earlier: unchanging,
     later: queries,
   })
   if (!guaranteesOf(world.scenario.setting).isOrdered) return undefined
   const writtenBack = queries.filter(({ record }) => record.reads === "linearizable")
-  checkVisibility("a command sees what was acknowledged before it began", {
+  checkVisibility("a command sees every write acknowledged before the command began", {
     earlier: commands,
     later: commands,
   })
-  checkVisibility("what was written back is seen from then on", { earlier: writtenBack, later: observations })
+  checkVisibility("a write seen by a linearizable query is seen by all later calls", {
+    earlier: writtenBack,
+    later: observations,
+  })
   const verdict = checkRegisters(
     world.records.filter(
       ({ reads, call, returnedAtMs = 0 }) =>

@@ -26,7 +26,9 @@ function unsettledReplicas({ world, operator }: LeaderlessRun): ReadonlyArray<st
     const { roster, caughtUp, quorums } = protocol.status
     if (roster.epoch !== operator.roster.epoch) return `${replica} is still in the old epoch ${roster.epoch}`
     if (!caughtUp || quorums?.().isFilled !== true) return `${replica} has not fetched all the actors it owns`
-    return quorums().hints > 0 ? `${replica} still holds undelivered hints` : []
+    return quorums().hints > 0
+      ? `${replica} still holds writes for other replicas (hints) that it has not delivered`
+      : []
   })
 }
 

@@ -110,7 +110,7 @@ export class LeaderlessOperator {
     } else if (replica.isRetired && this.#isAwaited(replica)) {
       replica.isRetired = false
       replica.start()
-      this.#world.count("retired replica needed again")
+      this.#world.count("retired replica restarted for a peer to fetch its rows")
     }
     this.#world.schedule.after(
       isRemoved && !replica.isRetired ? POLL_MS : 5 * POLL_MS,

@@ -93,7 +93,7 @@ export class MultiMasterAvailabilityChecker {
         if (limit !== undefined) findings.excuse(limit)
         else unexplained.push(`${id} at ${Math.round(period.untilMs)} ms: ${error.name}: ${error.message}`)
       }
-    findings.report("every error is explained by a fault", unexplained)
+    findings.report("an injected fault explains every client error", unexplained)
   }
 
   #explain(error: LockstepError, client: string, period: Period, lossAtMs: number): string | undefined {
@@ -109,8 +109,8 @@ export class MultiMasterAvailabilityChecker {
     const wasOut = ({ replica }: { readonly replica: ReplicaId }): boolean =>
       this.#wasOut(replica, period) || this.#wasOut(linkOf(client.split("-")[0] ?? client, replica), period)
     if (requests.some((request) => request.atMs >= period.fromMs - AFTERMATH_MS && wasOut(request)))
-      return "error: the caller's replica failed"
-    if (replicas.every(wasOut)) return "error: no replica within reach"
+      return "error: the replica serving the call failed"
+    if (replicas.every(wasOut)) return "error: no replica is reachable"
     // the deadline passed while the replica held this call, or one that this call was queued behind
     const isDuring = (atMs: number): boolean => atMs >= period.fromMs && atMs <= period.untilMs + HOLD_MS
     if (mayLag && this.#behindAtMs.get(client)?.some(isDuring) === true) return BEHIND
@@ -132,7 +132,7 @@ export class MultiMasterAvailabilityChecker {
   }
 }
 
-const BEHIND = "error: the replica is behind the session"
+const BEHIND = "error: the replica lacks writes that the client has seen"
 const TABLE_FULL = "error: the session table is full"
 const PEERS = "peers"
 

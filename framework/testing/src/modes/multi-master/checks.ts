@@ -31,19 +31,25 @@ export function checkMultiMasterRun(run: MultiMasterRun): CheckReport {
   const { world } = run
   const { records, workload } = world
   const findings = new Findings()
-  findings.report("no invariant of the framework is broken", brokenInvariants(world))
+  findings.report("no internal assertion of the framework fails", brokenInvariants(world))
   run.invariants.check(findings)
-  findings.report("every command may be replicated", refusedCommands(records))
-  findings.report("nobody halts", unexplainedHalts(run, findings))
-  findings.report("everybody is served after the last fault", checkTail(countCallsAfterHealing(world)))
-  findings.excuse("in doubt at a retired site", records.filter((record) => run.isStranded(record)).length)
+  findings.report("no command is rejected by the framework", refusedCommands(records))
+  findings.report("no replica halts unexpectedly", unexplainedHalts(run, findings))
+  findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
+  findings.excuse(
+    "outcome unknown because the replica was retired",
+    records.filter((record) => run.isStranded(record)).length,
+  )
   run.availability.check(findings, run.journals.lossAtMs)
   if (world.scenario.setting.acceptsDataLoss) findings.excuse("accepted data loss", run.unrecovered.length)
   else findings.report("a replica that lost its disk recovers before it is ready", run.unrecovered)
-  findings.report("a wrong clock moves no other, and is forgotten once corrected", run.postdated)
+  findings.report(
+    "a wrong clock affects only its own replica's timestamps, and only until it is corrected",
+    run.postdated,
+  )
   const last = runFinalQueries(run)
-  findings.report("every replica can be asked in the end", last.silent)
-  findings.report("replicas that are connected come to one state", checkStatesEqual(run))
+  findings.report("every voter replies to queries at the end of the run", last.silent)
+  findings.report("connected replicas converge to the same state", checkStatesEqual(run))
   const known = Object.values(CRDT_WORKLOADS).find(({ name }) => name === workload.name)
   if (known !== undefined) checkWriteOps(run, { model: known.model, last: last.views }, findings)
   return {
@@ -96,15 +102,21 @@ function checkWriteOps(
   })
   for (const [key, view] of last) views.push({ who: `the final query of actor ${key}`, view })
   findings.report(
-    "an actor is what its commands have made of it",
+    "each actor's state matches the commands applied to it",
     views.flatMap(({ who, view }) =>
       checkQueryReport(view, journals, model, findings).map((detail) => `${who}: ${detail}`),
     ),
   )
-  findings.report("what was acknowledged is kept", lostWrites(run, last, findings))
+  findings.report("no acknowledged write is lost", lostWrites(run, last, findings))
   findings.report("no command is applied twice", duplicatedWrites(run, last))
-  findings.report("what a client has seen it sees again", checkSessionGuarantees(run, findings))
-  findings.report("a command is stamped later than all that it saw", checkClockCondition(run, findings))
+  findings.report(
+    "a client's later calls see every write that the client has already seen",
+    checkSessionGuarantees(run, findings),
+  )
+  findings.report(
+    "a command's timestamp is later than that of every write it saw",
+    checkClockCondition(run, findings),
+  )
 }
 
 function checkQueryReport(
@@ -120,7 +132,7 @@ function checkQueryReport(
   if (matchesModel(seen)) return []
   if (![...alternativeHistoriesOf(seen, compacted)].some(matchesModel))
     return [`got ${JSON.stringify(value)}, expected ${JSON.stringify(model(seen))}`]
-  findings.excuse("writes behind compaction")
+  findings.excuse("write made without seeing compacted records")
   return []
 }
 
@@ -170,7 +182,7 @@ function lostWrites(
     if (!isCommandReport(report) || last.get(call.key)?.saw.includes(report.deed) !== false) return []
     if (!journals.lostEverywhere.has(report.deed))
       return [`call ${id} (${report.act} ${report.of}) was acknowledged but is missing from the final state`]
-    findings.excuse("the only copy was lost")
+    findings.excuse("write lost with the only replica that stored it")
     return []
   })
 }
@@ -212,7 +224,7 @@ function checkSessionGuarantees(
     const unexplained = missing.find((deed) => !wasRefused || !journals.lostSomewhere.has(deed))
     if (unexplained !== undefined)
       return [`call ${id} did not see write ${unexplained}, which its client had already seen`]
-    findings.excuse("a session forgets lost writes")
+    findings.excuse("client stops waiting for lost writes")
     return []
   })
 }

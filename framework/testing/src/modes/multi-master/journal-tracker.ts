@@ -128,7 +128,7 @@ export class JournalTracker {
 
   #disk(replica: number): TrackedDisk {
     const disk = this.#disks[replica]
-    invariant(disk !== undefined, "every replica has a disk")
+    invariant(disk !== undefined, "every simulated replica must have a disk")
     return disk
   }
 

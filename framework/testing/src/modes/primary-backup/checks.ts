@@ -31,17 +31,17 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
   const findings = new Findings()
   const survives = scenario.purpose === "survive"
 
-  findings.report("no invariant of the framework is broken", brokenInvariants(world))
-  if (survives) findings.report("every command may be replicated", refusedCommands(records))
-  findings.report("there is one primary in a term", checkOnePrimary(announcementsOf(run)))
+  findings.report("no internal assertion of the framework fails", brokenInvariants(world))
+  if (survives) findings.report("no command is rejected by the framework", refusedCommands(records))
+  findings.report("each term has at most one primary", checkOnePrimary(announcementsOf(run)))
   if (scenario.purpose === "broken-log")
-    findings.report("a broken log is noticed", checkBrokenLogDetected(world))
+    findings.report("replicas detect a corrupted log and halt", checkBrokenLogDetected(world))
   else {
-    findings.report("replicas that read one log agree on it", run.agreement.disagreements)
-    findings.report("a record has one history, everywhere", recorder.disagreements)
-    findings.report("no command stands twice in a history", findDuplicateCommands(run))
+    findings.report("replicas that read the same log agree on its contents", run.agreement.disagreements)
+    findings.report("a record and its predecessors are identical on all replicas", recorder.disagreements)
+    findings.report("no command appears twice in a replica's records", findDuplicateCommands(run))
     findings.report(
-      "what is acknowledged is on as many disks as it should be",
+      "each acknowledged write is on the required number of disks",
       run.durability?.violations ?? [],
     )
   }
@@ -54,19 +54,22 @@ export function checkPrimaryBackupRun(run: PrimaryBackupRun): CheckReport {
   if (survives) {
     if (!mayReturn)
       findings.report(
-        "what a primary begins with is a prefix of the history",
+        "a new primary starts from a prefix of the previous primary's records",
         checkSuccession(recorder.terms, recorder.announcements, {
           // any replica that holds all acknowledged writes may become the next primary, even one that missed
           // an election
           mayPassOver: scenario.setting.replication !== "asynchronous",
         }),
       )
-    findings.report("nobody halts at a log that is whole", findUnexpectedHalts(run))
-    findings.report("errors are ones that the faults explain", findUnexplainedErrors(records, scenario))
-    findings.report("whoever has no vote is let go", findNonVotersInSync(run))
+    findings.report("no replica halts while the log is intact", findUnexpectedHalts(run))
+    findings.report("an injected fault explains every client error", findUnexplainedErrors(records, scenario))
+    findings.report(
+      "a replica that is no longer a voter is neither the primary nor in sync",
+      findNonVotersInSync(run),
+    )
     findings.report("replicas converge", checkConvergence(finalStates(run), { lastSeq: committedOf(run) }))
-    findings.report("everybody is served after the last fault", checkTail(countCallsAfterHealing(world)))
-    findings.report("a run gets something done", checkProgress(run))
+    findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
+    findings.report("some calls complete while faults are being injected", checkProgress(run))
   }
   return {
     failures: findings.failures,
@@ -96,11 +99,11 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
   const primary = lastPrimary(run)
   const history = primary === undefined ? [] : recorder.historyOf(primary)
   const final = replayHistory(history, { records, definition, invariants })
-  for (const [name, detail] of final.broken) findings.report(`the class's own invariant: ${name}`, [detail])
-  findings.report("commands come to what their class says", final.wrong)
+  for (const [name, detail] of final.broken) findings.report(`user-defined invariant: ${name}`, [detail])
+  findings.report("each recorded outcome matches a sequential replay of the commands", final.wrong)
   if (setting.replication !== "asynchronous") {
     const exact = records.filter(({ reads }) => typeof reads !== "object")
-    findings.report("every answer is the history's, once", [
+    findings.report("each call's result matches a replay of the primary's records", [
       ...checkLogOrder(exact, final.executions),
       ...checkResultsAgainstLog(
         records.filter(({ reads }) => typeof reads === "object"),
@@ -108,7 +111,10 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
       ),
     ])
     const rateError = clockErrorBounds(setting).rate
-    findings.report("no query is older than it may be", checkFreshness(records, { rateError }))
+    findings.report(
+      "no query returns data older than its staleness bound",
+      checkFreshness(records, { rateError }),
+    )
     return []
   }
   const lost = lostCalls(records, final.executions)
@@ -119,10 +125,10 @@ function checkResults(run: PrimaryBackupRun, findings: Findings): ReadonlyArray<
     (query) => checkResultsAgainstLog([query], final.executions).length > 0,
   )
   findings.report(
-    "what is lost was reported",
+    "every acknowledged write lost in a failover is reported",
     checkLossWasReported([...lost, ...queriesOfLostWrites], recorder.announcements),
   )
-  findings.report("every answer is the history's, once", [
+  findings.report("each call's result matches a replay of the primary's records", [
     ...checkResultsAgainstLog(commands, final.executions),
     ...findQueriesMatchingNoHistory(queries, [
       final,
@@ -269,8 +275,8 @@ function primariesOf(run: PrimaryBackupRun, lost: number): Readonly<Record<strin
     failovers: succession.failovers,
     handovers: succession.handovers,
     "degraded commands": degradedCommands,
-    "answers lost within windows": lost,
-    "records let go": truncated,
+    "results lost in asynchronous failovers": lost,
+    "records truncated": truncated,
     "checkpoints fetched": replicas.reduce((sum, { transfers }) => sum + transfers, 0),
   }
 }

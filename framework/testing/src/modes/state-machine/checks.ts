@@ -37,19 +37,22 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
   const survives = scenario.purpose === "survive"
   const isWhole = scenario.purpose !== "broken-log"
 
-  findings.report("no invariant of the framework is broken", brokenInvariants(world))
-  if (survives) findings.report("every command may be replicated", refusedCommands(records))
-  findings.report("correct replicas agree at every position", agreement.disagreements)
+  findings.report("no internal assertion of the framework fails", brokenInvariants(world))
+  if (survives) findings.report("no command is rejected by the framework", refusedCommands(records))
+  findings.report("correct replicas have the same state at every log position", agreement.disagreements)
   if (isWhole) {
     const reference = replayOnReference(run)
-    findings.report("every answer is the log's, once", checkLogOrder(records, reference.executions))
+    findings.report(
+      "each call executes at most once, and its result matches a replay of the log",
+      checkLogOrder(records, reference.executions),
+    )
     for (const { invariant, seq, key } of reference.broken.slice(0, 1))
-      findings.report(`the class's own invariant: ${invariant}`, [
+      findings.report(`user-defined invariant: ${invariant}`, [
         `actor ${JSON.stringify(key)} after position ${seq}`,
       ])
     if (survives)
       findings.report(
-        "nobody halts at a log that is whole",
+        "no replica halts while the log is intact",
         run.world.replicas.flatMap(({ replica, halts }, i) =>
           (run.isLiar(i) || run.hasFlipped(i) ? [] : halts).map(
             ({ reason, detail }) => `${replica}: ${reason}: ${detail}`,
@@ -57,21 +60,24 @@ export function checkStateMachineRun(run: StateMachineRun): CheckReport {
         ),
       )
   } else {
-    findings.report("a broken log is noticed", checkBrokenLogDetected(world))
-    findings.report("who halted begins anew where f+1 others go on", findStrandedReplicas(run))
+    findings.report("replicas detect a corrupted log and halt", checkBrokenLogDetected(world))
+    findings.report(
+      "a halted replica rejoins if f+1 other replicas keep making progress",
+      findStrandedReplicas(run),
+    )
   }
   // the linearizability model does not account for build changes
   const linearizable = run.rollout === undefined ? checkRunHistory(world, findings) : undefined
-  findings.report("errors are ones that the faults explain", findUnexplainedErrors(records, scenario))
+  findings.report("an injected fault explains every client error", findUnexplainedErrors(records, scenario))
   if (survives) {
-    findings.report("a replica whose state is wrong stops", findUnstoppedDivergence(run))
+    findings.report("a replica with corrupted state halts", findUnstoppedDivergence(run))
     findings.report(
       "correct replicas converge",
       checkConvergence(finalStates(run), { lastSeq: run.world.log.entries().length }),
     )
-    findings.report("everybody is served after the last fault", checkTail(countCallsAfterHealing(world)))
-    findings.report("a replica that was wrong heals itself", findUnrepairedReplicas(run))
-    findings.report("a run gets something done", checkProgress(run))
+    findings.report("every caller is served after the last fault", checkTail(countCallsAfterHealing(world)))
+    findings.report("a replica that repaired its corrupted state votes again", findUnrepairedReplicas(run))
+    findings.report("some calls complete while faults are being injected", checkProgress(run))
   }
   return {
     failures: findings.failures,
@@ -142,7 +148,7 @@ function findUnrepairedReplicas(run: StateMachineRun): ReadonlyArray<string> {
   return run.world.replicas.flatMap(({ replica, protocol, repairs, repairedAtSeq }, i) => {
     const hadTime = entries - repairedAtSeq > 20 * run.world.scenario.checkpointEveryBatches
     return run.hasFlipped(i) && repairs > 0 && hadTime && protocol?.status.onProbation !== false
-      ? [`${replica} is still on probation`]
+      ? [`${replica} repaired its state long ago but is still on probation (not voting)`]
       : []
   })
 }

@@ -81,7 +81,10 @@ export class StateMachineRun implements ModeRun {
         const outputs = protocol.step(input, now)
         const isSilent = world.disks[index]?.probation === "open" && protocol.status.onProbation
         const speaks = outputs.some(({ _tag }) => _tag === "Send" || _tag === "Attest")
-        invariant(!isSilent || !speaks, "a replica on probation neither votes nor attests")
+        invariant(
+          !isSilent || !speaks,
+          "a replica on probation must not send votes or checkpoint attestations",
+        )
         return lies ? liar.distort(outputs) : outputs
       },
       onOutput: (output) => {
@@ -111,7 +114,8 @@ export class StateMachineRun implements ModeRun {
       if (damageRate > 0) this.world.count("liar: wrong-state")
     }
     if (upgrade !== undefined) this.world.count("upgrade: stated")
-    if (upgrade?.tooEarly !== undefined) this.world.count("upgrade: a replica too early")
+    if (upgrade?.tooEarly !== undefined)
+      this.world.count("upgrade: a replica started the new build too early")
     for (const { how } of rollout?.restarts ?? []) this.world.count(`rollout: ${how}`)
     this.#upgrade?.schedule()
     this.rollout?.schedule()
