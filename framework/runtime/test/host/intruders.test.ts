@@ -135,7 +135,8 @@ describe("forged votes", () => {
   async function overheard(): Promise<ReadonlyMap<string, Uint8Array>> {
     const votes = new Map<string, Uint8Array>()
     const stop = intruder.connection.subscribe("vote.main.>", (subject, bytes) => {
-      if (!subject.endsWith(".intruder")) votes.set(subject, bytes)
+      // a client also receives the replicas' contracts, under its id with the suffix "-c"
+      if (!subject.endsWith(".intruder") && !subject.endsWith("-c")) votes.set(subject, bytes)
     })
     await intruder.connection.flush()
     await expectCorrectCalls(1)
