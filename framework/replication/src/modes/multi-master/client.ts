@@ -51,6 +51,8 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
         readonly found: Map<ReplicaId, CausalHistory>
       }
     | undefined
+  /** The number of the last batch that timed out. */
+  #timedOutBatch: number | undefined
   #nextRequestId = 0
   #nextCopy = 0
   #counts = { strangers: 0, appendedAgain: 0, asked: 0 }
@@ -228,8 +230,8 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
 
   #handleBatchReply(reply: Reply, message: ReplyMessage, nowMs: number): void {
     if (reply._tag === "Here") return
-    // also if the batch has timed out: with a short deadline, every `Behind` arrives too late
-    if (reply._tag === "Behind") this.#startLossCheck(nowMs)
+    // With a short deadline, every refusal arrives after its batch has timed out.
+    if (reply._tag === "Behind" && reply.number === this.#timedOutBatch) this.#startLossCheck(nowMs)
     const batch = this.#session.inFlight.get(reply.number)
     if (batch === undefined) return
     switch (reply._tag) {
@@ -253,6 +255,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
       case "Refused": {
         if (message.replica !== batch.sentTo?.replica || reply.run !== batch.sentTo.run) return
         const detail = reply._tag === "Refused" ? reply.detail : BEHIND_DETAIL
+        if (reply._tag === "Behind") this.#startLossCheck(nowMs)
         return this.#refuse(batch, `${message.replica}: ${detail}`)
       }
     }
@@ -299,6 +302,7 @@ export class MultiMasterClient<Call extends SubmittedCall> implements ClientProt
   }
 
   #expire(batch: InFlightBatch<Call>): void {
+    this.#timedOutBatch = batch.number
     const mayBeExecuted = batch.kind === "command" && (batch.isRetried || batch.sentTo !== undefined)
     if (mayBeExecuted) this.#session.giveUp(batch, this.#outcomeUnknown(TIMEOUT_DETAIL))
     else this.#session.abandon(batch, () => this.#selector.unreachableError())

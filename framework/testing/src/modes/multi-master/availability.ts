@@ -9,6 +9,7 @@ import {
   SessionExpired,
 } from "@lockstep/core"
 import { decodeMultiMasterReply, decodeMultiMasterRequest } from "@lockstep/replication"
+import type { CallRecord } from "../../cluster/caller.ts"
 import type { Findings } from "../../checkers/findings.ts"
 import { mayForgetBatches } from "../../simulator/session-limits.ts"
 import type { World } from "../../simulator/world.ts"
@@ -96,6 +97,23 @@ export class MultiMasterAvailabilityChecker {
     findings.report("an injected fault explains every client error", unexplained)
   }
 
+  /**
+   * Whether the call failed because a replica lacked writes of the client's session: refused, or timed out
+   * while held.
+   */
+  failedAtLaggingReplica({ client, calledAtMs, errors, failedAtMs }: CallRecord): boolean {
+    return errors.some(
+      (error, i) =>
+        error instanceof Overloaded ||
+        this.#wasHeld(client, { fromMs: calledAtMs, untilMs: failedAtMs[i] ?? calledAtMs }),
+    )
+  }
+
+  /** Whether a lagging replica held one of the client's batches during the period, and then refused it. */
+  #wasHeld(client: string, { fromMs, untilMs }: Period): boolean {
+    return this.#behindAtMs.get(client)?.some((atMs) => atMs >= fromMs && atMs <= untilMs + HOLD_MS) === true
+  }
+
   #explain(error: LockstepError, client: string, period: Period, lossAtMs: number): string | undefined {
     const { replicas, scenario } = this.#world
     if (error instanceof SessionExpired)
@@ -112,8 +130,7 @@ export class MultiMasterAvailabilityChecker {
       return "error: the replica serving the call failed"
     if (replicas.every(wasOut)) return "error: no replica is reachable"
     // the deadline passed while the replica held this call, or one that this call was queued behind
-    const isDuring = (atMs: number): boolean => atMs >= period.fromMs && atMs <= period.untilMs + HOLD_MS
-    if (mayLag && this.#behindAtMs.get(client)?.some(isDuring) === true) return BEHIND
+    if (mayLag && this.#wasHeld(client, period)) return BEHIND
     return scenario.sessionLimits.answerBytesMax < SESSION_LIMITS.answerBytesMax ? TABLE_FULL : undefined
   }
 

@@ -1,5 +1,5 @@
 import { defineActor } from "@lockstep/actor"
-import { encode, encodeShared, Overloaded } from "@lockstep/core"
+import { encode, encodeShared } from "@lockstep/core"
 import { compareStamps } from "@lockstep/replication"
 import type { CallRecord } from "../../cluster/caller.ts"
 import {
@@ -204,10 +204,10 @@ function duplicatedWrites(
  * making it.
  */
 function checkSessionGuarantees(
-  { world: { records }, journals }: MultiMasterRun,
+  { world: { records }, journals, availability }: MultiMasterRun,
   findings: Findings,
 ): ReadonlyArray<string> {
-  const refusals = records.filter(({ errors }) => errors.some((error) => error instanceof Overloaded))
+  const refusals = records.filter((record) => availability.failedAtLaggingReplica(record))
   const answered = records.flatMap((record) => {
     const value = returned(record.output)
     if (!isCommandReport(value) && !isQueryReport(value)) return []
